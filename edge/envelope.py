@@ -19,7 +19,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import legible, sealing
+from edge import sealing, text_utils
 from edge.errors import WireError
 
 ENVELOPE_MAX = 512 * 1024  # twice the largest payload, in base64 and with signatures
@@ -128,7 +128,7 @@ def _decode(data: bytes) -> tuple[Envelope, bytes]:
 
 def excerpt(error: Exception) -> str:
     """Return an error's text, shortened and sanitised: a peer may have chosen it."""
-    return legible.plain(str(error)[:EXCERPT_MAX])
+    return text_utils.replace_unprintable(str(error)[:EXCERPT_MAX])
 
 
 def signers(envelope: Envelope) -> frozenset[str]:

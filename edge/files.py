@@ -13,17 +13,17 @@ from pathlib import Path
 
 from edge.errors import StoreError
 
-PRIVATE = 0o600
-PRIVATE_FOLDER = 0o700
+PRIVATE_MODE = 0o600
+PRIVATE_FOLDER_MODE = 0o700
 RANDOM_BYTES = 6  # keeps the temporary names of concurrent writers apart
-KERNELS_AT_ONCE = 16 * 1024  # most files in /proc and /sys fit in one read
-TEMPORARY = ".part"
+READ_CHUNK_BYTES = 16 * 1024  # most files in /proc and /sys fit in one read
+TEMPORARY_SUFFIX = ".part"
 """The suffix of temporary files; no other file may use it."""
-FORMAT, FORMAT_MAX = "format", 16
+FORMAT_FILE, FORMAT_MAX = "format", 16
 """The file with a folder's storage format number; the format is 1 without it."""
 
 
-def write(path: Path, content: bytes, *, mode: int = PRIVATE) -> None:
+def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
     """Replace ``path`` with ``content`` durably; raise `StoreError` if it cannot be."""
     try:
         make_folder(path.parent)
@@ -39,10 +39,10 @@ def write_volatile(path: str, content: bytes) -> None:
     This takes a seventh of the time of `write`, and is meant for files that a single
     process rewrites every few seconds.
     """
-    temporary = f"{path}{TEMPORARY}"
+    temporary = f"{path}{TEMPORARY_SUFFIX}"
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
     try:
-        descriptor = os.open(temporary, flags, PRIVATE)
+        descriptor = os.open(temporary, flags, PRIVATE_MODE)
         try:
             if os.write(descriptor, content) < len(content):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -56,7 +56,7 @@ def write_volatile(path: str, content: bytes) -> None:
 def create(path: Path, content: bytes) -> None:
     """Create a private file durably; raise `StoreError` if it already exists."""
     try:
-        _replace(path, content, PRIVATE, move_new)
+        _replace(path, content, PRIVATE_MODE, rename_no_replace)
     except FileExistsError as error:
         problem = f"cannot write {path}: it already exists"
         raise StoreError(f"{problem}; remove it, or choose another name") from error
@@ -84,7 +84,7 @@ def read(path: Path, *, at_most: int) -> bytes | None:
     return content
 
 
-def glance(path: str) -> str:
+def read_small(path: str) -> str:
     """Read a small file in /proc, /sys or a tmpfs; return "" on any error.
 
     This takes a third of the time of `Path.read_text`; devices poll dozens of files.
@@ -95,7 +95,7 @@ def glance(path: str) -> str:
         return ""
     content = b""
     try:
-        while chunk := os.read(descriptor, KERNELS_AT_ONCE):
+        while chunk := os.read(descriptor, READ_CHUNK_BYTES):
             content += chunk
     except OSError:  # the file belonged to a process that has exited
         return ""
@@ -109,12 +109,14 @@ def check_format(folder: Path, supported: int, program: str) -> None:
 
     A release that changes the format first writes the new number to the folder.
     """
-    stored = (read(folder / FORMAT, at_most=FORMAT_MAX) or b"").strip()
+    stored = (read(folder / FORMAT_FILE, at_most=FORMAT_MAX) or b"").strip()
     if stored.isdigit() and int(stored) > supported:
-        raise too_new(folder, stored.decode(), supported, program)
+        raise newer_format_error(folder, stored.decode(), supported, program)
 
 
-def too_new(path: Path | str, found: str, reads: object, program: str) -> StoreError:
+def newer_format_error(
+    path: Path | str, found: str, reads: object, program: str
+) -> StoreError:
     """Return the error for state that a newer release wrote."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before it"
@@ -132,19 +134,19 @@ def remove(path: Path) -> None:
         raise StoreError(f"cannot remove {path}: {error.strerror}") from error
 
 
-def sweep(folder: Path) -> None:
+def remove_temporary(folder: Path) -> None:
     """Delete the temporary files of interrupted writes; call before writing there.
 
     Raises `StoreError`. A missing folder is ignored.
     """
     try:
-        for path in folder.glob(f".*{TEMPORARY}"):
+        for path in folder.glob(f".*{TEMPORARY_SUFFIX}"):
             path.unlink(missing_ok=True)
     except OSError as error:
         raise StoreError(f"cannot clean {folder}: {error.strerror}") from error
 
 
-def make_folder(folder: Path, *, mode: int = PRIVATE_FOLDER) -> None:
+def make_folder(folder: Path, *, mode: int = PRIVATE_FOLDER_MODE) -> None:
     """Create ``folder`` and its parents durably; leave an existing one unchanged.
 
     For a dangling symlink the target is created: systemd leaves such a link when a
@@ -168,7 +170,7 @@ def sync_folder(folder: Path) -> None:
         os.close(descriptor)
 
 
-def move_new(
+def rename_no_replace(
     temporary: Path, path: Path, link: Callable[[Path, Path], None] = os.link
 ) -> None:
     """Rename ``temporary`` to ``path``; raise `FileExistsError` if that exists."""
@@ -177,7 +179,7 @@ def move_new(
     except FileExistsError:
         raise
     except OSError:  # FAT has no hard links: reserve the name first, then replace it
-        os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE))
+        os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE_MODE))
         try:
             temporary.replace(path)
         except BaseException:
@@ -195,9 +197,9 @@ def _replace(
 ) -> None:
     # Not `tempfile`: importing it costs 10 ms and a megabyte.
     random = os.urandom(RANDOM_BYTES).hex()
-    temporary = path.with_name(f".{path.name}.{random}{TEMPORARY}")
+    temporary = path.with_name(f".{path.name}.{random}{TEMPORARY_SUFFIX}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    descriptor = os.open(temporary, flags, PRIVATE)
+    descriptor = os.open(temporary, flags, PRIVATE_MODE)
     try:
         with os.fdopen(descriptor, "wb") as file:
             os.fchmod(file.fileno(), mode)

@@ -14,7 +14,7 @@ def normalize(path: str) -> str:
     return posixpath.normpath(f"/{path.lstrip('/')}")
 
 
-def uncovered(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
+def unmounted_paths(workload: Workload, declared: Iterable[str]) -> tuple[str, ...]:
     """Return the image's `VOLUME` paths that the workload mounts nothing on.
 
     The device creates a volume for each. Only a volume or tmpfs on exactly the same

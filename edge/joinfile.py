@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 from edge import documents, envelope, names, sealing
 from edge.documents import Voucher
 from edge.errors import ConfigError, WireError
-from edge.legible import counted, misread
+from edge.text_utils import explain_toml_error, pluralise
 
 JOIN_MAX = 64 * 1024  # bytes; the largest voucher, in base64, and the rest
 HUBS_MAX = 16  # as many as a trust document may name
@@ -52,7 +52,7 @@ def parse(text: str) -> JoinFile:
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise _unusable(f"it is damaged ({misread(text, error)})") from error
+        raise _unusable(f"it is damaged ({explain_toml_error(text, error)})") from error
     except RecursionError as error:
         raise _unusable(f"it is damaged ({error})") from error
     unexpected = sorted(table.keys() ^ FIELDS)
@@ -81,7 +81,7 @@ def render(join: JoinFile) -> str:
     floors = ", ".join(f'"{key}" = {low}' for key, low in sorted(join.floors.items()))
     lines = (
         "# Anyone with this file can add devices to the fleet. Keep it secret.",
-        f"# Site {terms.site}, {counted(terms.uses, 'device')}, until {closes} UTC.",
+        f"# Site {terms.site}, {pluralise(terms.uses, 'device')}, until {closes} UTC.",
         f'fleet = "{join.fleet}"',
         f'root = "{join.root}"',
         f"hubs = [{hubs}]",

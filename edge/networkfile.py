@@ -14,21 +14,21 @@ from typing import Any
 
 from edge import names
 from edge.errors import ConfigError
-from edge.legible import misread
+from edge.text_utils import explain_toml_error
 
 FILE_MAX = 16 * 1024
 """Bytes; a file with every field set has less than two thousand."""
 LIST_MAX = 16
-HOST = re.compile(r"(?=.{1,253}$)[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
-REGISTRY = re.compile(
+HOST_PATTERN = re.compile(r"(?=.{1,253}$)[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
+REGISTRY_PATTERN = re.compile(
     r"(?=.{1,255}$)([A-Za-z0-9.-]+|\[[0-9a-f:]+\](?=:))(:(?P<port>[0-9]{1,5}))?"
 )
 PORT_MAX = 65535
-INTERFACE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,14}")
+INTERFACE_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,14}")
 """A Linux interface name (IFNAMSIZ), without networkd's wildcards."""
-PREFIX = re.compile(r"[^/]+/[0-9]{1,3}")
+CIDR_PATTERN = re.compile(r"[^/]+/[0-9]{1,3}")
 """An address with a prefix length; networkd does not accept netmasks."""
-SCOPE = "%"
+IPV6_ZONE_SEPARATOR = "%"
 """Precedes the interface in an address such as ``fe80::1%eth0``.
 
 Python accepts anything after it, even line breaks, and these values are written into
@@ -36,7 +36,7 @@ other files.
 """
 SSID_MAX = 32
 """Maximum length of a Wi-Fi network name, in bytes (IEEE 802.11)."""
-PASSWORD = re.compile(r"[ -~]{8,63}")
+WPA2_PASSPHRASE = re.compile(r"[ -~]{8,63}")
 """A valid WPA2 passphrase (IEEE 802.11, annex J.4)."""
 
 
@@ -84,7 +84,9 @@ def parse(text: str) -> NetworkFile:
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise _unusable("file", f"damaged ({misread(text, error)})") from error
+        raise _unusable(
+            "file", f"damaged ({explain_toml_error(text, error)})"
+        ) from error
     except RecursionError as error:
         raise _unusable("file", f"damaged ({error})") from error
     _reject_unknown(
@@ -127,7 +129,7 @@ def _ethernet(value: object) -> Ethernet:
 
 
 def _interface(value: object) -> str:
-    if value == "" or (isinstance(value, str) and INTERFACE.fullmatch(value)):
+    if value == "" or (isinstance(value, str) and INTERFACE_PATTERN.fullmatch(value)):
         return value
     raise _unusable("ethernet.interface", f"{value!r}; write an interface name: eth0")
 
@@ -144,7 +146,7 @@ def _wifi(table: Mapping[str, Any]) -> Wifi:
     is_text = isinstance(ssid, str) and ssid.isprintable()
     if not is_text or not 0 < len(str(ssid).encode()) <= SSID_MAX:
         raise _unusable("wifi.ssid", f"{ssid!r}; it must have 1 to {SSID_MAX} bytes")
-    is_passphrase = isinstance(password, str) and PASSWORD.fullmatch(password)
+    is_passphrase = isinstance(password, str) and WPA2_PASSPHRASE.fullmatch(password)
     if password != "" and not is_passphrase:
         raise _unusable("wifi.password", "it must have 8 to 63 ASCII characters")
     return Wifi(ssid=str(ssid), password=str(password))
@@ -169,12 +171,12 @@ def _list(
 
 def _is_server(value: object) -> bool:
     return isinstance(value, str) and (
-        HOST.fullmatch(value) is not None or _is_address(value)
+        HOST_PATTERN.fullmatch(value) is not None or _is_address(value)
     )
 
 
 def _is_registry(value: object) -> bool:
-    match = REGISTRY.fullmatch(value) if isinstance(value, str) else None
+    match = REGISTRY_PATTERN.fullmatch(value) if isinstance(value, str) else None
     return match is not None and 0 < int(match["port"] or 1) <= PORT_MAX
 
 
@@ -183,7 +185,7 @@ def _is_address(value: object) -> bool:
 
 
 def _is_cidr(value: object) -> bool:
-    has_prefix = isinstance(value, str) and PREFIX.fullmatch(value) is not None
+    has_prefix = isinstance(value, str) and CIDR_PATTERN.fullmatch(value) is not None
     return has_prefix and _is_parsable(ip_interface, str(value))
 
 
@@ -192,7 +194,7 @@ def _is_parsable(read: Callable[[str], object], value: str) -> bool:
         read(value)
     except ValueError:
         return False
-    return SCOPE not in value
+    return IPV6_ZONE_SEPARATOR not in value
 
 
 def _table(value: object, key: str) -> Mapping[str, Any]:

@@ -26,7 +26,7 @@ def seal(text: str, readers: Iterable[str]) -> SealedText | None:
     )
 
 
-def read(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
+def unseal(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
     """Decrypt sealed text; ``public`` is the reader's sealing key.
 
     Raises `TrustError` if the text was not sealed to this key, or is damaged.

@@ -16,7 +16,7 @@ from edge.errors import TrustError
 from edge.names import KEY_SPELLING
 
 SEED_BYTES = 32
-KEY_TEXT = re.compile(KEY_SPELLING)
+KEY_PATTERN = re.compile(KEY_SPELLING)
 _FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _TO_URL_SAFE = bytes.maketrans(b"+/", b"-_")
 _ANY_SCALAR = bytes(range(SEED_BYTES))
@@ -150,7 +150,7 @@ def exchange_of(public: str) -> str:
 
 def is_key(text: str) -> bool:
     """Return whether ``text`` is a 32-byte public key in canonical base64url."""
-    return KEY_TEXT.fullmatch(text) is not None
+    return KEY_PATTERN.fullmatch(text) is not None
 
 
 def can_seal(public: str) -> bool:

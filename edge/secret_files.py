@@ -2,7 +2,7 @@
 
 from edge.model import Workload
 
-FEATURE = "secret-files"
+SECRET_FILES_FEATURE = "secret-files"
 """Reported by devices that mount secret files one by one, honour `READABLE_PREFIX`, and
 set secret variables in images without a shell."""
 READABLE_PREFIX = "readable-"
@@ -26,7 +26,7 @@ def readable_paths(workload: Workload) -> frozenset[str]:
     )
 
 
-def needs_feature(workload: Workload) -> tuple[str, ...]:
+def paths_needing_feature(workload: Workload) -> tuple[str, ...]:
     """Return the secret files that cannot work if their whole folder is mounted.
 
     Devices without `SECRET_FILES_FEATURE` always mount the folder, and so do virtual

@@ -14,18 +14,18 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.errors import ConfigError
-from edge.legible import decoded, misread, nearest
+from edge.text_utils import closest_match, decode_text, explain_toml_error
 
 FILE_MAX = 64 * 1024  # bytes
 PORT_MAX = 65535
-NEAR = 0.5
+TYPO_SIMILARITY = 0.5
 """The similarity, from 0 to 1, at which a name counts as a misspelling of another."""
 
-Check = Callable[[str, object, str], object]
+SettingValidator = Callable[[str, object, str], object]
 
 
 @dataclass(frozen=True, slots=True)
-class Reader:
+class SettingsReader:
     """Reads and validates the settings of one program.
 
     ``check`` takes a name, a value and its source. It returns the value to use, or
@@ -34,19 +34,21 @@ class Reader:
 
     prefix: str
     names: tuple[str, ...]
-    check: Check
+    check: SettingValidator
 
-    def written(self, path: object, content: bytes) -> dict[str, Any]:
+    def read_file(self, path: object, content: bytes) -> dict[str, Any]:
         """Return the settings in a file's content; ``path`` is used in errors."""
         text = ""
         try:
-            text = decoded(content)
+            text = decode_text(content)
             table = tomllib.loads(text)
         except ValueError as error:
-            raise ConfigError(f"cannot use {path}: {misread(text, error)}") from error
+            raise ConfigError(
+                f"cannot use {path}: {explain_toml_error(text, error)}"
+            ) from error
         return self._validate(table, str(path))
 
-    def given(
+    def read_overrides(
         self, environment: Mapping[str, str], flags: Mapping[str, object]
     ) -> dict[str, Any]:
         """Return the settings from variables and flags; a None flag is unset."""
@@ -66,7 +68,7 @@ class Reader:
             raise ConfigError(problem)
         return {key: self.check(key, value, source) for key, value in table.items()}
 
-    def strays(self, environment: Mapping[str, str]) -> tuple[str, ...]:
+    def unknown_variables(self, environment: Mapping[str, str]) -> tuple[str, ...]:
         """Return a message for each variable that has the prefix but is no setting."""
         known = sorted(name.upper() for name in self.names)
         names = sorted(name for name in environment if name.startswith(self.prefix))
@@ -78,7 +80,7 @@ class Reader:
         )
 
 
-def changed(text: str, values: Mapping[str, str]) -> str:
+def update_text(text: str, values: Mapping[str, str]) -> str:
     """Return a settings file with these values set and all other lines unchanged."""
     keys = "|".join(map(re.escape, values))
     unchanged = [
@@ -90,11 +92,11 @@ def changed(text: str, values: Mapping[str, str]) -> str:
     return "".join(f"{line}\n" for line in (*unchanged, *lines))
 
 
-def bad(key: str, value: object, source: str, reason: str) -> ConfigError:
+def invalid_setting(key: str, value: object, source: str, reason: str) -> ConfigError:
     return ConfigError(f"cannot use {key} = {value!r} in {source}: {reason}")
 
 
-def number(value: object) -> float:
+def parse_number(value: object) -> float:
     """Parse a finite, non-negative number; return -1.0 for anything else."""
     try:
         parsed = float(str(value))
@@ -104,7 +106,7 @@ def number(value: object) -> float:
 
 
 def _unknown_variable_message(prefix: str, suffix: str, known: list[str]) -> str:
-    suggestion = nearest(suffix.upper(), known, NEAR)
+    suggestion = closest_match(suffix.upper(), known, TYPO_SIMILARITY)
     problem = f"cannot use the variable {prefix}{suffix}: no such setting"
     if suggestion:
         return f"{problem}; did you mean {prefix}{suggestion}? If not, unset it"

@@ -16,31 +16,31 @@ from typing import TYPE_CHECKING, Any
 from edge.errors import ConfigError, EdgeError
 from hub import settings
 from hub.settings import FILE, Settings
-from hub.usage import FLAGS, parser
+from hub.usage import SETTING_FLAGS, parser
 
 if TYPE_CHECKING:
-    from hub.store.database import Store
+    from hub.store.database import Database
 
-FAILURE, NOT_FOUND = 1, 3
+EXIT_FAILURE, EXIT_NOT_FOUND = 1, 3
 CODE_BYTES = 15  # 120 bits, too many to guess
-ROOT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
-PRIVATE = 0o077  # new files are readable by their owner only
+ROOT_FINGERPRINT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
+PRIVATE_UMASK = 0o077  # new files are readable by their owner only
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
-    os.umask(PRIVATE)
+    os.umask(PRIVATE_UMASK)
     try:
-        _check_unknown_variables(settings.READER.strays(os.environ), options)
-        flags = {name: getattr(options, name, None) for name in FLAGS}
+        _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
+        flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
         for error in _flatten(errors):
             print(f"edge-hub: {error}", file=sys.stderr)
-        code = FAILURE
+        code = EXIT_FAILURE
     except* KeyboardInterrupt:
-        code = FAILURE
+        code = EXIT_FAILURE
     sys.exit(code)
 
 
@@ -60,7 +60,7 @@ def _check_unknown_variables(
 def _init(options: argparse.Namespace, config: Settings) -> int:
     """Create a hub in a folder that is empty or holds an unfinished one."""
     config, info = _create_hub(config, _parse_root_fingerprint(options.root))
-    start = settings.command("run", config.state)
+    start = settings.command_line("run", config.state)
     print(f"created a hub in {config.state}; start it with `{start}`", file=sys.stderr)
     _print_info(options, config, info)
     return 0
@@ -71,24 +71,26 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
     from edge import files
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store import backup, opening
-    from hub.store.opening import DATABASE
-    from hub.store.records import Batch
+    from hub.store import backup, connect
+    from hub.store.connect import SQLITE_FILE
+    from hub.store.records import WriteBatch
     from netmesh import addresses, netlink
 
-    local = addresses.reachable(netlink.machine())
+    local = addresses.ranked_addresses(netlink.read_network_state())
     config = _with_url(config, local)
-    identity.prepare(config.state, config.names(local), time.time())
-    files.remove(config.state / DATABASE)
+    identity.prepare(config.state, config.certificate_names(local), time.time())
+    files.remove(config.state / SQLITE_FILE)
     code = "" if root else secrets.token_urlsafe(CODE_BYTES)
-    with closing(opening.store(config)) as store:
-        opening.check_free(store.engine.name, store.meta(), "")
+    with closing(connect.open_database(config)) as store:
+        connect.check_replaceable(store.engine.name, store.meta(), "")
         key = identity.new_key()
-        owner = {opening.OWNER: key.public} if config.database else {}
-        files.write(config.state / FILE, settings.render(config).encode())
-        store.commit(Batch(meta={adoption.ROOT: root, adoption.CODE: code, **owner}))
+        owner = {connect.OWNER_KEY: key.public} if config.database else {}
+        files.write(config.state / FILE, settings.render_toml(config).encode())
+        store.commit(
+            WriteBatch(meta={adoption.ROOT_KEY: root, adoption.CODE_KEY: code, **owner})
+        )
     hub_keys = identity.finish(config.state, key)
-    backup.hand_over(config.state)
+    backup.chown_to_owner(config.state)
     return config, _hub_info(config, identity.fingerprint(hub_keys), code)
 
 
@@ -97,7 +99,7 @@ def _install(options: argparse.Namespace, config: Settings) -> int:
     from hub import install
 
     install.install(_install_setup(options, config))
-    flags = {name: getattr(options, name) for name in FLAGS}
+    flags = {name: getattr(options, name) for name in SETTING_FLAGS}
     reloaded = settings.load(os.environ, flags)  # includes a new hub's settings
     return 0 if options.dry_run else _status(options, reloaded)
 
@@ -110,14 +112,14 @@ def _uninstall(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _install_setup(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN401 - late
-    from hub.install import Setup
+    from hub.install import InstallOptions
 
-    return Setup(
+    return InstallOptions(
         settings=config,
-        begin=lambda: _create_hub(config, ""),
-        is_dry=options.dry_run,
-        is_sure=options.yes,
-        is_json=options.o == "json",
+        initialise=lambda: _create_hub(config, ""),
+        dry_run=options.dry_run,
+        assume_yes=options.yes,
+        as_json=options.o == "json",
     )
 
 
@@ -134,7 +136,7 @@ def _run(_options: argparse.Namespace, config: Settings) -> int:
 def _status(options: argparse.Namespace, config: Settings) -> int:
     from hub.intake import adoption
     from hub.keys import identity
-    from hub.store.state import FLEET
+    from hub.store.state import FLEET_KEY
 
     if not identity.exists(config.state):
         return _report_missing_hub(config)
@@ -142,7 +144,7 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
         meta = store.meta()
     hub_keys = identity.load(config.state)
     info = _hub_info(
-        config, identity.fingerprint(hub_keys), meta.get(adoption.CODE, "")
+        config, identity.fingerprint(hub_keys), meta.get(adoption.CODE_KEY, "")
     )
     _print_info(
         options,
@@ -150,7 +152,7 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
         {
             **info,
             "key": hub_keys.key.public,
-            "fleet": meta.get(FLEET, ""),
+            "fleet": meta.get(FLEET_KEY, ""),
             "database": store.engine.name,
             "running": _is_running(config),
             **({"hubs": _list_hubs(options, config, meta)} if config.database else {}),
@@ -165,14 +167,14 @@ def _list_hubs(
     """Return the leader and the followers in the chosen output format."""
     import msgspec
 
-    from hub.leadership import seats
-    from hub.store import opening
+    from hub.leader_election import roles
+    from hub.store import connect
 
-    with closing(opening.server(config, writes=False)) as postgres:
-        rows = seats.rows(postgres.seats(), meta)
+    with closing(connect.connect_postgres(config, writes=False)) as postgres:
+        rows = roles.hub_rows(postgres.hub_sessions(), meta)
     if options.o == "json":
         return msgspec.to_builtins(rows)
-    lines = (f"{each.told} since {time.ctime(each.since)}" for each in rows)
+    lines = (f"{each.summary} since {time.ctime(each.since)}" for each in rows)
     return f"\n{'':13}".join(lines) or "none running"
 
 
@@ -185,13 +187,13 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
         return _report_missing_hub(config)
     with _open_database(config) as store:
         hub_keys = identity.load(config.state)
-        address = settings.place_of(config.broker_url)
+        address = settings.parse_broker_url(config.broker_url)
         hosts = tuple(options.host or (address.host,))
-        request = export.Export(
+        request = export.ExportRequest(
             folder=options.folder, hosts=hosts, port=address.port, product=options.kind
         )
-        contents = export.broker(hub_keys, store, request, time.time())
-    print(export.write(options.folder, contents), file=sys.stderr)
+        contents = export.build_files(hub_keys, store, request, time.time())
+    print(export.write_files(options.folder, contents), file=sys.stderr)
     if product := export.UNTESTED.get(options.kind):
         problem = f"this configuration has not been tested against {product}"
         remedy = "check it with `edgectl doctor --broker`"
@@ -201,36 +203,36 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
 
 def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     """Send a test alert to every receiver; works while the hub is running."""
-    from hub.alerts.telling import delivery, ways
+    from hub.alerts.notifications import delivery, receivers
     from hub.keys import identity
-    from hub.store.state import FLEET
+    from hub.store.state import FLEET_KEY
 
     if not identity.exists(config.state):
         return _report_missing_hub(config)
     with _open_database(config) as store:
-        fleet = store.meta().get(FLEET, "")
-    problems = delivery.rehearse(config.state, fleet, time.time())
+        fleet = store.meta().get(FLEET_KEY, "")
+    problems = delivery.send_test_alert(config.state, fleet, time.time())
     if options.o == "json":
         print(json.dumps(problems))
     for name, problem in problems.items() if options.o != "json" else ():
         print(f"{name:20} {problem or 'delivered'}")
     if not problems:
         print(
-            f"no receivers are configured in {config.state / ways.FILE}",
+            f"no receivers are configured in {config.state / receivers.FILE}",
             file=sys.stderr,
         )
-    return FAILURE if any(problems.values()) else 0
+    return EXIT_FAILURE if any(problems.values()) else 0
 
 
 def _backup(options: argparse.Namespace, config: Settings) -> int:
     """Back up the database, keys and settings; works while the hub is running."""
     from hub.keys import identity
     from hub.store import backup
-    from hub.store.opening import DATABASE
+    from hub.store.connect import SQLITE_FILE
 
     if not identity.exists(config.state):
         return _report_missing_hub(config)
-    backup.write(config.state / DATABASE, options.file, config.database)
+    backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
     advice = "keep it secret: it contains the hub's private keys"
     print(f"wrote {options.file}; {advice}", file=sys.stderr)
     return 0
@@ -239,17 +241,17 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
 def _restore(options: argparse.Namespace, config: Settings) -> int:
     """Restore a hub from a backup; flags override the backed-up settings."""
     from hub.store import backup
-    from hub.store.opening import DATABASE
+    from hub.store.connect import SQLITE_FILE
 
-    contents = backup.read(options.file)
-    flags = {name: getattr(options, name) for name in FLAGS if name != "state"}
+    contents = backup.read_files(options.file)
+    flags = {name: getattr(options, name) for name in SETTING_FLAGS if name != "state"}
     overrides = {"state": config.state, **flags}
     config = settings.load(os.environ, overrides, contents.get(FILE, b""))
     if any(flags.values()):
-        contents[FILE] = settings.render(config).encode()
-    revoked = backup.restore(
+        contents[FILE] = settings.render_toml(config).encode()
+    revoked = backup.restore_backup(
         options.file,
-        config.state / DATABASE,
+        config.state / SQLITE_FILE,
         contents,
         config.database,
         revoke_at=None if options.keep_access else time.time(),
@@ -261,7 +263,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
         message += "; a fleet already in its database was left unchanged"
-    start = settings.command("run", config.state)
+    start = settings.command_line("run", config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
     return 0
 
@@ -270,22 +272,24 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
     """Copy all data to another database and point ``hub.toml`` at it."""
     from hub import daemon
     from hub.keys import identity
-    from hub.store import backup, moving
+    from hub.store import backup, move_database
 
     if not identity.exists(config.state):
         return _report_missing_hub(config)
-    target = settings.database(options.target, "the command line")
+    target = settings.parse_database_url(options.target, "the command line")
     message = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
     if target == config.database:
         print(f"{message} already", file=sys.stderr)
         return 0
     if _is_running(config):
         raise ConfigError("cannot move the database of a running hub: stop it first")
-    with daemon.locked(config.state):
+    with daemon.lock_state_folder(config.state):
         try:
-            old = moving.move(config, target, identity.load(config.state).key.public)
+            old = move_database.move_data(
+                config, target, identity.load(config.state).key.public
+            )
         finally:
-            backup.hand_over(config.state)
+            backup.chown_to_owner(config.state)
     print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
     return 0
 
@@ -299,8 +303,8 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
     if not identity.exists(config.state):
         return _report_missing_hub(config)
     now = time.time()
-    ends_at = certificate.take(config.state, options.chain, options.key, now)
-    backup.hand_over(config.state)
+    ends_at = certificate.install(config.state, options.chain, options.key, now)
+    backup.chown_to_owner(config.state)
     days = f"valid for {(ends_at - now) / settings.DAY:.0f} days"
     where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / FILE}"
     print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
@@ -312,20 +316,20 @@ def _pass_on(options: argparse.Namespace, config: Settings) -> int:
     from hub import daemon
 
     print(f"forwarding connections to {options.address}", file=sys.stderr)
-    asyncio.run(daemon.pass_on(config, options.address))
+    asyncio.run(daemon.forward_connections(config, options.address))
     return 0
 
 
 @contextmanager
-def _open_database(config: Settings) -> Iterator["Store"]:
+def _open_database(config: Settings) -> Iterator["Database"]:
     """Open the hub's database, even if read-only; reject another hub's database."""
-    from hub.store import opening
+    from hub.store import connect
 
-    with closing(opening.store(config, writes=False)) as store:
+    with closing(connect.open_database(config, writes=False)) as store:
         if config.database:
-            from hub.leadership import candidate
+            from hub.leader_election import candidate
 
-            candidate.check_own(store, config)
+            candidate.check_database_owner(store, config)
         yield store
 
 
@@ -333,7 +337,7 @@ def _is_running(config: Settings) -> bool:
     from hub import daemon
 
     try:
-        with daemon.locked(config.state):
+        with daemon.lock_state_folder(config.state):
             return False
     except ConfigError:
         return True
@@ -347,17 +351,21 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
 
     if config.url:
         return config
-    api = config.api
-    name = hostname.find(local) if local and api.host in settings.EVERYWHERE else ""
-    host = name or next(iter(config.listens(local)), settings.LOOPBACK[0])
-    return replace(config, url=f"https://{settings.bracketed(host)}:{api.port}")
+    api = config.api_address
+    name = (
+        hostname.find_dns_name(local)
+        if local and api.host in settings.WILDCARD_HOSTS
+        else ""
+    )
+    host = name or next(iter(config.listen_addresses(local)), settings.LOOPBACK[0])
+    return replace(config, url=f"https://{settings.url_host(host)}:{api.port}")
 
 
 def _parse_root_fingerprint(text: str | None) -> str:
     """Return the normalised fingerprint of a root key set, or "" if none is given."""
     if text is None:
         return ""
-    match = ROOT.fullmatch(text.strip().lower())
+    match = ROOT_FINGERPRINT.fullmatch(text.strip().lower())
     if match is None:
         problem = f"cannot use --root {text!r}: expected sha256: and 64 hex digits"
         raise ConfigError(f"{problem}; `edgectl fleet init` prints it")
@@ -395,10 +403,10 @@ def _print_info(
 
 
 def _report_missing_hub(config: Settings) -> int:
-    init_command = settings.command("init", config.state)
+    init_command = settings.command_line("init", config.state)
     problem = f"cannot find a hub in {config.state}; run `{init_command}`"
     print(f"edge-hub: {problem}", file=sys.stderr)
-    return NOT_FOUND
+    return EXIT_NOT_FOUND
 
 
 def _flatten(errors: BaseExceptionGroup[EdgeError]) -> list[EdgeError]:

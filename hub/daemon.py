@@ -29,151 +29,157 @@ from edge import __version__
 from edge.errors import ConfigError, EdgeError
 from edge.names import FleetName
 from edge.trust import hubkeys
-from edge.trust.judge import AHEAD_MAX
+from edge.trust.judge import CLOCK_SKEW_MAX
 from hub.alerts import loop as alerts
 from hub.api import packages, server
-from hub.api.connections import passing
-from hub.api.routes import Api, Word
-from hub.broker import child
-from hub.broker.link import Link
-from hub.dashboard.front import Front
+from hub.api.connections import forwarding
+from hub.api.routes import Api, ApiInfo
+from hub.broker import child_process
+from hub.broker.hub_client import HubMqttClient
+from hub.dashboard.service import DashboardService
 from hub.intake import adoption
-from hub.intake.writer import Desk
+from hub.intake.writer import StateWriter
 from hub.keys import identity
-from hub.leadership.candidate import Candidate, Mandate
-from hub.placement.doors import Meeting
-from hub.relay import loop as relay
-from hub.settings import EVERYWHERE, Settings, command
-from hub.store import opening
-from hub.store.database import Store
-from hub.store.records import Batch
-from hub.store.state import State
-from hub.store.thread import Archive
-from hub.telemetry import keeping
+from hub.leader_election.candidate import LeaderCandidate, Leadership
+from hub.placement.gateways import RelayAddress
+from hub.relay import supervisor as relay
+from hub.settings import WILDCARD_HOSTS, Settings, command_line
+from hub.store import connect
+from hub.store.database import Database
+from hub.store.database_thread import DatabaseThread
+from hub.store.records import WriteBatch
+from hub.store.state import HubState
+from hub.telemetry import storage
 from netmesh import addresses, netlink
 from netmesh.mdns import discovery
-from netmesh.mdns.discovery import Announcement
+from netmesh.mdns.discovery import HubAnnouncement
 
-LOCK = "hub.lock"
-FILES_MAX = 65_536
+LOCK_FILE = "hub.lock"
+MAX_OPEN_FILES = 65_536
 """Same limit as in the systemd unit.
 
 A shell's default of 1,024 could be used up by the connections of one address
 (`hub.fleet.rate_limits.ConnectionLimits`).
 """
-GARBAGE_AFTER = 10_000
+GC_THRESHOLD = 10_000
 """In objects. At Python's default of 700, one decision scans a large fleet repeatedly.
 """
-FLUSH_EVERY = 1.0
+FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
-DECIDE_EVERY = 60.0
+DECIDE_INTERVAL = 60.0
 """Seconds between scheduling decisions when nothing has changed."""
-DECIDE_AFTER = 0.1
+MIN_DECIDE_DELAY = 0.1
 """Minimum seconds between a decision and the next one that a rollout requests."""
-WAIT_LOOK = 1.0
+RECOVERY_POLL_INTERVAL = 1.0
 """Seconds between checks whether a restored hub may resume signing."""
-REST = 2.0
+DECIDE_PAUSE_FACTOR = 2.0
 """The pause after a background decision, as a multiple of the time it took."""
-UPKEEP_EVERY = 24 * 3600.0
-AGAIN_AFTER = 1.0
+UPKEEP_INTERVAL = 24 * 3600.0
+RETRY_DELAY = 1.0
 DAY = 24 * 3600.0
 
 
-def say(text: str) -> None:
+def log(text: str) -> None:
     """Write a line to stderr, which systemd sends to the journal."""
     print(text, file=sys.stderr, flush=True)  # noqa: T201 - the journal reads it
 
 
 async def run(settings: Settings) -> None:
     """Run the hub until SIGTERM or SIGINT; raise `ConfigError` if it cannot start."""
-    child.raise_descriptors(os.getpid(), FILES_MAX)
-    with locked(settings.state):
+    child_process.raise_open_file_limit(os.getpid(), MAX_OPEN_FILES)
+    with lock_state_folder(settings.state):
         stop = _stop_signal()
         run_hub = partial(_run_hub, settings, stop)
         while await (
-            Candidate(
-                chosen=settings, lead=run_hub, check=check_clock, stop=stop, say=say
+            LeaderCandidate(
+                config=settings, lead=run_hub, check=check_clock, stop=stop, log=log
             ).run()
             if settings.database
             else run_hub(None)
         ):
-            say("restarting with the keys of the hub that this one replaces")
+            log("restarting with the keys of the hub that this one replaces")
 
 
 async def _run_hub(
-    settings: Settings, stop: asyncio.Event, leadership: Mandate | None
+    settings: Settings, stop: asyncio.Event, leadership: Leadership | None
 ) -> bool:
     """Run the hub until it stops; return whether to restart with a lost hub's keys."""
     # Open the database first: if a newer release wrote it, nothing may be written.
-    store = leadership.store if leadership else opening.store(settings)
-    async with Archive(store) as database:
-        take_keys(store, settings.state)
+    store = leadership.store if leadership else connect.open_database(settings)
+    async with DatabaseThread(store) as database:
+        install_restored_keys(store, settings.state)
         hub_keys = identity.load(settings.state)
-        if store.meta().get(opening.STANDING):
-            opening.check_own(store.engine.name, store.meta(), hub_keys.key.public)
-        local = addresses.reachable(netlink.machine())
-        hub_keys = identity.with_server(hub_keys, settings.names(local), time.time())
+        if store.meta().get(connect.USAGE_KEY):
+            connect.check_owner(store.engine.name, store.meta(), hub_keys.key.public)
+        local = addresses.ranked_addresses(netlink.read_network_state())
+        hub_keys = identity.renew_server_certificate(
+            hub_keys, settings.certificate_names(local), time.time()
+        )
         lifetime = settings.certificate_days * DAY
-        writer = Desk(hub_keys, database, time.time, lifetime)
+        writer = StateWriter(hub_keys, database, time.time, lifetime)
         is_preloaded = leadership and leadership.state.hub == hub_keys.key.public
         await writer.open(leadership.state if leadership and is_preloaded else None)
-        relay_at = settings.relay_at
+        relay_at = settings.relay_address
         writer.state.relay = (
-            Meeting(host=relay_at.host, port=relay_at.port) if relay_at else None
+            RelayAddress(host=relay_at.host, port=relay_at.port) if relay_at else None
         )
         check_clock(writer.state, time.time())
-        keeping.load(writer.history, settings.state, time.time(), say)
+        storage.load(writer.history, settings.state, time.time(), log)
         # Exclude long-lived objects from garbage collection, which delays every
         # response.
         gc.freeze()
-        gc.set_threshold(GARBAGE_AFTER)
+        gc.set_threshold(GC_THRESHOLD)
         await _serve(settings, writer, stop, leadership)
         await writer.flush()
         return writer.replaced.is_set()
 
 
-def take_keys(store: Store, folder: Path) -> None:
+def install_restored_keys(store: Database, folder: Path) -> None:
     """Install the lost hub's keys sent by an operator; erase them in the database."""
     meta = store.meta()
-    if not meta.get(adoption.KEYS):
+    if not meta.get(adoption.RESTORED_KEYS):
         return
-    identity.replace(folder, hubkeys.parse(meta[adoption.KEYS]), meta[adoption.CA])
-    owner = {opening.OWNER: identity.load(folder).key.public}
-    store.commit(Batch(meta={adoption.KEYS: "", adoption.CA: "", **owner}))
+    identity.import_keys(
+        folder, hubkeys.parse(meta[adoption.RESTORED_KEYS]), meta[adoption.RESTORED_CA]
+    )
+    owner = {connect.OWNER_KEY: identity.load(folder).key.public}
+    store.commit(
+        WriteBatch(meta={adoption.RESTORED_KEYS: "", adoption.RESTORED_CA: "", **owner})
+    )
 
 
-async def pass_on(settings: Settings, target: str) -> None:
+async def forward_connections(settings: Settings, target: str) -> None:
     """Forward connections to the hub's new machine until SIGTERM or SIGINT."""
-    child.raise_descriptors(os.getpid(), FILES_MAX)
-    listeners = [settings.api]
-    if settings.is_supervising:
-        listeners.append(settings.own_broker)
-    await passing.run(listeners, target, _stop_signal())
+    child_process.raise_open_file_limit(os.getpid(), MAX_OPEN_FILES)
+    listeners = [settings.api_address]
+    if settings.has_builtin_broker:
+        listeners.append(settings.builtin_broker)
+    await forwarding.run(listeners, target, _stop_signal())
 
 
 @contextmanager
-def locked(state: Path) -> Iterator[None]:
+def lock_state_folder(state: Path) -> Iterator[None]:
     """Lock the state folder; raise `ConfigError` if another hub holds the lock."""
     try:
-        with (state / LOCK).open("a") as file:
+        with (state / LOCK_FILE).open("a") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
     except BlockingIOError as error:
         problem = f"cannot run a hub from {state}: one is running already"
         raise ConfigError(problem) from error
     except FileNotFoundError as error:
-        init_command = command("init", state)
+        init_command = command_line("init", state)
         problem = f"cannot find a hub in {state}; run `{init_command}`"
         raise ConfigError(problem) from error
 
 
-def check_clock(state: State, now: float) -> None:
+def check_clock(state: HubState, now: float) -> None:
     """Refuse to start if the clock is behind the latest time the fleet has seen.
 
     With such a clock the broker rejects every client. One day is tolerated, because an
     operator's clock may be that far ahead.
     """
-    floor = state.ledger.floor - AHEAD_MAX
+    floor = state.ledger.floor - CLOCK_SKEW_MAX
     if now < floor:
         today, latest = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
         problem = (
@@ -183,32 +189,37 @@ def check_clock(state: State, now: float) -> None:
 
 
 async def _serve(
-    settings: Settings, writer: Desk, stop: asyncio.Event, leadership: Mandate | None
+    settings: Settings,
+    writer: StateWriter,
+    stop: asyncio.Event,
+    leadership: Leadership | None,
 ) -> None:
-    hub_info = Word(
+    hub_info = ApiInfo(
         url=settings.url,
         broker=settings.broker_url,
         version=__version__,
         dashboard=settings.dashboard,
-        packages=(settings.state / packages.FOLDER, packages.INSTALLED),
+        packages=(settings.state / packages.PACKAGES_FOLDER, packages.BUNDLED_FOLDER),
     )
     api = Api(writer, hub_info)
-    dashboard = Front(writer, api, hub_info)
+    dashboard = DashboardService(writer, api, hub_info)
     context = identity.server_context(writer.identity)
-    address, counters = settings.api, writer.backlog.counters
+    address, counters = settings.api_address, writer.backlog.counters
     listener = (
-        leadership.listening if leadership else server.bind(address.host, address.port)
+        leadership.listener if leadership else server.bind(address.host, address.port)
     )
     is_hub = leadership.is_hub if leadership else None
     async with server.serving(api.app, listener, context, counters, is_hub=is_hub):
-        say(f"serving {settings.url} from {settings.state}")
+        log(f"serving {settings.url} from {settings.state}")
         if not writer.state.is_adopted:
             fingerprint = identity.fingerprint(writer.identity)
-            fingerprint += f":{writer.code}" if writer.code else ""
+            fingerprint += f":{writer.adoption_code}" if writer.adoption_code else ""
             url = shlex.quote(settings.url)
-            say(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
-        link = Link(desk=writer, settings=settings, rng=SystemRandom(), say=say)
-        link.check = leadership.pulse.confirm if leadership else None
+            log(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
+        link = HubMqttClient(
+            writer=writer, settings=settings, rng=SystemRandom(), log=log
+        )
+        link.check = leadership.heartbeat.confirm_lock if leadership else None
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(coroutine)
@@ -217,12 +228,14 @@ async def _serve(
                     _decide_loop(writer),
                     _certificate_loop(writer, settings, context),
                     _announce_mdns(writer, settings),
-                    alerts.run(writer, settings.state, say),
-                    keeping.keep(writer.history, settings.state, time.time, say),
+                    alerts.run(writer, settings.state, log),
+                    storage.save_periodically(
+                        writer.history, settings.state, time.time, log
+                    ),
                     link.run(),
-                    dashboard.receive(settings, say),
-                    relay.run(writer, say),
-                    *([leadership.tell(writer)] if leadership else ()),
+                    dashboard.serve_shared(settings, log),
+                    relay.run(writer, log),
+                    *([leadership.track_hubs(writer)] if leadership else ()),
                 )
             ]
             await _wait_for_any(stop, writer.replaced)
@@ -248,19 +261,19 @@ async def _wait_for_any(*events: asyncio.Event) -> None:
             task.cancel()
 
 
-async def _flush_loop(writer: Desk) -> None:
+async def _flush_loop(writer: StateWriter) -> None:
     while True:
-        await asyncio.sleep(FLUSH_EVERY)
+        await asyncio.sleep(FLUSH_INTERVAL)
         await _try_step(writer.flush)
 
 
-async def _decide_loop(writer: Desk) -> None:
+async def _decide_loop(writer: StateWriter) -> None:
     """Decide on request and periodically, using at most a third of the time."""
     loop = asyncio.get_running_loop()
-    due = writer.agenda.to_decide
+    due = writer.queue.decision_due
     while True:
         try:
-            async with asyncio.timeout(patience(writer)):
+            async with asyncio.timeout(next_decision_delay(writer)):
                 await due.wait()
         except TimeoutError:
             pass
@@ -268,40 +281,46 @@ async def _decide_loop(writer: Desk) -> None:
         started = loop.time()
         if not await _try_step(writer.decide):
             due.set()
-        await asyncio.sleep((loop.time() - started) * REST)
+        await asyncio.sleep((loop.time() - started) * DECIDE_PAUSE_FACTOR)
 
 
-def patience(writer: Desk) -> float:
+def next_decision_delay(writer: StateWriter) -> float:
     """Return the seconds until the next periodic scheduling decision."""
-    if writer.state.recovery.is_asking:
-        return WAIT_LOOK
-    at = writer.state.decides_at
-    remaining = DECIDE_EVERY if at is None else at - writer.clock()
-    return min(max(remaining, DECIDE_AFTER), DECIDE_EVERY)
+    if writer.state.recovery.is_active:
+        return RECOVERY_POLL_INTERVAL
+    at = writer.state.next_decision_at
+    remaining = DECIDE_INTERVAL if at is None else at - writer.clock()
+    return min(max(remaining, MIN_DECIDE_DELAY), DECIDE_INTERVAL)
 
 
 async def _certificate_loop(
-    writer: Desk, settings: Settings, context: ssl.SSLContext
+    writer: StateWriter, settings: Settings, context: ssl.SSLContext
 ) -> None:
     """Daily, renew the server certificate if due and delete expired certificates.
 
     A host name that root signed is added at once, because devices will connect to it.
     """
-    due = writer.agenda.to_certify
+    due = writer.queue.certificate_due
     while True:
         with suppress(TimeoutError):
-            async with asyncio.timeout(UPKEEP_EVERY):
+            async with asyncio.timeout(UPKEEP_INTERVAL):
                 await due.wait()
         due.clear()
-        names = settings.names(addresses.reachable(netlink.machine()))
-        names += signed_names(writer.state)
-        writer.identity = identity.with_server(writer.identity, names, time.time())
-        identity.show(context, writer.identity)
-        writer.agenda.to_admit.set()
-        await _try_step(lambda: writer.archive.forget_certificates(time.time()))
+        names = settings.certificate_names(
+            addresses.ranked_addresses(netlink.read_network_state())
+        )
+        names += signed_host_names(writer.state)
+        writer.identity = identity.renew_server_certificate(
+            writer.identity, names, time.time()
+        )
+        identity.load_server_certificate(context, writer.identity)
+        writer.queue.access_due.set()
+        await _try_step(
+            lambda: writer.database.delete_expired_certificates(time.time())
+        )
 
 
-def signed_names(state: State) -> tuple[str, ...]:
+def signed_host_names(state: HubState) -> tuple[str, ...]:
     """Return this hub's host names and addresses from the trust document."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
     urls = [
@@ -310,17 +329,17 @@ def signed_names(state: State) -> tuple[str, ...]:
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))
 
 
-async def _announce_mdns(writer: Desk, settings: Settings) -> None:
+async def _announce_mdns(writer: StateWriter, settings: Settings) -> None:
     await writer.adopted.wait()
     if not settings.announce:
         return
-    api = settings.api
+    api = settings.api_address
     key = writer.identity.key.public.encode()
-    announcement = Announcement(
+    announcement = HubAnnouncement(
         fleet=FleetName(writer.state.ledger.fleet),
         instance=hashlib.sha256(key).hexdigest()[:8],
         port=api.port,
-        addresses=() if api.host in EVERYWHERE else (api.host,),
+        addresses=() if api.host in WILDCARD_HOSTS else (api.host,),
     )
     await discovery.advertise(announcement)
 
@@ -330,7 +349,7 @@ async def _try_step(step: Callable[[], Awaitable[None]]) -> bool:
     try:
         await step()
     except EdgeError as error:
-        say(str(error))
-        await asyncio.sleep(AGAIN_AFTER)
+        log(str(error))
+        await asyncio.sleep(RETRY_DELAY)
         return False
     return True

@@ -10,31 +10,35 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
-WITHIN = 3.0  # seconds that a silent name server may delay `edge-hub init`
-ASK = ("getent", "-s", "hosts:dns", "ahosts")
-RESOLVER = Path("/etc/resolv.conf")
-STUB = "127.0.0.53"
-LOCAL = (".local", ".localdomain")
+LOOKUP_TIMEOUT = 3.0  # seconds that a silent name server may delay `edge-hub init`
+LOOKUP_COMMAND = ("getent", "-s", "hosts:dns", "ahosts")
+RESOLV_CONF = Path("/etc/resolv.conf")
+SYSTEMD_RESOLVER = "127.0.0.53"
+LOCAL_SUFFIXES = (".local", ".localdomain")
 
 
-def find(addresses: Collection[str]) -> str:
+def find_dns_name(addresses: Collection[str]) -> str:
     """Return the DNS name that resolves to this machine's ``addresses``, or ""."""
     host = os.uname().nodename
     with suppress(OSError, subprocess.SubprocessError, ValueError):
         lookup = subprocess.run(
-            [*ASK, host], capture_output=True, text=True, timeout=WITHIN, check=True
+            [*LOOKUP_COMMAND, host],
+            capture_output=True,
+            text=True,
+            timeout=LOOKUP_TIMEOUT,
+            check=True,
         )
-        name = judge(lookup.stdout, addresses)
-        is_local = name == host.lower() and STUB in RESOLVER.read_text()
+        name = parse_getent(lookup.stdout, addresses)
+        is_local = name == host.lower() and SYSTEMD_RESOLVER in RESOLV_CONF.read_text()
         return "" if is_local else name
     return ""
 
 
-def judge(output: str, addresses: Collection[str]) -> str:
+def parse_getent(output: str, addresses: Collection[str]) -> str:
     """Return the name in getent's output if it resolves only to ``addresses``."""
     lines = [line.split() for line in output.splitlines()]
     resolved = {words[0] for words in lines if words}
     name = next((words[2] for words in lines if len(words) > 2), "")  # noqa: PLR2004
     name = name.rstrip(".").lower()
-    is_public = "." in name and not name.endswith(LOCAL)
+    is_public = "." in name and not name.endswith(LOCAL_SUFFIXES)
     return name if is_public and resolved and resolved <= set(addresses) else ""

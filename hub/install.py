@@ -13,103 +13,107 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.errors import ConfigError, Unreachable
-from edge.install import machine, packages, run, steps
-from edge.install.steps import File, Needs
+from edge.install import packages, runner, steps, system
+from edge.install.steps import FileSpec, Requirements
 from hub.keys import identity
-from hub.settings import EVERYWHERE, LOOPBACK, STATE, Settings
+from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
 
-PROGRAM, UNIT = "edge-hub", "edge-hub.service"
-UNITS = Path(__file__).parent / "systemd"
-PRIVATE = Path("/var/lib/private")
+PROGRAM, UNIT_NAME = "edge-hub", "edge-hub.service"
+UNIT_DIR = Path(__file__).parent / "systemd"
+PRIVATE_STATE_DIR = Path("/var/lib/private")
 """Where systemd keeps the state of a service with ``DynamicUser=``."""
-ANSWERS_WITHIN, LOOK_EVERY = 60.0, 0.2
+START_TIMEOUT, POLL_INTERVAL = 60.0, 0.2
 """Seconds to wait for the hub to listen, and between attempts."""
 
 
-class Setup(Struct, frozen=True, kw_only=True):
+class InstallOptions(Struct, frozen=True, kw_only=True):
     """Options of the command; ``initialise`` creates the hub's keys and database."""
 
     settings: Settings
-    begin: Callable[[], object]
-    is_dry: bool = False
-    is_sure: bool = False
-    is_json: bool = False
+    initialise: Callable[[], object]
+    dry_run: bool = False
+    assume_yes: bool = False
+    as_json: bool = False
 
 
-def install(options: Setup) -> None:
+def install(options: InstallOptions) -> None:
     """Set up the machine, initialise and start the hub, and wait until it listens."""
-    if options.settings.state != STATE:
+    if options.settings.state != DEFAULT_STATE_FOLDER:
         raise ConfigError(
-            f"cannot install a hub in {options.settings.state}: use {STATE}"
+            f"cannot install a hub in {options.settings.state}: use {DEFAULT_STATE_FOLDER}"
         )
-    machine.need_extra("hub")
-    machine.need_open(machine.home(PROGRAM), PROGRAM)
+    system.require_extra("hub")
+    system.require_world_readable(system.environment_path(PROGRAM), PROGRAM)
     needs = _requirements()
-    pending = steps.plan(needs, machine.look(needs))
-    is_new = not identity.exists(STATE)
-    init_step = f"create the hub's keys and database in {STATE}"
-    starts = tuple(each for each in pending if isinstance(each, steps.Start))
+    pending = steps.plan(needs, system.inspect(needs))
+    is_new = not identity.exists(DEFAULT_STATE_FOLDER)
+    init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
+    starts = tuple(each for each in pending if isinstance(each, steps.StartUnit))
     before = tuple(each for each in pending if each not in starts)
-    if options.is_dry:
+    if options.dry_run:
         keys = (init_step,) if is_new else ()
-        run.show((*before, *keys, *starts), as_json=options.is_json)
+        runner.print_plan((*before, *keys, *starts), as_json=options.as_json)
         return
-    machine.need_root("install a hub")
-    run.carry_out(before, is_sure=options.is_sure)
+    system.require_root("install a hub")
+    runner.perform_steps(before, assume_yes=options.assume_yes)
     if is_new:
-        run.tell(init_step)
-        options.begin()
-    run.carry_out(starts, is_sure=True)
-    if machine.IS_RUN.exists():
+        runner.print_progress(init_step)
+        options.initialise()
+    runner.perform_steps(starts, assume_yes=True)
+    if system.SYSTEMD_RUN_DIR.exists():
         _wait_until_listening(options.settings)
 
 
-def _requirements() -> Needs:
-    home = machine.home(PROGRAM)
-    text = steps.placed((UNITS / UNIT).read_text(), home)
-    return Needs(
-        packages=packages.HUB,
-        units=(File(path=UNIT, text=text),),
-        links=machine.links(PROGRAM, home),
-        starts=(UNIT,),
+def _requirements() -> Requirements:
+    home = system.environment_path(PROGRAM)
+    text = steps.relocate_unit((UNIT_DIR / UNIT_NAME).read_text(), home)
+    return Requirements(
+        packages=packages.HUB_PACKAGES,
+        units=(FileSpec(path=UNIT_NAME, text=text),),
+        links=system.command_links(PROGRAM, home),
+        services=(UNIT_NAME,),
     )
 
 
 def _wait_until_listening(settings: Settings) -> None:
-    api = settings.api
-    host = LOOPBACK[1] if api.host in EVERYWHERE else api.host
-    deadline = time.monotonic() + ANSWERS_WITHIN
+    api = settings.api_address
+    host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
+    deadline = time.monotonic() + START_TIMEOUT
     while True:
         try:
-            socket.create_connection((host, api.port), LOOK_EVERY).close()
+            socket.create_connection((host, api.port), POLL_INTERVAL).close()
         except OSError as error:
             if time.monotonic() < deadline:
-                time.sleep(LOOK_EVERY)
+                time.sleep(POLL_INTERVAL)
                 continue
-            log = machine.do("journalctl", "-u", UNIT, "-n", "1", "-o", "cat").strip()
+            log = system.run_command(
+                "journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat"
+            ).strip()
             problem = f"cannot reach the hub at {host}:{api.port}: {log or error}"
-            raise Unreachable(f"{problem}; see `journalctl -u {UNIT}`") from error
+            raise Unreachable(f"{problem}; see `journalctl -u {UNIT_NAME}`") from error
         return
 
 
-def uninstall(options: Setup, *, purge: bool) -> None:
+def uninstall(options: InstallOptions, *, purge: bool) -> None:
     """Undo `install`; ``purge`` also removes the hub's keys and data."""
     needs = _requirements()
-    pending = steps.undo(needs, machine.look(needs))
-    purge_step = f"remove the hub's keys and database in {STATE}"
-    if options.is_dry:
-        run.show((*pending, *((purge_step,) if purge else ())), as_json=options.is_json)
+    pending = steps.plan_uninstall(needs, system.inspect(needs))
+    purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
+    if options.dry_run:
+        runner.print_plan(
+            (*pending, *((purge_step,) if purge else ())), as_json=options.as_json
+        )
         return
-    machine.need_root("uninstall")
-    question = f"Remove the hub's keys in {STATE}? Without a backup they are lost."
-    if purge and not options.is_sure and not run.agrees(question):
+    system.require_root("uninstall")
+    question = f"Remove the hub's keys in {DEFAULT_STATE_FOLDER}? Without a backup they are lost."
+    if purge and not options.assume_yes and not runner.confirm(question):
         raise ConfigError("cancelled; nothing was changed")
-    run.carry_out(pending, is_sure=True)
+    runner.perform_steps(pending, assume_yes=True)
     if not purge:
-        run.tell(f"kept {STATE}; use --purge to remove it")
+        runner.print_progress(f"kept {DEFAULT_STATE_FOLDER}; use --purge to remove it")
         return
-    run.tell(purge_step)
-    if STATE.is_symlink():
-        STATE.unlink()
-    for folder in (STATE, PRIVATE / STATE.name):
+    runner.print_progress(purge_step)
+    if DEFAULT_STATE_FOLDER.is_symlink():
+        DEFAULT_STATE_FOLDER.unlink()
+    for folder in (DEFAULT_STATE_FOLDER, PRIVATE_STATE_DIR / DEFAULT_STATE_FOLDER.name):
         shutil.rmtree(folder, ignore_errors=True)

@@ -13,24 +13,30 @@ from urllib.parse import urlsplit
 from edge import files
 from edge.errors import ConfigError
 from edge.names import HOST_SPELLING
-from edge.settings import FILE_MAX, PORT_MAX, Reader, bad, number
+from edge.settings import (
+    FILE_MAX,
+    PORT_MAX,
+    SettingsReader,
+    invalid_setting,
+    parse_number,
+)
 
 FILE = "hub.toml"
-STATE = Path("/var/lib/tutti-hub")
-PREFIX = "EDGE_HUB_"
+DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
+ENV_PREFIX = "EDGE_HUB_"
 API_PORT, BROKER_PORT, RELAY_PORT = 8443, 8883, 8500
 DAY = 24 * 3600.0
 LOOPBACK = ("localhost", "127.0.0.1")
-EVERY_IPV4, EVERY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
-SERVERS = ("postgresql://", "postgres://")
-EVERYWHERE = frozenset({"", EVERY_IPV4})
+ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
+POSTGRES_SCHEMES = ("postgresql://", "postgres://")
+WILDCARD_HOSTS = frozenset({"", ANY_IPV4})
 OFF = "off"
-YES = frozenset({"true", "yes", "1", "on"})
-NO = frozenset({"false", "no", "0", "off"})
+TRUE_WORDS = frozenset({"true", "yes", "1", "on"})
+FALSE_WORDS = frozenset({"false", "no", "0", "off"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class HostPort:
     """A host and a port; an empty host listens on all addresses."""
 
     host: str
@@ -41,7 +47,7 @@ class Place:
 class Settings:
     """The hub's settings. Only the state folder is required."""
 
-    state: Path = STATE
+    state: Path = DEFAULT_STATE_FOLDER
     """Folder with the keys, the database and the broker's files. Back it up."""
     url: str = ""
     """``https://host:port`` at which devices and operators reach the hub.
@@ -93,32 +99,32 @@ class Settings:
     """
 
     @property
-    def is_supervising(self) -> bool:
+    def has_builtin_broker(self) -> bool:
         """Return whether the hub runs the broker as a child process."""
         return not self.broker or bool(self.mosquitto)
 
     @property
-    def api(self) -> Place:
+    def api_address(self) -> HostPort:
         """Return where the API listens."""
-        return place(self.listen, API_PORT)
+        return parse_host_port(self.listen, API_PORT)
 
     @property
-    def own_broker(self) -> Place:
+    def builtin_broker(self) -> HostPort:
         """Return where the built-in broker listens; by default on the API's host."""
         if self.broker_listen:
-            return place(self.broker_listen, BROKER_PORT)
+            return parse_host_port(self.broker_listen, BROKER_PORT)
         if self.broker:
-            return Place(host="", port=place_of(self.broker).port)
-        return Place(host=self.api.host, port=BROKER_PORT)
+            return HostPort(host="", port=parse_broker_url(self.broker).port)
+        return HostPort(host=self.api_address.host, port=BROKER_PORT)
 
     @property
-    def broker_connect(self) -> Place:
+    def broker_address(self) -> HostPort:
         """Return the address that the hub uses to connect to the broker."""
         if self.broker:
-            return place_of(self.broker)
-        builtin = self.own_broker
-        host = LOOPBACK[1] if builtin.host in EVERYWHERE else builtin.host
-        return Place(host=host, port=builtin.port)
+            return parse_broker_url(self.broker)
+        builtin = self.builtin_broker
+        host = LOOPBACK[1] if builtin.host in WILDCARD_HOSTS else builtin.host
+        return HostPort(host=host, port=builtin.port)
 
     @property
     def broker_url(self) -> str:
@@ -126,33 +132,35 @@ class Settings:
         if self.broker:
             return self.broker
         host = urlsplit(self.url).hostname or ""
-        return f"mqtts://{bracketed(host)}:{self.own_broker.port}"
+        return f"mqtts://{url_host(host)}:{self.builtin_broker.port}"
 
     @property
-    def relay_at(self) -> Place | None:
+    def relay_address(self) -> HostPort | None:
         """Return the relay's address, None if it is off; host "" means the API's."""
         if self.relay == OFF:
             return None
-        address = place(self.relay, RELAY_PORT)
+        address = parse_host_port(self.relay, RELAY_PORT)
         if not re.search(HOST_SPELLING, address.host):
             raise ConfigError(f"cannot use relay = {self.relay!r}: write host:port")
         return (
-            Place(host="", port=address.port) if address.host in EVERYWHERE else address
+            HostPort(host="", port=address.port)
+            if address.host in WILDCARD_HOSTS
+            else address
         )
 
-    def listens(self, local: tuple[str, ...]) -> tuple[str, ...]:
+    def listen_addresses(self, local: tuple[str, ...]) -> tuple[str, ...]:
         """Return the ``local`` addresses on which the API listens."""
-        if self.api.host == EVERY_IPV4:
+        if self.api_address.host == ANY_IPV4:
             return tuple(each for each in local if ":" not in each)
-        return (self.api.host,) if self.api.host else local
+        return (self.api_address.host,) if self.api_address.host else local
 
-    def names(self, local: tuple[str, ...]) -> tuple[str, ...]:
+    def certificate_names(self, local: tuple[str, ...]) -> tuple[str, ...]:
         """Return the host names and addresses for the server certificate.
 
         ``local`` are this machine's addresses.
         """
         urls = (urlsplit(url).hostname or "" for url in (self.url, self.broker_url))
-        names = (*LOOPBACK, *urls, *self.listens(local), *self.hosts)
+        names = (*LOOPBACK, *urls, *self.listen_addresses(local), *self.hosts)
         return tuple(dict.fromkeys(each for each in names if each))
 
 
@@ -165,14 +173,14 @@ def load(
 
     ``content`` is used in place of the folder's ``hub.toml``; None reads that file.
     """
-    overrides = READER.given(environment, flags)
-    path = overrides.get("state", STATE) / FILE
+    overrides = READER.read_overrides(environment, flags)
+    path = overrides.get("state", DEFAULT_STATE_FOLDER) / FILE
     if content is None:
         content = files.read(path, at_most=FILE_MAX) or b""
-    return Settings(**(READER.written(path, content) | overrides))
+    return Settings(**(READER.read_file(path, content) | overrides))
 
 
-def render(settings: Settings) -> str:
+def render_toml(settings: Settings) -> str:
     """Return a ``hub.toml`` with the settings that differ from the defaults."""
     defaults = Settings()
     lines = [
@@ -184,36 +192,36 @@ def render(settings: Settings) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def command(verb: str, state: Path) -> str:
+def command_line(verb: str, state: Path) -> str:
     """Return the shell command that runs ``edge-hub VERB`` on a state folder."""
-    where = () if state == STATE else ("--state", str(state))
+    where = () if state == DEFAULT_STATE_FOLDER else ("--state", str(state))
     return shlex.join(("edge-hub", verb, *where))
 
 
-def place(text: str, port: int) -> Place:
+def parse_host_port(text: str, port: int) -> HostPort:
     """Parse ``address:port``; ``port`` is the default port."""
     is_bare_ipv6 = text.count(":") > 1 and not text.startswith("[")
     parts = _split_address(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
     number = _check_port(parts.port, text) if parts.port is not None else port
     host = parts.hostname or ""
     # Mosquitto would treat `::` as IPv6 only, and the hub could no longer reach it.
-    return Place(host="" if host == EVERY_IPV6 else host, port=number)
+    return HostPort(host="" if host == ANY_IPV6 else host, port=number)
 
 
-def place_of(url: str) -> Place:
+def parse_broker_url(url: str) -> HostPort:
     """Return the host and port of a broker URL."""
     parts = _split_address(url, url)
-    return Place(host=parts.hostname or "", port=parts.port or BROKER_PORT)
+    return HostPort(host=parts.hostname or "", port=parts.port or BROKER_PORT)
 
 
-def database(text: object, source: str) -> str:
+def parse_database_url(text: object, source: str) -> str:
     """Return a validated database URL, or "" for SQLite; raise `ConfigError`.
 
     The error never quotes the URL: a malformed one may have its password anywhere.
     """
     if text in ("", "sqlite"):
         return ""
-    if not isinstance(text, str) or not text.startswith(SERVERS):
+    if not isinstance(text, str) or not text.startswith(POSTGRES_SCHEMES):
         advice = "write postgresql://USER@HOST/NAME, or sqlite"
     elif not text.isprintable():
         advice = "remove the line break or control character from it"
@@ -230,7 +238,7 @@ def without_password(url: str) -> str:
     return re.sub(r"(://[^:@/]*):.*@", r"\1@", bare).partition("?")[0]
 
 
-def bracketed(host: str) -> str:
+def url_host(host: str) -> str:
     """Return a host as written in a URL, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
@@ -263,13 +271,13 @@ def _parse_value(key: str, value: object, source: str) -> object:
         case "mosquitto" | "hosts":
             return _parse_words(key, value, source)
         case "database":
-            return database(value, source)
+            return parse_database_url(value, source)
         case "announce":
             return _parse_flag(value, source)
         case "certificate_days":
             return _parse_days(value, source)
     if not isinstance(value, str) or not value.isprintable():
-        raise bad(key, value, source, "expected a string")
+        raise invalid_setting(key, value, source, "expected a string")
     return _parse_text(key, value, source)
 
 
@@ -277,7 +285,7 @@ def _parse_text(key: str, value: str, source: str) -> str:
     if key in {"url", "broker", "dashboard"}:
         return _parse_url(key, value, source)
     if value != OFF or key != "relay":
-        place(value, API_PORT)
+        parse_host_port(value, API_PORT)
     return value
 
 
@@ -290,7 +298,7 @@ def _parse_url(key: str, value: str, source: str) -> str:
     except ValueError:
         is_valid = False
     if value and (not is_valid or text != f"{parts.scheme}://{parts.netloc}"):
-        raise bad(key, value, source, f"write {scheme}://host:port")
+        raise invalid_setting(key, value, source, f"write {scheme}://host:port")
     return text
 
 
@@ -299,20 +307,20 @@ def _parse_words(key: str, value: object, source: str) -> tuple[str, ...]:
         return tuple(shlex.split(value))
     if isinstance(value, list) and all(isinstance(each, str) for each in value):
         return tuple(value)
-    raise bad(key, value, source, "expected a list of strings")
+    raise invalid_setting(key, value, source, "expected a list of strings")
 
 
 def _parse_flag(value: object, source: str) -> bool:
     word = str(value).lower()
-    if word not in YES | NO:
-        raise bad("announce", value, source, "write true or false")
-    return word in YES
+    if word not in TRUE_WORDS | FALSE_WORDS:
+        raise invalid_setting("announce", value, source, "write true or false")
+    return word in TRUE_WORDS
 
 
 def _parse_days(value: object, source: str) -> float:
-    days = number(value)
+    days = parse_number(value)
     if days <= 0.0:
-        raise bad(
+        raise invalid_setting(
             "certificate_days", value, source, "expected a positive number of days"
         )
     return days
@@ -332,4 +340,6 @@ def _to_toml(value: object) -> str:
             return str(value)
 
 
-READER = Reader(PREFIX, tuple(each.name for each in fields(Settings)), _parse_value)
+READER = SettingsReader(
+    ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_value
+)

@@ -10,7 +10,7 @@ from typing import Any
 
 from edge import __version__
 
-FLAGS = {
+SETTING_FLAGS = {
     "state": "folder for the keys and database (default: /var/lib/tutti-hub)",
     "url": "https://host:port at which devices and operators reach the hub; "
     "prefer a DNS name",
@@ -67,7 +67,7 @@ def parser() -> argparse.ArgumentParser:
     configurable = [init, run, status, broker, test_alert, backup, restore]
     configurable += [certificate, pass_on, _add_move(commands), install]
     for command in configurable:
-        for name, text in FLAGS.items():
+        for name, text in SETTING_FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
     for command in (*configurable, uninstall):
         command.add_argument("-o", choices=("table", "json"), default="table", dest="o")

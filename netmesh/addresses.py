@@ -13,12 +13,12 @@ from enum import IntEnum
 from msgspec import Struct
 
 IPV6 = 6
-GUESTS = frozenset({"veth", "tun"})
+GUEST_PORT_KINDS = frozenset({"veth", "tun"})
 """Kinds of bridge ports that lead to containers and virtual machines."""
-TUNNELS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
+TUNNEL_KINDS = frozenset({"wireguard", "ipip", "sit", "gre", "vti", "xfrm"})
 
 
-class Reach(IntEnum):
+class InterfaceRole(IntEnum):
     """What an interface connects to, the most useful first."""
 
     GATEWAY = 0  # a network with a default route
@@ -40,25 +40,25 @@ class Interface(Struct, frozen=True, kw_only=True):
     is_point_to_point: bool = False
 
 
-class Owned(Struct, frozen=True, kw_only=True):
+class InterfaceAddress(Struct, frozen=True, kw_only=True):
     """An IP address on one of this machine's interfaces."""
 
     address: str
     interface: int
-    is_passing: bool = False
+    is_secondary: bool = False
     """Whether it is temporary, deprecated, or a second address in its network."""
 
 
-class Machine(Struct, frozen=True, kw_only=True):
+class NetworkState(Struct, frozen=True, kw_only=True):
     """This machine's interfaces, addresses and default routes."""
 
     interfaces: tuple[Interface, ...] = ()
-    addresses: tuple[Owned, ...] = ()
+    addresses: tuple[InterfaceAddress, ...] = ()
     gateways: frozenset[int] = frozenset()
     """Indices of interfaces with a default route."""
 
 
-def reachable(state: Machine) -> tuple[str, ...]:
+def ranked_addresses(state: NetworkState) -> tuple[str, ...]:
     """Return the addresses that other machines may reach, the likeliest first.
 
     IPv4 ranks above IPv6, because devices of the first release support only IPv4.
@@ -72,13 +72,13 @@ def reachable(state: Machine) -> tuple[str, ...]:
         role = _role(interface, state.interfaces, state.gateways)
         family = ipaddress.ip_address(assigned.address).version
         ranks[assigned.address] = (
-            *(role, not interface.has_carrier, family, assigned.is_passing),
+            *(role, not interface.has_carrier, family, assigned.is_secondary),
             *(interface.index, assigned.address),
         )
     return tuple(sorted(ranks, key=lambda address: ranks[address]))
 
 
-def outward(state: Machine) -> tuple[str, ...]:
+def external_addresses(state: NetworkState) -> tuple[str, ...]:
     """Return `ranked_addresses` without those of container and guest networks.
 
     If that leaves none, all are returned, since the guests may be the intended peers.
@@ -86,14 +86,14 @@ def outward(state: Machine) -> tuple[str, ...]:
     guests = {
         each.index
         for each in state.interfaces
-        if _role(each, state.interfaces, state.gateways) is Reach.GUEST
+        if _role(each, state.interfaces, state.gateways) is InterfaceRole.GUEST
     }
     inside = {each.address for each in state.addresses if each.interface in guests}
-    ranked = reachable(state)
+    ranked = ranked_addresses(state)
     return tuple(each for each in ranked if each not in inside) or ranked
 
 
-def beside(state: Machine, address: str) -> str:
+def best_on_same_interface(state: NetworkState, address: str) -> str:
     """Return the best address of the interface that has ``address``, or that one.
 
     For a loopback address, this is the machine's best address.
@@ -102,9 +102,9 @@ def beside(state: Machine, address: str) -> str:
     siblings = {
         each.address for each in state.addresses if each.interface in interfaces
     }
-    candidates = [each for each in reachable(state) if each in siblings]
+    candidates = [each for each in ranked_addresses(state) if each in siblings]
     if not candidates and not is_usable(address):
-        candidates = list(outward(state))
+        candidates = list(external_addresses(state))
     return candidates[0] if candidates else address
 
 
@@ -120,11 +120,15 @@ def is_usable(address: str) -> bool:
 
 def _role(
     interface: Interface, interfaces: Iterable[Interface], gateways: Collection[int]
-) -> Reach:
-    if interface.is_point_to_point or interface.kind in TUNNELS:
-        return Reach.TUNNEL
+) -> InterfaceRole:
+    if interface.is_point_to_point or interface.kind in TUNNEL_KINDS:
+        return InterfaceRole.TUNNEL
     if interface.index in gateways:
-        return Reach.GATEWAY
+        return InterfaceRole.GATEWAY
     ports = {each.kind for each in interfaces if each.master == interface.index}
-    is_inside = interface.kind == "bridge" and ports <= GUESTS
-    return Reach.GUEST if is_inside or interface.kind == "dummy" else Reach.LAN
+    is_inside = interface.kind == "bridge" and ports <= GUEST_PORT_KINDS
+    return (
+        InterfaceRole.GUEST
+        if is_inside or interface.kind == "dummy"
+        else InterfaceRole.LAN
+    )

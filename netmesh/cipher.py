@@ -12,7 +12,7 @@ from typing import Protocol
 from edge import sealing
 from edge.sealing import PairKey, Signer
 from netmesh.view import Roster
-from netmesh.wire import HEADER_BYTES, SEAL_BYTES
+from netmesh.wire import AUTH_TAG_BYTES, HEADER_BYTES
 
 NONCE_PADDING = b"\0" * 4  # pads the 20 header bytes after the version to 24
 
@@ -81,7 +81,7 @@ class PairCipher:
         return sealing.is_signed(public, message, sealing.to_text(signature))
 
 
-class ClearCipher:
+class FakeCipher:
     """A fast cipher without encryption, for simulating whole fleets in one process.
 
     Sizes match the real ones. A signature is a hash keyed by the device id, so forged
@@ -99,13 +99,13 @@ class ClearCipher:
 
     def seal(self, device: str, header: bytes, plain: bytes) -> bytes:  # noqa: ARG002
         """Return header and content, padded to their encrypted length."""
-        return header + b"\0" * SEAL_BYTES + plain
+        return header + b"\0" * AUTH_TAG_BYTES + plain
 
     def open(self, device: str, datagram: bytes) -> bytes | None:
         """Return the content of a member's datagram."""
         if device not in self._members:
             return None
-        return datagram[HEADER_BYTES + SEAL_BYTES :]
+        return datagram[HEADER_BYTES + AUTH_TAG_BYTES :]
 
     def sign(self, message: bytes) -> bytes:
         """Return a hash of device and message."""

@@ -12,47 +12,47 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec import Struct, field
 
-from edge.rates import Bucket, Rate
+from edge.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
 from netmesh.cipher import Cipher
-from netmesh.wire import Gossip, Rumour
+from netmesh.wire import Gossip, GossipEntry
 
 KEYS_MAX = 256  # entries per device, including withdrawn ones
-RATE = Rate(burst=300.0, per_second=20.0)
+ENTRY_RATE_LIMIT = RateLimit(burst=300.0, per_second=20.0)
 """Gossip entries accepted per device."""
-SENDS = 3  # each update is sent this many times log2 of the site's size
-BEAT, LEAVING = "beat", "leaving"
+RETRANSMIT_FACTOR = 3  # each update is sent this many times log2 of the site's size
+HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
 """Keys used by the mesh itself; the keys of replica slots contain a slash."""
-LABEL = b"tutti-rumour-v1"
-HEALS_EVERY = 1.0  # seconds between responses to own stale entries
+SIGNATURE_DOMAIN = b"tutti-rumour-v1"
+SUPERSEDE_INTERVAL = 1.0  # seconds between responses to own stale entries
 
 
-class Feed(Struct):
+class GossipFeed(Struct):
     """The gossip entries of one device, and their digest."""
 
-    rumours: dict[str, Rumour] = field(default_factory=dict)
+    entries: dict[str, GossipEntry] = field(default_factory=dict)
     digest: int = 0
-    bucket: Bucket = field(default_factory=lambda: Bucket(RATE))
+    bucket: TokenBucket = field(default_factory=lambda: TokenBucket(ENTRY_RATE_LIMIT))
 
-    def put(self, entry: Rumour) -> None:
+    def put(self, entry: GossipEntry) -> None:
         """Store an entry, replacing the previous one with its key."""
-        before = self.rumours.get(entry.key)
+        before = self.entries.get(entry.key)
         for changed in (before, entry):
-            if changed is not None and changed.key != BEAT:
+            if changed is not None and changed.key != HEARTBEAT_KEY:
                 self.digest ^= _entry_hash(changed)
-        self.rumours[entry.key] = entry
+        self.entries[entry.key] = entry
 
     def drop(self, key: str) -> None:
         """Remove an entry."""
-        entry = self.rumours.pop(key)
-        if entry.key != BEAT:
+        entry = self.entries.pop(key)
+        if entry.key != HEARTBEAT_KEY:
             self.digest ^= _entry_hash(entry)
 
-    def may_grow(self) -> bool:
+    def make_room(self) -> bool:
         """Return whether one more key fits, evicting the oldest withdrawn if needed."""
-        if len(self.rumours) < KEYS_MAX:
+        if len(self.entries) < KEYS_MAX:
             return True
-        withdrawn = [each for each in self.rumours.values() if not each.body]
+        withdrawn = [each for each in self.entries.values() if not each.body]
         if not withdrawn:
             return False
         self.drop(min(withdrawn, key=lambda each: each.sequence).key)
@@ -61,10 +61,10 @@ class Feed(Struct):
 
 class _PendingGossip(Struct):
     gossip: Gossip
-    left: int
+    sends_left: int
 
 
-class Rumours(Struct, kw_only=True):
+class GossipStore(Struct, kw_only=True):
     """All gossip entries of a site, and the queue of those still being spread."""
 
     me: str
@@ -73,36 +73,38 @@ class Rumours(Struct, kw_only=True):
     """Of this device's last entry; starts at the clock, and jumps past stale ones."""
     devices: dict[bytes, str] = field(default_factory=dict)
     """Device id hash → device id, for the whole roster including this device."""
-    feeds: dict[str, Feed] = field(default_factory=dict)
+    feeds: dict[str, GossipFeed] = field(default_factory=dict)
     _pending: dict[tuple[bytes, str], _PendingGossip] = field(default_factory=dict)
     _next_supersede_at: float = float("-inf")
 
     def set_devices(self, devices: Iterable[str]) -> None:
         """Set the site's devices, and drop the feeds of all others."""
-        self.devices = {wire.hint(each): each for each in sorted({*devices, self.me})}
+        self.devices = {
+            wire.id_hash(each): each for each in sorted({*devices, self.me})
+        }
         known = set(self.devices.values())
         self.feeds = {name: feed for name, feed in self.feeds.items() if name in known}
 
-    def announce(self, key: str, body: bytes) -> Rumour:
+    def announce(self, key: str, body: bytes) -> GossipEntry:
         """Publish a signed entry of this device; an empty body withdraws it."""
         self.sequence += 1
-        about = wire.hint(self.me)
+        about = wire.id_hash(self.me)
         message = _message(about, key, self.sequence, body)
-        entry = Rumour(about, key, self.sequence, body, self.cipher.sign(message))
+        entry = GossipEntry(about, key, self.sequence, body, self.cipher.sign(message))
         feed = self.feed(self.me)
-        if key not in feed.rumours:
-            feed.may_grow()
+        if key not in feed.entries:
+            feed.make_room()
         feed.put(entry)
         self.spread(entry)
         return entry
 
-    def receive(self, entry: Rumour, now: float) -> bool:
+    def receive(self, entry: GossipEntry, now: float) -> bool:
         """Verify and store a received entry; return whether it is new."""
         device = self.devices.get(entry.about)
         if device is None:
             return False
         feed = self.feed(device)
-        known = feed.rumours.get(entry.key)
+        known = feed.entries.get(entry.key)
         if known is not None and known.sequence >= entry.sequence:
             return False
         if not feed.bucket.take(now) or not self._is_signed(device, entry):
@@ -110,21 +112,21 @@ class Rumours(Struct, kw_only=True):
         if device == self.me:
             self._supersede(entry, now)
             return False
-        if known is None and not feed.may_grow():
+        if known is None and not feed.make_room():
             return False
         feed.put(entry)
         self.spread(entry)
         return True
 
-    def feed(self, device: str) -> Feed:
+    def feed(self, device: str) -> GossipFeed:
         """Return a device's feed, creating it if necessary."""
-        return self.feeds.setdefault(device, Feed())
+        return self.feeds.setdefault(device, GossipFeed())
 
     def spread(self, gossip: Gossip) -> None:
         """Queue gossip for piggybacking; heartbeats are sent directly instead."""
-        if isinstance(gossip, Rumour) and gossip.key == BEAT:
+        if isinstance(gossip, GossipEntry) and gossip.key == HEARTBEAT_KEY:
             return
-        sends = SENDS * max(1, len(self.devices).bit_length())
+        sends = RETRANSMIT_FACTOR * max(1, len(self.devices).bit_length())
         self._pending[_queue_key(gossip)] = _PendingGossip(gossip, sends)
 
     def take(self, room: int) -> tuple[Gossip, ...]:
@@ -133,30 +135,30 @@ class Rumours(Struct, kw_only=True):
         if not self._pending:
             return ()
         for key, pending in sorted(
-            self._pending.items(), key=lambda each: -each[1].left
+            self._pending.items(), key=lambda each: -each[1].sends_left
         ):
-            length = wire.size(pending.gossip)
+            length = wire.encoded_size(pending.gossip)
             if length > room or len(batch) == 8:  # noqa: PLR2004 - a datagram is small
                 continue
             room -= length
             batch.append(pending.gossip)
-            pending.left -= 1
-            if pending.left <= 0:
+            pending.sends_left -= 1
+            if pending.sends_left <= 0:
                 del self._pending[key]
         return tuple(batch)
 
-    def said_by(self, device: str) -> Mapping[str, bytes]:
+    def values_of(self, device: str) -> Mapping[str, bytes]:
         """Return a device's current gossip values, by key."""
-        entries = self.feed(device).rumours.values()
+        entries = self.feed(device).entries.values()
         return {
             each.key: each.body
             for each in entries
-            if each.body and each.key not in {BEAT, LEAVING}
+            if each.body and each.key not in {HEARTBEAT_KEY, LEAVING_KEY}
         }
 
-    def says(self, device: str, key: str) -> Rumour | None:
+    def current_entry(self, device: str, key: str) -> GossipEntry | None:
         """Return a device's entry for a key, unless it is withdrawn."""
-        entry = self.feed(device).rumours.get(key)
+        entry = self.feed(device).entries.get(key)
         return entry if entry and entry.body else None
 
     @property
@@ -167,40 +169,42 @@ class Rumours(Struct, kw_only=True):
             total ^= feed.digest
         return total
 
-    def list_feeds(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
+    def digest_pages(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
         """Yield the digest of each feed, in pages that fit one datagram."""
         listed = [(h, self.feed(d).digest) for h, d in sorted(self.devices.items())]
-        for start in range(0, len(listed), wire.LISTED_MAX):
-            yield tuple(listed[start : start + wire.LISTED_MAX])
+        for start in range(0, len(listed), wire.DIGESTS_MAX):
+            yield tuple(listed[start : start + wire.DIGESTS_MAX])
 
-    def differing(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[Rumour]:
+    def differing_entries(
+        self, listed: Iterable[tuple[bytes, int]]
+    ) -> Iterator[GossipEntry]:
         """Yield the entries of all feeds whose digest differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
             if device is not None and self.feed(device).digest != digest:
-                yield from self.of(device)
+                yield from self.entries_of(device)
 
-    def of(self, device: str) -> Iterator[Rumour]:
+    def entries_of(self, device: str) -> Iterator[GossipEntry]:
         """Yield all entries of a device, the newest first."""
-        entries = self.feed(device).rumours.values()
+        entries = self.feed(device).entries.values()
         yield from sorted(entries, key=lambda each: -each.sequence)
 
-    def _is_signed(self, device: str, entry: Rumour) -> bool:
+    def _is_signed(self, device: str, entry: GossipEntry) -> bool:
         message = _message(entry.about, entry.key, entry.sequence, entry.body)
         return self.cipher.is_signed(device, message, entry.signature)
 
-    def _supersede(self, entry: Rumour, now: float) -> None:
+    def _supersede(self, entry: GossipEntry, now: float) -> None:
         """Republish this device's entries above a stale one from before a restart."""
         if now < self._next_supersede_at:
             return
-        self._next_supersede_at = now + HEALS_EVERY
+        self._next_supersede_at = now + SUPERSEDE_INTERVAL
         self.sequence = max(self.sequence, entry.sequence)
-        own = self.feed(self.me).rumours
+        own = self.feed(self.me).entries
         for key in sorted({*own, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 
 
-def verify_beat(beat: bytes, device: str, sign_key: str) -> int | None:
+def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
     """Verify a signed heartbeat; return its sequence number, or None if invalid.
 
     A heartbeat with a higher sequence number than the last proves that its device has
@@ -208,8 +212,12 @@ def verify_beat(beat: bytes, device: str, sign_key: str) -> int | None:
     """
     from edge import sealing  # noqa: PLC0415 - hubs need it, devices never
 
-    entry = wire.read_rumour(beat)
-    if entry is None or entry.key != BEAT or entry.about != wire.hint(device):
+    entry = wire.decode_entry(beat)
+    if (
+        entry is None
+        or entry.key != HEARTBEAT_KEY
+        or entry.about != wire.id_hash(device)
+    ):
         return None
     message = _message(entry.about, entry.key, entry.sequence, entry.body)
     signature = sealing.to_text(entry.signature)
@@ -218,14 +226,14 @@ def verify_beat(beat: bytes, device: str, sign_key: str) -> int | None:
 
 
 def _message(about: bytes, key: str, sequence: int, body: bytes) -> bytes:
-    return msgspec.msgpack.encode((LABEL, about, key, sequence, body))
+    return msgspec.msgpack.encode((SIGNATURE_DOMAIN, about, key, sequence, body))
 
 
-def _entry_hash(entry: Rumour) -> int:
+def _entry_hash(entry: GossipEntry) -> int:
     identity = b"%s %s %d" % (entry.about, entry.key.encode(), entry.sequence)
     return int.from_bytes(hashlib.blake2b(identity, digest_size=4).digest(), "big")
 
 
 def _queue_key(gossip: Gossip) -> tuple[bytes, str]:
-    kind = gossip.key if isinstance(gossip, Rumour) else "?suspicion"
+    kind = gossip.key if isinstance(gossip, GossipEntry) else "?suspicion"
     return gossip.about, kind

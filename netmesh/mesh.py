@@ -20,19 +20,26 @@ from msgspec import Struct, field
 
 from netmesh import wire
 from netmesh.cipher import Cipher
-from netmesh.membership import Changed, Deliver, Effect, Me, Membership, Settings
-from netmesh.post import Send, SendByBroker
-from netmesh.view import Address, Roster, View
+from netmesh.membership import (
+    DeliverMessage,
+    LocalMember,
+    Membership,
+    MembershipSettings,
+    MeshEffect,
+    ViewChanged,
+)
+from netmesh.transport import SendByBroker, SendDatagram
+from netmesh.view import Address, MeshView, Roster
 
-AT_ONCE = 64
-BUFFER = 256 * 1024
-LOOK_EVERY = 1.0  # seconds between snapshots when nothing changed
-AGAIN_AFTER = 1.0  # seconds before a crashed state machine restarts
+DATAGRAMS_PER_TICK = 64
+RECEIVE_BUFFER_BYTES = 256 * 1024
+VIEW_INTERVAL = 1.0  # seconds between snapshots when nothing changed
+RESTART_DELAY = 1.0  # seconds before a crashed state machine restarts
 REQUESTS_MAX = 4096
-MAPPED = "::ffff:"  # on a dual-stack socket
+IPV4_MAPPED_PREFIX = "::ffff:"  # on a dual-stack socket
 
-Request = Callable[[Membership, float], list[Effect]]
-Mail = tuple[tuple[str, bytes], ...]
+MeshRequest = Callable[[Membership, float], list[MeshEffect]]
+MessageBatch = tuple[tuple[str, bytes], ...]
 """Received messages, as (sender's device id, body)."""
 
 
@@ -41,11 +48,11 @@ def boot_time() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-class Ears(Struct, frozen=True, kw_only=True):
+class MeshCallbacks(Struct, frozen=True, kw_only=True):
     """Callbacks that the mesh thread calls; each must return quickly."""
 
     on_change: Callable[[], None] = lambda: None
-    on_mail: Callable[[Mail], None] = lambda _mail: None
+    on_messages: Callable[[MessageBatch], None] = lambda _mail: None
     """Gets all messages that arrived together, so the consumer wakes only once."""
     send_by_broker: Callable[[str, bytes], None] = lambda _device, _datagram: None
     on_error: Callable[[str], None] = lambda _text: None
@@ -56,18 +63,18 @@ class Mesh(Struct, kw_only=True):
 
     device: str
     cipher: Cipher
-    ears: Ears
+    callbacks: MeshCallbacks
     address: Address = ("", 0)
     """The listening address: "" is all addresses of both families, port 0 any."""
     rng: Random = field(default_factory=SystemRandom)
-    view: View = field(default_factory=lambda: View(at=float("-inf")))
+    view: MeshView = field(default_factory=lambda: MeshView(at=float("-inf")))
     """The newest snapshot of the site."""
     refused: Mapping[str, int] = field(default_factory=dict)
     """Counts of rejected datagrams, by reason."""
-    _requests: deque[Request] = field(
+    _requests: deque[MeshRequest] = field(
         default_factory=lambda: deque(maxlen=REQUESTS_MAX)
     )
-    _persistent: dict[str, Request] = field(default_factory=dict)
+    _persistent: dict[str, MeshRequest] = field(default_factory=dict)
     """Requests to replay if the state machine crashes and restarts."""
     _socket: socket.socket | None = None
     _is_dual: bool = False
@@ -86,7 +93,7 @@ class Mesh(Struct, kw_only=True):
         try:
             if is_dual:
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
             sock.settimeout(0.0)
             sock.bind(self.address)
         except OSError:
@@ -135,13 +142,13 @@ class Mesh(Struct, kw_only=True):
         self._persistent.pop(f"/{key}", None)
         self._submit(lambda machine, now: machine.withdraw(key, now))
 
-    def tell(self, device: str, body: bytes) -> None:
+    def send_message(self, device: str, body: bytes) -> None:
         """Send one message of up to 600 bytes, best effort."""
-        self._submit(lambda machine, now: machine.tell(device, body, now))
+        self._submit(lambda machine, now: machine.send_message(device, body, now))
 
-    def hint(self, device: str, address: Address) -> None:
+    def suggest_address(self, device: str, address: Address) -> None:
         """Add an unverified address to try for a member."""
-        self._submit(lambda machine, now: machine.hint(device, address, now))
+        self._submit(lambda machine, now: machine.suggest_address(device, address, now))
 
     def receive_by_broker(self, datagram: bytes) -> None:
         """Process a datagram that a member sent through the broker."""
@@ -155,11 +162,11 @@ class Mesh(Struct, kw_only=True):
         """Announce that the coming silence is only a restart of the daemon."""
         self._submit(lambda machine, now: machine.restart(now))
 
-    def _submit_persistent(self, name: str, request: Request) -> None:
+    def _submit_persistent(self, name: str, request: MeshRequest) -> None:
         self._persistent[name] = request
         self._submit(request)
 
-    def _submit(self, request: Request) -> None:
+    def _submit(self, request: MeshRequest) -> None:
         self._requests.append(request)
         self._wake()
 
@@ -173,14 +180,18 @@ class Mesh(Struct, kw_only=True):
             try:
                 self._serve(machine)
             except Exception as error:  # noqa: BLE001 - the mesh must stay responsive
-                self.ears.on_error(f"restarting the mesh after an error: {error!r}")
-                time.sleep(AGAIN_AFTER)
+                self.callbacks.on_error(
+                    f"restarting the mesh after an error: {error!r}"
+                )
+                time.sleep(RESTART_DELAY)
 
     def _new_machine(self) -> Membership:
         """Create a state machine, and replay the persistent requests into it."""
         # Wall-clock milliseconds, so that gossip after a restart is newer than before.
-        me = Me(device=self.device, sequence=int(time.time() * 1000))
-        machine = Membership(me, Settings(), self.cipher, self.rng, boot_time())
+        me = LocalMember(device=self.device, sequence=int(time.time() * 1000))
+        machine = Membership(
+            me, MembershipSettings(), self.cipher, self.rng, boot_time()
+        )
         self._requests.clear()
         self._requests.extend(
             request for _, request in sorted(self._persistent.items())
@@ -194,7 +205,7 @@ class Mesh(Struct, kw_only=True):
             item.register(self._open_socket, select.POLLIN)
         while not self._is_stopping:
             # A tick usually comes in time to refresh the view, saving a wake-up.
-            until = min(machine.deadline, viewed_at + 2 * LOOK_EVERY) - boot_time()
+            until = min(machine.deadline, viewed_at + 2 * VIEW_INTERVAL) - boot_time()
             ready = {item for item, _ in waiting.poll(max(0.0, until) * 1000)}
             if (
                 self._wakeup_pipe[0] in ready
@@ -206,13 +217,13 @@ class Mesh(Struct, kw_only=True):
             now = boot_time()
             if machine.deadline <= now:
                 effects += machine.tick(now)
-            is_changed = any(isinstance(item, Changed) for item in effects)
-            if is_changed or now - viewed_at >= LOOK_EVERY:
+            is_changed = any(isinstance(item, ViewChanged) for item in effects)
+            if is_changed or now - viewed_at >= VIEW_INTERVAL:
                 self.view, viewed_at = machine.view(now), now
-                self.refused = dict(machine.post.refused)
+                self.refused = dict(machine.transport.refused)
             self._perform(effects)
             if is_changed:
-                self.ears.on_change()
+                self.callbacks.on_change()
         self._perform(self._run_requests(machine))  # requests made before the stop
 
     @property
@@ -225,19 +236,19 @@ class Mesh(Struct, kw_only=True):
         """Return an address in the form that the socket expects."""
         host, port = address
         is_mapped = self._is_dual and ":" not in host
-        return (f"{MAPPED}{host}", port) if is_mapped else address
+        return (f"{IPV4_MAPPED_PREFIX}{host}", port) if is_mapped else address
 
-    def _run_requests(self, machine: Membership) -> list[Effect]:
-        effects: list[Effect] = []
+    def _run_requests(self, machine: Membership) -> list[MeshEffect]:
+        effects: list[MeshEffect] = []
         while self._requests:
             effects += self._requests.popleft()(machine, boot_time())
         return effects
 
     def _receive_datagrams(
         self, machine: Membership, incoming: select.poll
-    ) -> list[Effect]:
-        effects: list[Effect] = []
-        for _ in range(AT_ONCE):
+    ) -> list[MeshEffect]:
+        effects: list[MeshEffect] = []
+        for _ in range(DATAGRAMS_PER_TICK):
             try:
                 datagram, source = self._open_socket.recvfrom(wire.DATAGRAM_MAX + 1)
             except OSError:  # an ICMP error for an earlier datagram
@@ -250,25 +261,27 @@ class Mesh(Struct, kw_only=True):
                 break
         return effects
 
-    def _perform(self, effects: list[Effect]) -> None:
+    def _perform(self, effects: list[MeshEffect]) -> None:
         for effect in effects:
             match effect:
-                case Send():
+                case SendDatagram():
                     # No route, a full queue or a firewall: treat it as packet loss.
                     with suppress(OSError, ValueError):
-                        flags = socket.MSG_CONFIRM if effect.is_answered else 0
+                        flags = socket.MSG_CONFIRM if effect.is_confirmed else 0
                         address = self._socket_address(effect.address)
                         self._open_socket.sendto(effect.datagram, flags, address)
                 case SendByBroker():
-                    self.ears.send_by_broker(effect.device, effect.datagram)
-                case Deliver() | Changed():
+                    self.callbacks.send_by_broker(effect.device, effect.datagram)
+                case DeliverMessage() | ViewChanged():
                     pass
-        messages = tuple((e.device, e.body) for e in effects if isinstance(e, Deliver))
+        messages = tuple(
+            (e.device, e.body) for e in effects if isinstance(e, DeliverMessage)
+        )
         if messages:
-            self.ears.on_mail(messages)
+            self.callbacks.on_messages(messages)
 
 
 def _source_address(source: tuple[str, int, *tuple[int, ...]]) -> Address:
     """Return a datagram's source address, with IPv4-mapped addresses unmapped."""
     host, port = source[:2]
-    return (host.removeprefix(MAPPED) if "." in host else host, port)
+    return (host.removeprefix(IPV4_MAPPED_PREFIX) if "." in host else host, port)

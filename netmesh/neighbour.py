@@ -10,102 +10,104 @@ import math
 import msgspec
 from msgspec import Struct, field
 
-from edge.rates import Bucket, Rate
+from edge.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
-from netmesh.evidence import Estimate, Trial, Via
-from netmesh.view import NEVER, Address, Path, Peer, RosterEntry, State
+from netmesh.failure_detector import FailureCheck, LinkEstimate, PathKind
+from netmesh.view import NEVER, Address, Peer, PeerPath, PeerState, RosterEntry
 
-WINDOW = 64  # datagrams that may arrive out of order (RFC 6479)
-PAST_MAX = 256  # ended sessions remembered per device, to reject them
-RATE = Rate(burst=300.0, per_second=150.0)
+REPLAY_WINDOW = 64  # datagrams that may arrive out of order (RFC 6479)
+PAST_SESSIONS_MAX = 256  # ended sessions remembered per device, to reject them
+DATAGRAM_RATE_LIMIT = RateLimit(burst=300.0, per_second=150.0)
 """Datagrams accepted per device."""
 
 
-class Session(Struct):
+class PeerSession(Struct):
     """A peer's current session and its replay protection state."""
 
-    theirs: bytes = b""
+    id: bytes = b""
     """The peer's session id; b"" before the first contact."""
     highest: int = -1
     seen: int = 0
     """One bit for each of the last `REPLAY_WINDOW` counters, the highest in bit 0."""
     past: list[bytes] = field(default_factory=list)
-    bucket: Bucket = field(default_factory=lambda: Bucket(RATE))
+    bucket: TokenBucket = field(
+        default_factory=lambda: TokenBucket(DATAGRAM_RATE_LIMIT)
+    )
     """Limits the rate of the peer's datagrams."""
 
     def is_fresh(self, session: bytes, count: int) -> bool:
         """Record a datagram's counter; return False if it is a replay."""
-        if session != self.theirs:
+        if session != self.id:
             if session in self.past:
                 return False
             self._begin(session)
         return self._note(count)
 
     def _begin(self, session: bytes) -> None:
-        if self.theirs:
-            self.past = [*self.past, self.theirs][-PAST_MAX:]
-        self.theirs, self.highest, self.seen = session, -1, 0
+        if self.id:
+            self.past = [*self.past, self.id][-PAST_SESSIONS_MAX:]
+        self.id, self.highest, self.seen = session, -1, 0
 
     def _note(self, count: int) -> bool:
         if count > self.highest:
-            shift = min(count - self.highest, WINDOW)
-            self.seen = ((self.seen << shift) | 1) & (2**WINDOW - 1)
+            shift = min(count - self.highest, REPLAY_WINDOW)
+            self.seen = ((self.seen << shift) | 1) & (2**REPLAY_WINDOW - 1)
             self.highest = count
             return True
         age = self.highest - count
-        if age >= WINDOW or self.seen >> age & 1:
+        if age >= REPLAY_WINDOW or self.seen >> age & 1:
             return False
         self.seen |= 1 << age
         return True
 
 
-PLACES_MAX = 6  # from the device itself or from the hub
-HINTS_MAX = 4  # unverified; they never displace known ones
+KNOWN_ADDRESSES_MAX = 6  # from the device itself or from the hub
+SUGGESTED_ADDRESSES_MAX = 4  # unverified; they never displace known ones
 STALE_AFTER = 3.0  # seconds without a direct reply until another path is preferred
-FIRST_PAUSE = 0.2  # seconds; doubled after each attempt
-REACHED = frozenset({"alive", "suspect"})
+FIRST_HANDSHAKE_INTERVAL = 0.2  # seconds; doubled after each attempt
+REACHABLE_STATES = frozenset({"alive", "suspect"})
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
     """A path to a device: direct, through a neighbour, or through the broker."""
 
-    via: Via
+    via: PathKind
     address: Address | None = None
     device: str = ""
 
 
-BROKER = Route(via="broker")
+BROKER_ROUTE = Route(via="broker")
 
 
 class Neighbour(Struct, kw_only=True):
     """The state, addresses and probe statistics of one other device."""
 
     entry: RosterEntry
-    session: Session = field(default_factory=Session)
-    estimate: Estimate = field(default_factory=Estimate)
-    trial: Trial | None = None
-    state: State = "unknown"
+    session: PeerSession = field(default_factory=PeerSession)
+    estimate: LinkEstimate = field(default_factory=LinkEstimate)
+    failure_check: FailureCheck | None = None
+    state: PeerState = "unknown"
     since: float = NEVER
     reason: str = "not seen since startup"
     heard_at: float = NEVER
     answered_at: float = NEVER
     answered_directly_at: float = NEVER
-    asked_directly_at: float = NEVER
+    probed_directly_at: float = NEVER
     lost_at: float = NEVER
-    path: Path = ""
+    path: PeerPath = ""
     address: Address | None = None
-    places: list[Address] = field(default_factory=list)
-    hints: list[Address] = field(default_factory=list)
-    other: Route | None = None
+    known_addresses: list[Address] = field(default_factory=list)
+    suggested_addresses: list[Address] = field(default_factory=list)
+    indirect_route: Route | None = None
     """The route of the last reply that did not come directly."""
     flags: int = 0
     incarnation: int = 0
-    greet_at: float = 0.0
-    pause: float = FIRST_PAUSE
-    greeted_back_at: float = NEVER
-    accused_at: float = NEVER
+    handshake_at: float = 0.0
+    handshake_interval: float = FIRST_HANDSHAKE_INTERVAL
+    hello_replied_at: float = NEVER
+    suspicion_checked_at: float = NEVER
     differs_since: float = math.inf
-    compare_at: float = NEVER
+    sync_at: float = NEVER
     _direct: Route | None = None
     """The cached direct route."""
 
@@ -115,18 +117,18 @@ class Neighbour(Struct, kw_only=True):
         return self.entry.device
 
     @property
-    def hint(self) -> bytes:
+    def id_hash(self) -> bytes:
         """Return the hash of its device id that identifies it in datagrams."""
-        return wire.hint(self.entry.device)
+        return wire.id_hash(self.entry.device)
 
     @property
-    def is_met(self) -> bool:
-        return bool(self.session.theirs)
+    def has_session(self) -> bool:
+        return bool(self.session.id)
 
     @property
-    def is_reached(self) -> bool:
+    def is_reachable(self) -> bool:
         """Return whether it is alive or only suspect."""
-        return self.state in REACHED
+        return self.state in REACHABLE_STATES
 
     def is_heard_at(self, address: Address) -> bool:
         """Return whether it is alive and sends directly from this address."""
@@ -139,9 +141,11 @@ class Neighbour(Struct, kw_only=True):
         return bool(self.flags & wire.HAS_HUB)
 
     @property
-    def direct(self) -> Route | None:
+    def direct_route(self) -> Route | None:
         """Return the direct route, or None if no address is known."""
-        address = self.address or next(iter(self.places or self.hints), None)
+        address = self.address or next(
+            iter(self.known_addresses or self.suggested_addresses), None
+        )
         if address is None:
             return None
         if self._direct is None or self._direct.address != address:
@@ -149,56 +153,58 @@ class Neighbour(Struct, kw_only=True):
         return self._direct
 
     @property
-    def tries(self) -> tuple[Address, ...]:
+    def candidate_addresses(self) -> tuple[Address, ...]:
         """Return all addresses to try for a handshake, the likeliest first."""
         current = [self.address] if self.address else []
-        return tuple(dict.fromkeys([*current, *self.places, *self.hints]))
+        return tuple(
+            dict.fromkeys([*current, *self.known_addresses, *self.suggested_addresses])
+        )
 
     def route(self, now: float) -> Route | None:
         """Return the route that is most likely to work."""
         is_stale = now - self.answered_directly_at > STALE_AFTER
-        if self.other is not None and is_stale:
-            return self.other
-        return self.direct or self.other
+        if self.indirect_route is not None and is_stale:
+            return self.indirect_route
+        return self.direct_route or self.indirect_route
 
-    def add_place(self, address: Address) -> None:
+    def add_known_address(self, address: Address) -> None:
         """Remember an address from a trusted source, the newest first."""
-        if address in self.places:
-            self.places.remove(address)
-        self.places.insert(0, address)
-        del self.places[PLACES_MAX:]
+        if address in self.known_addresses:
+            self.known_addresses.remove(address)
+        self.known_addresses.insert(0, address)
+        del self.known_addresses[KNOWN_ADDRESSES_MAX:]
 
-    def add_hint(self, address: Address) -> bool:
+    def add_suggested_address(self, address: Address) -> bool:
         """Remember an unverified address; return whether it is new."""
-        if address in self.tries:
+        if address in self.candidate_addresses:
             return False
-        self.hints.insert(0, address)
-        del self.hints[HINTS_MAX:]
+        self.suggested_addresses.insert(0, address)
+        del self.suggested_addresses[SUGGESTED_ADDRESSES_MAX:]
         return True
 
-    def move(self, address: Address) -> None:
+    def set_address(self, address: Address) -> None:
         """Set the address it sends from; earlier ones remain known addresses."""
         if address != self.address:
             self.address = address
-            self.add_place(address)
+            self.add_known_address(address)
 
-    def become(self, state: State, reason: str, now: float) -> bool:
+    def set_state(self, state: PeerState, reason: str, now: float) -> bool:
         """Set the state; return whether it changed."""
         if self.state == state:
             return False
         self.state, self.since, self.reason = state, now, reason
         return True
 
-    def answer(self, route: Route, now: float) -> None:
+    def record_reply(self, route: Route, now: float) -> None:
         """Record a reply to a probe, and the route that it took."""
         self.answered_at = now
         if route.via == "direct":
             self.answered_directly_at = now
-            self.other = None
+            self.indirect_route = None
         else:
-            self.other = route
+            self.indirect_route = route
 
-    def shown(self, beat: bytes) -> Peer:
+    def snapshot(self, beat: bytes) -> Peer:
         """Return an immutable snapshot for the mesh view."""
         return Peer(
             device=self.device,
@@ -212,6 +218,6 @@ class Neighbour(Struct, kw_only=True):
             address=self.address,
             has_hub=self.has_hub,
             reason=self.reason,
-            round_trip=self.estimate.trip,
-            beat=beat,
+            round_trip=self.estimate.rtt,
+            heartbeat=beat,
         )

@@ -11,93 +11,97 @@ import socket
 import struct
 from collections.abc import Iterator
 
-from netmesh.addresses import Interface, Machine, Owned
+from netmesh.addresses import Interface, InterfaceAddress, NetworkState
 
-GET_LINK, GET_ADDRESS, GET_ROUTE = 18, 22, 26
-DUMP = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
-ERROR, DONE = 2, 3
+RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE = 18, 22, 26
+DUMP_FLAGS = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
+NLMSG_ERROR, NLMSG_DONE = 2, 3
 HEADER, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")
 LINK, ADDRESS, ROUTE = (
     struct.Struct("=BxHiII"),  # family, type, index, flags, change
     struct.Struct("=BBBBI"),  # family, prefix, flags, scope, index
     struct.Struct("=BBBBBBBBI"),  # family, destination's bits, …, type, flags
 )
-BUFFER = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
-WITHIN = 5.0  # seconds; the kernel replies at once
-NUMBER = struct.Struct("=I")
+BUFFER_BYTES = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
+TIMEOUT = 5.0  # seconds; the kernel replies at once
+UINT32 = struct.Struct("=I")
 
-UP, POINT_TO_POINT, RUNNING = 0x1, 0x10, 0x40
-MASTER, LINK_INFO, KIND = 10, 18, 1
-PEER, LOCAL = 1, 2
-SECOND, DEPRECATED, UNREADY = 0x01, 0x20, 0x48  # tentative, or a duplicate
-OUT, UNICAST = 4, 1
-NESTED = 0x3FFF
+IFF_UP, IFF_POINTOPOINT, IFF_RUNNING = 0x1, 0x10, 0x40
+IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND = 10, 18, 1
+IFA_ADDRESS, IFA_LOCAL = 1, 2
+IFA_F_SECONDARY, IFA_F_DEPRECATED, IFA_F_UNUSABLE = (
+    0x01,
+    0x20,
+    0x48,
+)  # tentative, or a duplicate
+RTA_OIF, RTN_UNICAST = 4, 1
+NLA_TYPE_MASK = 0x3FFF
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
-def machine() -> Machine:
+def read_network_state() -> NetworkState:
     """Return the current network state, or an empty one if netlink fails."""
     try:
-        return Machine(
+        return NetworkState(
             interfaces=tuple(_interfaces()),
             addresses=tuple(_addresses()),
             gateways=frozenset(_gateways()),
         )
     except OSError:  # a sandbox without netlink
-        return Machine()
+        return NetworkState()
 
 
 def _interfaces() -> Iterator[Interface]:
-    for message in _dump(GET_LINK):
+    for message in _dump(RTM_GETLINK):
         _, _, index, flags, _ = LINK.unpack_from(message)
         attributes = dict(_attributes(message[LINK.size :]))
-        info = dict(_attributes(attributes.get(LINK_INFO, b"")))
+        info = dict(_attributes(attributes.get(IFLA_LINKINFO, b"")))
         yield Interface(
             index=index,
-            kind=info.get(KIND, b"").rstrip(b"\0").decode("ascii", "replace"),
-            master=_number(attributes.get(MASTER)),
-            is_up=bool(flags & UP),
-            has_carrier=bool(flags & RUNNING),
-            is_point_to_point=bool(flags & POINT_TO_POINT),
+            kind=info.get(IFLA_INFO_KIND, b"").rstrip(b"\0").decode("ascii", "replace"),
+            master=_number(attributes.get(IFLA_MASTER)),
+            is_up=bool(flags & IFF_UP),
+            has_carrier=bool(flags & IFF_RUNNING),
+            is_point_to_point=bool(flags & IFF_POINTOPOINT),
         )
 
 
-def _addresses() -> Iterator[Owned]:
-    for message in _dump(GET_ADDRESS):
+def _addresses() -> Iterator[InterfaceAddress]:
+    for message in _dump(RTM_GETADDR):
         family, _, flags, _, index = ADDRESS.unpack_from(message)
         attributes = dict(_attributes(message[ADDRESS.size :]))
-        packed = attributes.get(LOCAL) or attributes.get(PEER)
-        if packed and family in FAMILIES and not flags & UNREADY:
-            yield Owned(
+        packed = attributes.get(IFA_LOCAL) or attributes.get(IFA_ADDRESS)
+        if packed and family in FAMILIES and not flags & IFA_F_UNUSABLE:
+            yield InterfaceAddress(
                 address=str(ipaddress.ip_address(packed)),
                 interface=index,
-                is_passing=bool(flags & (SECOND | DEPRECATED)),
+                is_secondary=bool(flags & (IFA_F_SECONDARY | IFA_F_DEPRECATED)),
             )
 
 
 def _gateways() -> Iterator[int]:
-    for message in _dump(GET_ROUTE):
+    for message in _dump(RTM_GETROUTE):
         family, bits, *_, kind, _ = ROUTE.unpack_from(message)
-        if family in FAMILIES and not bits and kind == UNICAST:
+        if family in FAMILIES and not bits and kind == RTN_UNICAST:
             attributes = dict(_attributes(message[ROUTE.size :]))
-            yield _number(attributes.get(OUT))
+            yield _number(attributes.get(RTA_OIF))
 
 
 def _dump(message_type: int) -> Iterator[bytes]:
     """Yield the body of each message in the kernel's reply."""
-    request = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP, 1, 0) + bytes(
-        LINK.size
-    )
+    request = HEADER.pack(
+        HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0
+    ) + bytes(LINK.size)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
-        kernel.settimeout(WITHIN)
+        kernel.settimeout(TIMEOUT)
         kernel.send(request)
         while True:
-            reply = kernel.recv(BUFFER)
+            reply = kernel.recv(BUFFER_BYTES)
             while reply:
                 length, kind, *_ = HEADER.unpack_from(reply)
-                if kind == DONE:
+                if kind == NLMSG_DONE:
                     return
-                if kind == ERROR:
+                if kind == NLMSG_ERROR:
                     raise OSError("the kernel rejected the netlink request")
                 yield reply[HEADER.size : length]
                 reply = reply[_aligned(length) :]
@@ -108,12 +112,12 @@ def _attributes(content: bytes) -> Iterator[tuple[int, bytes]]:
         length, kind = ATTRIBUTE.unpack_from(content)
         if length < ATTRIBUTE.size:
             return
-        yield kind & NESTED, content[ATTRIBUTE.size : length]
+        yield kind & NLA_TYPE_MASK, content[ATTRIBUTE.size : length]
         content = content[_aligned(length) :]
 
 
 def _number(packed: bytes | None) -> int:
-    return int(NUMBER.unpack(packed)[0]) if packed else 0
+    return int(UINT32.unpack(packed)[0]) if packed else 0
 
 
 def _aligned(length: int) -> int:

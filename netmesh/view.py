@@ -10,9 +10,9 @@ from typing import Literal
 
 from msgspec import Struct, field
 
-State = Literal["unknown", "alive", "suspect", "dead", "leaving"]
+PeerState = Literal["unknown", "alive", "suspect", "dead", "leaving"]
 """``unknown`` means in the roster, but not seen since this device started."""
-Path = Literal["direct", "peer", "broker", ""]
+PeerPath = Literal["direct", "peer", "broker", ""]
 """How a peer was last reached; "" if it never was."""
 Address = tuple[str, int]
 NEVER = float("-inf")
@@ -45,7 +45,7 @@ class Peer(Struct, frozen=True, kw_only=True):
 
     device: str
     name: str
-    state: State = "unknown"
+    state: PeerState = "unknown"
     since: float = NEVER
     """When the state began."""
     heard_at: float = NEVER
@@ -54,7 +54,7 @@ class Peer(Struct, frozen=True, kw_only=True):
     """When it last replied to a probe, which proves two-way contact."""
     lost_at: float = NEVER
     """When two-way contact was last missing for longer than a pause explains."""
-    path: Path = ""
+    path: PeerPath = ""
     address: Address | None = None
     has_hub: bool = False
     """Whether it reports that it is connected to the hub."""
@@ -62,21 +62,21 @@ class Peer(Struct, frozen=True, kw_only=True):
     """A short message on why it is in that state."""
     round_trip: float = 0.0
     """The smoothed round-trip time in seconds; 0.0 before the first reply."""
-    beat: bytes = b""
+    heartbeat: bytes = b""
     """Its newest signed heartbeat, to be forwarded to the hub; b"" for none."""
 
 
-class View(Struct, frozen=True, kw_only=True):
+class MeshView(Struct, frozen=True, kw_only=True):
     """A snapshot of the site; ``peers`` is the roster without this device."""
 
     at: float
     peers: Mapping[str, Peer] = field(default_factory=lambda: MappingProxyType({}))
-    rumours: Mapping[str, Mapping[str, bytes]] = field(
+    gossip: Mapping[str, Mapping[str, bytes]] = field(
         default_factory=lambda: MappingProxyType({})
     )
     """Device id → key → body: each peer's newest signed gossip entries."""
 
     @property
-    def reached(self) -> int:
+    def reachable_count(self) -> int:
         """Return how many peers are alive or only suspect."""
         return sum(each.state in {"alive", "suspect"} for each in self.peers.values())

@@ -15,39 +15,39 @@ from msgspec import Meta
 
 VERSION = 1
 DATAGRAM_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare
-HINT_BYTES, SESSION_BYTES = 8, 8
-HEADER_BYTES = 1 + HINT_BYTES + SESSION_BYTES + 4
-SEAL_BYTES = 16  # Poly1305
+ID_HASH_BYTES, SESSION_BYTES = 8, 8
+HEADER_BYTES = 1 + ID_HASH_BYTES + SESSION_BYTES + 4
+AUTH_TAG_BYTES = 16  # Poly1305
 BODY_MAX = 600  # bytes of one application message
-INNER_MAX = 1000  # bytes of a datagram that is forwarded inside another
+FORWARDED_MAX = 1000  # bytes of a datagram that is forwarded inside another
 KEY_MAX = 160  # characters of a gossip key
-RUMOUR_MAX = 128  # bytes
-LISTED_MAX = 60  # feeds in one `Compare`
+GOSSIP_BODY_MAX = 128  # bytes
+DIGESTS_MAX = 60  # feeds in one `Compare`
 
-Hint = Annotated[bytes, Meta(min_length=HINT_BYTES, max_length=HINT_BYTES)]
-Number = Annotated[int, Meta(ge=0, lt=2**32)]
-Sequence = Annotated[int, Meta(ge=0, lt=2**62)]
+IdHash = Annotated[bytes, Meta(min_length=ID_HASH_BYTES, max_length=ID_HASH_BYTES)]
+UInt32 = Annotated[int, Meta(ge=0, lt=2**32)]
+SequenceNumber = Annotated[int, Meta(ge=0, lt=2**62)]
 Digest = Annotated[int, Meta(ge=0, lt=2**32)]
 
 
-class Rumour(msgspec.Struct, frozen=True, array_like=True, tag=1):
+class GossipEntry(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A key and value that a device signs about itself; an empty body withdraws it."""
 
-    about: Hint
+    about: IdHash
     key: Annotated[str, Meta(max_length=KEY_MAX)]
-    sequence: Sequence
-    body: Annotated[bytes, Meta(max_length=RUMOUR_MAX)]
+    sequence: SequenceNumber
+    body: Annotated[bytes, Meta(max_length=GOSSIP_BODY_MAX)]
     signature: Annotated[bytes, Meta(min_length=64, max_length=64)]
 
 
 class Suspicion(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """Gossip that a device is unresponsive; a higher incarnation refutes it."""
 
-    about: Hint
-    incarnation: Number
+    about: IdHash
+    incarnation: UInt32
 
 
-Gossip = Rumour | Suspicion
+Gossip = GossipEntry | Suspicion
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -57,7 +57,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """A probe; answered by `Ack` on the same route, twice if ``is_suspect``."""
 
-    number: Number
+    number: UInt32
     digest: Digest
     """The digest of all gossip entries that the sender has."""
     is_suspect: bool = False
@@ -66,54 +66,56 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
 class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The reply to a `Ping`, encrypted end to end even if it is forwarded."""
 
-    number: Number
+    number: UInt32
     digest: Digest
 
 
-class Carry(msgspec.Struct, frozen=True, array_like=True, tag=4):
+class Forward(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Asks the receiver to forward a datagram to a third device, as `Forwarded`."""
 
-    to: Hint
-    datagram: Annotated[bytes, Meta(max_length=INNER_MAX)]
+    to: IdHash
+    datagram: Annotated[bytes, Meta(max_length=FORWARDED_MAX)]
 
 
-class Carried(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A third device's datagram, forwarded by the sender."""
 
-    datagram: Annotated[bytes, Meta(max_length=INNER_MAX)]
+    datagram: Annotated[bytes, Meta(max_length=FORWARDED_MAX)]
 
 
-class Tell(msgspec.Struct, frozen=True, array_like=True, tag=6):
+class AppMessage(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """An application message for the user of the mesh."""
 
     body: Annotated[bytes, Meta(max_length=BODY_MAX)]
 
 
-class News(msgspec.Struct, frozen=True, array_like=True, tag=7):
+class GossipOnly(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """An empty message, sent only for the gossip that accompanies it."""
 
 
-class Compare(msgspec.Struct, frozen=True, array_like=True, tag=8):
+class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=8):
     """The sender's feed digests; the receiver replies with the entries that differ."""
 
-    feeds: Annotated[tuple[tuple[Hint, Digest], ...], Meta(max_length=LISTED_MAX)]
+    feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=DIGESTS_MAX)]
 
 
-Body = Hello | Ping | Ack | Carry | Carried | Tell | News | Compare
+MessageBody = (
+    Hello | Ping | Ack | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
+)
 
 
-class Plain(msgspec.Struct, frozen=True, array_like=True):
+class Payload(msgspec.Struct, frozen=True, array_like=True):
     """The encrypted part of a datagram."""
 
     session: Annotated[bytes, Meta(max_length=SESSION_BYTES)]
     """The receiver's session id; b"" if the sender does not know it."""
     flags: Annotated[int, Meta(ge=0, le=255)]
-    incarnation: Number
-    body: Body
+    incarnation: UInt32
+    body: MessageBody
     gossip: Annotated[tuple[Gossip, ...], Meta(max_length=32)] = ()
 
 
-class Header(msgspec.Struct, frozen=True):
+class DatagramHeader(msgspec.Struct, frozen=True):
     """The clear part of a datagram: sender's id hash, session id and counter."""
 
     hint: bytes
@@ -124,40 +126,40 @@ class Header(msgspec.Struct, frozen=True):
 HAS_HUB, IS_LEAVING, IS_RESTARTING = 1, 2, 4
 """Sender flags: it is connected to the hub, is leaving, or is restarting its daemon."""
 _encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(Plain)
-_entry_decoder = msgspec.msgpack.Decoder(Rumour)
+_decoder = msgspec.msgpack.Decoder(Payload)
+_entry_decoder = msgspec.msgpack.Decoder(GossipEntry)
 
 
 @lru_cache(maxsize=512)
-def hint(device: str) -> bytes:
+def id_hash(device: str) -> bytes:
     """Return the 8-byte hash that identifies a device in datagrams."""
-    return hashlib.blake2b(device.encode(), digest_size=HINT_BYTES).digest()
+    return hashlib.blake2b(device.encode(), digest_size=ID_HASH_BYTES).digest()
 
 
-def write_header(header: Header) -> bytes:
+def encode_header(header: DatagramHeader) -> bytes:
     count = header.count.to_bytes(4, "big")
     return bytes([VERSION]) + header.hint + header.session + count
 
 
-def read_header(datagram: bytes) -> Header | None:
+def decode_header(datagram: bytes) -> DatagramHeader | None:
     """Decode the unverified header; return None if it is not a mesh datagram."""
-    shortest = HEADER_BYTES + SEAL_BYTES
+    shortest = HEADER_BYTES + AUTH_TAG_BYTES
     if not shortest < len(datagram) <= DATAGRAM_MAX or datagram[0] != VERSION:
         return None
-    middle, end = 1 + HINT_BYTES, HEADER_BYTES - 4
-    return Header(
+    middle, end = 1 + ID_HASH_BYTES, HEADER_BYTES - 4
+    return DatagramHeader(
         hint=datagram[1:middle],
         session=datagram[middle:end],
         count=int.from_bytes(datagram[end:HEADER_BYTES], "big"),
     )
 
 
-def encode(payload: Plain) -> bytes:
+def encode(payload: Payload) -> bytes:
     """Encode a payload for encryption."""
     return _encoder.encode(payload)
 
 
-def decode(content: bytes) -> Plain | None:
+def decode(content: bytes) -> Payload | None:
     """Decode a decrypted payload; return None if it is invalid."""
     try:
         return _decoder.decode(content)
@@ -165,12 +167,12 @@ def decode(content: bytes) -> Plain | None:
         return None
 
 
-def write_rumour(entry: Rumour) -> bytes:
+def encode_entry(entry: GossipEntry) -> bytes:
     """Encode a single gossip entry, to be passed on outside the mesh."""
     return _encoder.encode(entry)
 
 
-def read_rumour(content: bytes) -> Rumour | None:
+def decode_entry(content: bytes) -> GossipEntry | None:
     """Decode a single gossip entry; return None if it is invalid."""
     try:
         return _entry_decoder.decode(content[:DATAGRAM_MAX])
@@ -178,6 +180,6 @@ def read_rumour(content: bytes) -> Rumour | None:
         return None
 
 
-def size(gossip: Gossip) -> int:
+def encoded_size(gossip: Gossip) -> int:
     """Return how many bytes a gossip item takes in a datagram."""
     return len(_encoder.encode(gossip))

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from edge import __version__, joinfile, legible
+from edge import __version__, joinfile, text_utils
 from edge.errors import (
     ConfigError,
     EdgeError,
@@ -32,14 +32,14 @@ from node.device import device as devices
 from node.device import systemd
 from node.device.device import Device
 from node.settings import Settings
-from node.uplink import enrol, find, news
+from node.uplink import enrol, hub_discovery, spool
 
 FAILURE, NOT_ALLOWED, UNREACHABLE = 1, 4, 5
-RETRY_FIRST, RETRY_LAST = 1.0, 60.0
+MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
-LEFT_EVERY = 0.2
+LEAVE_POLL_INTERVAL = 0.2
 """Seconds between checks whether all replicas have been handed over."""
-FLAGS = {
+SETTING_FLAGS = {
     "state": "folder for keys and documents (default /var/lib/tutti-node)",
     "run": "folder for secrets and status (default /run/tutti-node)",
     "podman": "URL of Podman's API socket",
@@ -53,8 +53,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
     try:
-        _check_unknown_variables(settings.READER.strays(os.environ), options)
-        flags = {name: getattr(options, name, None) for name in FLAGS}
+        _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
+        flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         config = settings.load(options.config, os.environ, flags)
         code = options.command(options, config)
         sys.stdout.flush()
@@ -145,7 +145,7 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
     uninstall.set_defaults(command=_uninstall, join=None)
     for name in ("name", "hub", "uplink"):
         install.add_argument(
-            f"--{name}", help=f"{FLAGS[name]}; saved in /etc/tutti/node.toml"
+            f"--{name}", help=f"{SETTING_FLAGS[name]}; saved in /etc/tutti/node.toml"
         )
     for command in (install, uninstall):
         command.add_argument(
@@ -169,7 +169,7 @@ def _add_common(parser: argparse.ArgumentParser) -> None:
     text = "settings file (default /etc/tutti/node.toml)"
     parser.add_argument("--config", type=Path, help=text)
     _add_output(parser)
-    for name, text in FLAGS.items():
+    for name, text in SETTING_FLAGS.items():
         parser.add_argument(f"--{name}", help=text)
 
 
@@ -181,13 +181,13 @@ def _exit_code(error: EdgeError) -> int:
 
 def _print_error(text: str) -> None:
     """Print to stderr, removing control codes that a hub or registry may have sent."""
-    print(f"edge-node: {legible.plain(text)}", file=sys.stderr)
+    print(f"edge-node: {text_utils.replace_unprintable(text)}", file=sys.stderr)
 
 
 def _run(options: argparse.Namespace, config: Settings) -> int:
-    with devices.locked(config.state):
+    with devices.lock_state_folder(config.state):
         # Notify before enrolment, which can take hours, or systemd would time out.
-        systemd.tell("READY=1")
+        systemd.notify("READY=1")
         enter = _open_unattended if options.unattended else _open_enrolled
         device = enter(options, config)
         from node import daemon
@@ -198,10 +198,10 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
 def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
     """Open the device and enrol it if needed; raise errors for the user to read."""
     join = _read_join_file(options.join)
-    if join is None and not devices.knows_fleet(config.state):
+    if join is None and not devices.has_fleet(config.state):
         raise _not_joined_error(options.join, config)
     device = devices.open_device(config, join, os.urandom, time.time)
-    device.store.sweep()
+    device.store.remove_temp_files()
     if not device.is_enrolled:
         if join is None:
             raise _not_joined_error(options.join, config)
@@ -222,7 +222,7 @@ def _not_joined_error(path: Path | None, config: Settings) -> ConfigError:
 
 def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None:
     try:
-        if enrol.forget(path, join, device.ledger):
+        if enrol.remove_join_file(path, join, device.ledger):
             why = "which is no longer needed"
             print(f"edge-node: removed the join file {path}, {why}", file=sys.stderr)
     except StoreError as error:
@@ -230,16 +230,16 @@ def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None
 
 
 def _open_unattended(options: argparse.Namespace, config: Settings) -> Device:
-    from node.boot.join import Joining, World
+    from node.boot.join import JoinDependencies, UnattendedEnrolment
 
-    world = World(
+    world = JoinDependencies(
         read=_read_join_file,
         clock=time.time,
-        pause=time.sleep,
-        draw=random.random,
-        tell=_print_error,
+        sleep=time.sleep,
+        random=random.random,
+        log=_print_error,
     )
-    joining = Joining(config, options.join, world)
+    joining = UnattendedEnrolment(config, options.join, world)
     device = joining.run()
     if joining.has_enrolled:
         _reexec()
@@ -251,7 +251,7 @@ def _read_join_file(path: Path | None) -> JoinFile | None:
         return None
     try:
         with path.open("rb") as file:
-            text = legible.decoded(file.read(joinfile.JOIN_MAX + 1))
+            text = text_utils.decode_text(file.read(joinfile.JOIN_MAX + 1))
     except FileNotFoundError:
         return None  # it was removed when the device had enrolled
     except (OSError, ValueError) as error:
@@ -268,18 +268,20 @@ def _reexec() -> NoReturn:
 
 
 def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
-    name = config.name or enrol.name_of(os.uname().nodename)
-    pause = RETRY_FIRST
+    name = config.name or enrol.name_from_host(os.uname().nodename)
+    pause = MIN_RETRY_DELAY
     while True:
-        known = find.known(config.hub, join.hubs, device.ledger)
+        known = hub_discovery.configured_urls(config.hub, join.hubs, device.ledger)
         try:
-            url = enrol.enrol(device, join, name, find.candidates(join.fleet, known))
+            url = enrol.enrol(
+                device, join, name, hub_discovery.candidate_urls(join.fleet, known)
+            )
         except TemporaryError as error:
             wait = pause * random.uniform(0.5, 1.0)  # noqa: S311 - only spreads load
             _print_error(f"{error}; retrying in {wait:.1f} s")
-            systemd.tell("WATCHDOG=1", f"STATUS={error}")
+            systemd.notify("WATCHDOG=1", f"STATUS={error}")
             time.sleep(wait)
-            pause = min(2 * pause, RETRY_LAST)
+            pause = min(2 * pause, MAX_RETRY_DELAY)
         else:
             print(f"edge-node: {device.name} is enrolled at {url}", file=sys.stderr)
             return
@@ -294,14 +296,15 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
     try:
         _renew_at_any(device, config, learned)
     finally:
-        news.leave(config.run, learned)
+        spool.write_documents(config.run, learned)
     return 0
 
 
 def _renew_at_any(device: Device, config: Settings, learned: list[bytes]) -> None:
     last: EdgeError = Unreachable("cannot renew: no hub is known")
-    for url in find.candidates(
-        device.ledger.fleet, find.known(config.hub, (), device.ledger)
+    for url in hub_discovery.candidate_urls(
+        device.ledger.fleet,
+        hub_discovery.configured_urls(config.hub, (), device.ledger),
     ):
         try:
             enrol.renew(device, url, learned)
@@ -315,18 +318,18 @@ def _renew_at_any(device: Device, config: Settings, learned: list[bytes]) -> Non
 def _guard(_: argparse.Namespace, config: Settings) -> int:
     from node.lease import guard
 
-    command = guard.command(config.run)
+    command = guard.guard_command(config.run)
     os.execv(command[0], command)  # noqa: S606 - a shell is a tenth of Python
 
 
 def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
     from node.boot import bootcount
 
-    if not bootcount.is_counted(Path("/")):
+    if not bootcount.is_boot_counted(Path("/")):
         print("edge-node: boot counting is not active; nothing to do", file=sys.stderr)
         return 0
-    bootcount.wait(config, time.sleep)
-    bootcount.bless()
+    bootcount.wait_until_stable(config, time.sleep)
+    bootcount.mark_boot_good()
     print("edge-node: marked this boot as good", file=sys.stderr)
     return 0
 
@@ -344,28 +347,30 @@ def _uninstall(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _setup(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN401 - late
-    from node.boot.install import Setup
+    from node.boot.install import InstallOptions
 
     names = ("name", "hub", "uplink")
     given = {each: getattr(options, each, None) for each in names}
-    return Setup(
+    return InstallOptions(
         settings=config,
-        written={key: value for key, value in given.items() if value is not None},
+        settings_to_save={
+            key: value for key, value in given.items() if value is not None
+        },
         join=options.join,
-        status=config.run / status.FILE,
-        is_dry=options.dry_run,
-        is_sure=options.yes,
-        is_json=options.output == "json",
+        status=config.run / status.STATUS_FILE,
+        dry_run=options.dry_run,
+        assume_yes=options.yes,
+        as_json=options.output == "json",
     )
 
 
 def _leave(options: argparse.Namespace, config: Settings) -> int:
-    pid = status.running(config.run)
+    pid = status.daemon_pid(config.run)
     os.kill(pid, signal.SIGUSR1)
     print("edge-node: moving replicas to neighbours", file=sys.stderr)
     until, site = time.monotonic() + options.within, dict[str, Any]()
     while time.monotonic() < until:
-        time.sleep(LEFT_EVERY)
+        time.sleep(LEAVE_POLL_INTERVAL)
         site = status.read(config.run).get("site_view", {})
         if site.get("handed_over"):
             print(
@@ -380,8 +385,8 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
 
 def _status(options: argparse.Namespace, config: Settings) -> int:
     saved = status.read(config.run)
-    now = status.aged(saved, time.clock_gettime(time.CLOCK_BOOTTIME))
-    text = json.dumps(now) if options.output == "json" else status.tell(now)
+    now = status.with_age(saved, time.clock_gettime(time.CLOCK_BOOTTIME))
+    text = json.dumps(now) if options.output == "json" else status.format_status(now)
     print(text)
     return 0
 
@@ -394,7 +399,7 @@ def _events(options: argparse.Namespace, config: Settings) -> int:
     for event in events:
         at = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(event["at"]))
         line = f"{event['kind']:<12} {event['subject']:<16} {event['text']}"
-        print(f"{at}  {legible.plain(line)}")
+        print(f"{at}  {text_utils.replace_unprintable(line)}")
     return 0
 
 

@@ -23,43 +23,43 @@ from edge.names import Slot
 from edge.placement import volumes
 from edge.services import firewalls
 from node import status
-from node.containers import private, processes
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
+from node.containers import private_folders, processes
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.volume_inventory import VolumeInventory
-from node.desired.wakeup import Bell
-from node.device import devfs, engine, facts, journal, nft, systemd
+from node.desired.wakeup import Wakeup
+from node.device import devfs, facts, journal, nft, podman_checks, systemd
 from node.device.device import Device
-from node.device.wallclock import WallClock
-from node.failover.mesh import Neighbourhood
-from node.functions.functions import Functions
-from node.network.surroundings import Surroundings
-from node.network.traffic import Traffic
+from node.device.wallclock import ClockJumpDetector
+from node.failover.service import FailoverService
+from node.functions.triggers import FunctionTriggers
+from node.network.manager import NetworkManager
+from node.network.overlay import Overlay
 from node.reconcile import assembly
-from node.reconcile.loop import Work
-from node.remote.calls import Calls
+from node.reconcile.loop import Reconciler
+from node.remote.calls import RemoteCallServer
 from node.settings import Settings
 from node.telemetry import endpoint
-from node.telemetry.endpoint import Endpoint
-from node.telemetry.loop import Telemetry
-from node.telemetry.meter import Meter
-from node.uplink import news
-from node.uplink.link import Link
-from node.uplink.passage import Passage
-from node.uplink.renewal import Renewal
+from node.telemetry.collector import MetricsCollector
+from node.telemetry.endpoint import CustomMetricsServer
+from node.telemetry.loop import MetricsReporter
+from node.uplink import spool
+from node.uplink.hub_connection import HubConnection
+from node.uplink.hub_proxy import HubProxy
+from node.uplink.renewal import CertificateRenewer
 
-COALESCE = 0.02
+REPORT_DEBOUNCE = 0.02
 """Seconds that a report waits for further changes, which often come in bursts."""
-REPORT_AGAIN = 5.0
-LINK_LOOK_EVERY = 10.0
+REPORT_RETRY_INTERVAL = 5.0
+HOUSEKEEPING_INTERVAL = 10.0
 """Seconds; also the interval between retries after a full disk."""
-FACTS_AFTER = 5.0
+FACTS_DELAY = 5.0
 """Seconds by which reading the facts is postponed during a deploy."""
-PODMAN_AGAIN = 10.0
+PODMAN_RECHECK_INTERVAL = 10.0
 """Seconds between checks of a Podman that cannot run containers."""
-FIREWALL_EVERY, FIREWALL_AGAIN = 300.0, 30.0
+FIREWALL_CHECK_INTERVAL, FIREWALL_RECHECK_INTERVAL = 300.0, 30.0
 """Seconds between checks for other firewalls: normally, and while one interferes."""
 
 
@@ -92,82 +92,90 @@ class _Daemon:
     def __init__(self, device: Device, settings: Settings) -> None:
         self.device = device
         self.settings = settings
-        self.bell, self.told, self.unsent = Bell(), asyncio.Event(), asyncio.Event()
-        self.learned = asyncio.Event()
+        self.wakeup, self.report_due, self.unsent = (
+            Wakeup(),
+            asyncio.Event(),
+            asyncio.Event(),
+        )
+        self.site_changed = asyncio.Event()
         self.counters = _Counters()
         self._has_read_facts = False
         """Whether the facts were read after Tutti's own containers were known."""
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
-        clock = WallClock(device.clock() - boot_time())
+        clock = ClockJumpDetector(device.clock() - boot_time())
         self.agent = Agent(
             device=device,
-            journal=journal.load(settings.state / status.JOURNAL),
-            facts=facts.read(settings.state),
-            clock_set_by=lambda: clock.set_by(device.clock(), boot_time()),
+            journal=journal.load(settings.state / status.EVENTS_FILE),
+            facts=facts.collect_facts(settings.state),
+            detect_clock_jump=lambda: clock.detect_jump(device.clock(), boot_time()),
         )
-        self.images = settings.state
+        self.image_folder = settings.state
         """Podman's image folder; the state folder until Podman has reported it."""
-        self.plugs = devfs.DeviceWatch(devfs.folder())
+        self.hotplug = devfs.DeviceWatch(devfs.host_dev_folder())
         self.host = self._host()
-        self.endpoint = Endpoint(settings.state / endpoint.FOLDER)
-        own = private.of(settings)
-        self.agent.intake.private = own.refusal
+        self.endpoint = CustomMetricsServer(settings.state / endpoint.FOLDER)
+        own = private_folders.from_settings(settings)
+        self.agent.intake.local_check = own.check_document
         self.runtime = PodmanRuntime(settings.podman, self.host, own)
         self.volumes = VolumeInventory(
             settings.state, self.runtime.volumes, self._forget_jobs_that_filled
         )
-        self.traffic = Traffic(self.agent, self.runtime, self.bell.traffic)
-        self.neighbourhood = Neighbourhood(
+        self.traffic = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
+        self.neighbourhood = FailoverService(
             agent=self.agent,
             runtime=self.runtime,
             settings=settings,
-            bell=self.bell,
-            told=self.told,
-            learned=self.learned,
-            learn=self._receive_documents,
+            wakeups=self.wakeup,
+            report_due=self.report_due,
+            status_due=self.site_changed,
+            accept_documents=self._receive_documents,
         )
         self.calls = self._calls()
-        self.link = Link(
+        self.link = HubConnection(
             agent=self.agent,
-            pace=settings.pace,
-            bell=self.bell,
-            told=self.told,
+            profile=settings.uplink_profile,
+            wakeup=self.wakeup,
+            report_due=self.report_due,
             rng=Random(),  # noqa: S311 - spreads load, guards nothing
             on_mesh=self.neighbourhood.mesh.receive_by_broker,
             on_call=self.calls.receive,
             on_work=self.runtime.wake,
-            on_state=self.neighbourhood.tell_links,
-            ways=self.neighbourhood.ways,
+            on_state=self.neighbourhood.set_uplink_state,
+            proxies=self.neighbourhood.proxy_addresses,
         )
-        self.work = self._build_reconciler()
-        self.functions = Functions(
+        self.reconciler = self._build_reconciler()
+        self.functions = FunctionTriggers(
             agent=self.agent,
-            runs=self.work.runs,
+            runs=self.reconciler.runs,
             traffic=self.traffic,
-            changed=self.bell.functions,
+            changed=self.wakeup.functions,
         )
         self.telemetry = self._telemetry()
-        self.renewal = Renewal(agent=self.agent, link=self.link, settings=settings)
+        self.renewal = CertificateRenewer(
+            agent=self.agent, link=self.link, settings=settings
+        )
 
-    def _host(self) -> Host:
+    def _host(self) -> HostConfig:
         state, run = self.settings.state, self.settings.run
-        return Host(
-            ulimits=processes.widest_limits(),
+        return HostConfig(
+            ulimits=processes.hard_ulimits(),
             fleet=self.device.ledger.fleet,
             node=self.device.name,
             architecture=self.agent.facts.architecture,
             secrets=str(run / "secrets"),
-            logs=Folders(str(state / "logs"), str(run / "logs")),
+            logs=LogLocations(str(state / "logs"), str(run / "logs")),
             unlimited=self.agent.facts.unlimited,
-            published=str(state / endpoint.FOLDER),
+            metrics_folder=str(state / endpoint.FOLDER),
             networks=str(state / "network"),
             files=str(state / "files"),
-            handed=str(state / "handed"),
+            outputs_folder=str(state / "handed"),
         )
 
     def _receive_documents(self, bundle: bytes) -> None:
-        self.link.learn(bundle)  # the connection is created after its callers
+        self.link.receive_documents(
+            bundle
+        )  # the connection is created after its callers
 
     async def serve(self) -> None:
         """Run all tasks until a signal ends them."""
@@ -176,28 +184,30 @@ class _Daemon:
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopped.set)
         self.neighbourhood.open()
-        self.traffic.join(self._surroundings())
+        self.traffic.set_overlay(self._surroundings())
         loop.add_signal_handler(signal.SIGUSR1, self.neighbourhood.leave)
         await self.runtime.load()  # so that the first deploy does not wait for imports
         await self.traffic.open(self.settings.hooks)
         await self._check_firewall()
         if "pids" in self.host.unlimited:
-            self.agent.tell(
+            self.agent.emit_event(
                 "weak",
                 "kernel",
                 "cannot enforce process limits: no pids cgroup controller",
             )
         self._count_start()
-        self.agent.tell("started", self.device.name, f"start {self.counters.boot}")
+        self.agent.emit_event(
+            "started", self.device.name, f"start {self.counters.boot}"
+        )
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(each)
                 for each in (
                     self.link.run(),
                     self.calls.run(self.link),
-                    self.work.run(),
-                    self.work.storage.run(),
-                    self.work.runs.outputs.run(self.bell.plan),
+                    self.reconciler.run(),
+                    self.reconciler.storage.run(),
+                    self.reconciler.runs.outputs.run(self.wakeup.request_plan),
                     self.neighbourhood.run(self.link),
                     self.traffic.run(),
                     self.functions.run(),
@@ -209,12 +219,12 @@ class _Daemon:
                     self.endpoint.run(),
                     self.renewal.run(),
                     self._housekeeping(),
-                    systemd.stay_alive(),
-                    Passage(agent=self.agent, port=self.settings.mesh_port).run(),
+                    systemd.ping_watchdog(),
+                    HubProxy(agent=self.agent, port=self.settings.mesh_port).run(),
                 )
             ]
             await stopped.wait()
-            await self.link.leave()
+            await self.link.announce_offline()
             for task in tasks:
                 task.cancel()
         self.neighbourhood.close()
@@ -226,11 +236,13 @@ class _Daemon:
 
         It runs once, and again if the hub knows a higher value than a restored disk.
         """
-        if self.counters.boot <= self.link.behind:
+        if self.counters.boot <= self.link.hub_boot_number:
             try:
-                self.counters.boot = self.device.store.next_boot(self.link.behind)
+                self.counters.boot = self.device.store.next_boot_number(
+                    self.link.hub_boot_number
+                )
             except StoreError as error:
-                self.agent.tell("failed", "store", str(error))
+                self.agent.emit_event("failed", "store", str(error))
         return self.counters.boot > 0
 
     async def _check_podman(self) -> None:
@@ -240,57 +252,67 @@ class _Daemon:
         """
         warning = ""
         while True:
-            self.work.stumbled.clear()
+            self.reconciler.observation_failed.clear()
             try:
                 info = await self.runtime.info()
             except EdgeError as error:
                 trouble = str(error)
             else:
-                trouble = engine.trouble(info, self.host.architecture, shutil.which)
+                trouble = podman_checks.find_problem(
+                    info, self.host.architecture, shutil.which
+                )
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
-                if not warning and (warning := engine.weakness(info)):
-                    self.agent.tell("weak", "podman", warning)
+                if not warning and (warning := podman_checks.rootless_warning(info)):
+                    self.agent.emit_event("weak", "podman", warning)
             if trouble != self.agent.facts.trouble:
                 self.agent.facts = structs.replace(self.agent.facts, trouble=trouble)
-                self.bell.site.set()  # neighbours need to know if it can take over
-                self.told.set()
+                self.wakeup.site.set()  # neighbours need to know if it can take over
+                self.report_due.set()
             if trouble:
-                await asyncio.sleep(PODMAN_AGAIN)
+                await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
             else:
-                await self.work.stumbled.wait()
+                await self.reconciler.observation_failed.wait()
 
     async def _watch_firewall(self) -> None:
         """Periodically check for a firewall that blocks the containers' traffic."""
-        while self.runtime.cables.is_ready:
-            is_blocked = self.runtime.cables.is_cut_off
-            await asyncio.sleep(FIREWALL_AGAIN if is_blocked else FIREWALL_EVERY)
+        while self.runtime.veths.is_ready:
+            is_blocked = self.runtime.veths.is_blocked
+            await asyncio.sleep(
+                FIREWALL_RECHECK_INTERVAL if is_blocked else FIREWALL_CHECK_INTERVAL
+            )
             await self._check_firewall()
 
     async def _check_firewall(self) -> None:
         """Use Podman's network for new containers while a firewall blocks the veths."""
-        if self.runtime.cables.is_ready:
-            blocker = firewalls.in_the_way(await asyncio.to_thread(nft.rules))
-            self.runtime.cables.is_cut_off = bool(blocker)
+        if self.runtime.veths.is_ready:
+            blocker = firewalls.blocking_firewall(
+                await asyncio.to_thread(nft.list_ruleset)
+            )
+            self.runtime.veths.is_blocked = bool(blocker)
             if blocker != self.agent.facts.firewall:
                 self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
-                self.told.set()
+                self.report_due.set()
 
     def _set_image_folder(self, store: Path) -> None:
         """Record the image folder, whose disk is checked before a pull."""
-        if store.is_dir() and store != self.images:  # it may be hidden by the sandbox
-            self.images = store
-            self.bell.plan()
+        if (
+            store.is_dir() and store != self.image_folder
+        ):  # it may be hidden by the sandbox
+            self.image_folder = store
+            self.wakeup.request_plan()
 
     async def _write_status_loop(self) -> None:
         """Keep the status file up to date, independently of the hub connection."""
         while True:
             await _wait_for_either(
-                self.told, self.learned, self.settings.pace.report_every
+                self.report_due,
+                self.site_changed,
+                self.settings.uplink_profile.report_every,
             )
-            await asyncio.sleep(COALESCE)
-            is_for_hub = self.told.is_set() or not self.learned.is_set()
-            self.told.clear()
-            self.learned.clear()
+            await asyncio.sleep(REPORT_DEBOUNCE)
+            is_for_hub = self.report_due.is_set() or not self.site_changed.is_set()
+            self.report_due.clear()
+            self.site_changed.clear()
             self._write_status()
             if is_for_hub:
                 self.unsent.set()
@@ -299,16 +321,18 @@ class _Daemon:
         """Send a report to the hub after every change, and periodically."""
         while True:
             await _wait_for_either(
-                self.unsent, self.link.fresh, self.settings.pace.report_every
+                self.unsent,
+                self.link.reconnected,
+                self.settings.uplink_profile.report_every,
             )
             self.unsent.clear()
-            if self.link.fresh.is_set():
-                self.link.fresh.clear()
-                await self.link.greet()
+            if self.link.reconnected.is_set():
+                self.link.reconnected.clear()
+                await self.link.announce_online()
             if self.link.is_connected and not await self._send_report():
-                await asyncio.sleep(REPORT_AGAIN)
+                await asyncio.sleep(REPORT_RETRY_INTERVAL)
                 self.unsent.set()
-            await self.link.hand_in()
+            await self.link.send_requested_documents()
             await self.link.send_events()
 
     async def _send_report(self) -> bool:
@@ -316,20 +340,20 @@ class _Daemon:
             return False
         stored = await self._read_volumes()
         self._refresh_facts()
-        report = self.agent.report(
+        report = self.agent.build_report(
             counter=(self.counters.boot, self.counters.next()),
             instance=self.counters.instance,
             address=self.link.address,
             replicas=self._statuses(),
-            neighbours=self.neighbourhood.site.neighbours(),
+            neighbours=self.neighbourhood.failover_loop.neighbours(),
         )
         return await self.link.send_report(structs.replace(report, volumes=stored))
 
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
-        observed = self.agent.here
+        observed = self.agent.observed
         return await self.volumes.read(
             self.agent.ledger.deployments,
-            self.agent.places,
+            self.agent.assigned,
             observed.containers,
             activity=({each.id for each in observed.containers}, observed.statuses),
             now=boot_time(),
@@ -337,64 +361,64 @@ class _Daemon:
 
     def _report_volumes(self) -> None:
         self.volumes.invalidate()
-        self.told.set()
+        self.report_due.set()
 
     def _forget_jobs_that_filled(self, removed: VolumeStatus) -> None:
         """Let one-time jobs run again, because the volume that they filled is gone."""
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
-        for job in volumes.filling_jobs(workloads, removed.volume):
-            self.work.runs.forget(removed.deployment, job)
+        for job in volumes.seeding_jobs(workloads, removed.volume):
+            self.reconciler.runs.forget(removed.deployment, job)
 
     def _refresh_facts(self) -> None:
         """Read the device's facts again, or later if containers are being changed.
 
         With many open ports this takes 20 ms, which would delay a deploy.
         """
-        if self.work.is_busy and self._has_read_facts:
+        if self.reconciler.is_busy and self._has_read_facts:
             if self._facts_later is None:
                 loop = asyncio.get_running_loop()
-                self._facts_later = loop.call_later(FACTS_AFTER, self._report_facts)
+                self._facts_later = loop.call_later(FACTS_DELAY, self._report_facts)
             return
         if self._facts_later is not None:
             self._facts_later.cancel()
         self._facts_later, self._has_read_facts = None, True
         with suppress(EdgeError):  # keep the previous facts
-            current = facts.read(self.images, self.work.ports)
+            current = facts.collect_facts(self.image_folder, self.reconciler.own_ports)
             before = self.agent.facts
             current = structs.replace(
                 current, trouble=before.trouble, firewall=before.firewall
             )
-            self.agent.facts = facts.settled(before, current)
+            self.agent.facts = facts.debounce_disk(before, current)
 
     def _report_facts(self) -> None:
         """Trigger a report, which reads the postponed facts."""
         self._facts_later = None
-        self.told.set()
+        self.report_due.set()
 
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
-        statuses = self.work.statuses
-        return (*statuses, *self.agent.intake.failed(statuses))
+        statuses = self.reconciler.statuses
+        return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
         self.endpoint.open()  # before the container connects to it
         await self.neighbourhood.admit(slot, container, note)
         await self.traffic.admit(slot, container)
 
-    def _telemetry(self) -> Telemetry:
+    def _telemetry(self) -> MetricsReporter:
         self.endpoint.sweep(self.agent.ledger.deployments)
         self.endpoint.open()  # running containers are waiting for it
-        meter = Meter(
+        meter = MetricsCollector(
             cores=self.agent.facts.cpus,
-            disk=lambda: self.images,
-            here=lambda: self.agent.here,
-            probes=self.work.probing.prober.took,
+            disk=lambda: self.image_folder,
+            here=lambda: self.agent.observed,
+            probes=self.reconciler.health_checks.prober.latencies,
             clock_offset=lambda: self.link.clock_offset,
             published=self.endpoint.take,
         )
-        return Telemetry(
-            pace=self.settings.pace,
+        return MetricsReporter(
+            pace=self.settings.uplink_profile,
             folder=self.settings.state,
             measure=meter.read,
             send=self.link.send_telemetry,
@@ -410,68 +434,70 @@ class _Daemon:
         """
         while True:
             # Aligned with the health checks (`health`), so the device wakes up once.
-            await asyncio.sleep(LINK_LOOK_EVERY - boot_time() % LINK_LOOK_EVERY)
+            await asyncio.sleep(
+                HOUSEKEEPING_INTERVAL - boot_time() % HOUSEKEEPING_INTERVAL
+            )
             self._check_hotplug()
-            self.runtime.logs.keep()
-            self.agent.look_at_clock()
-            self.neighbourhood.exchange.look(has_hub=self.link.is_connected)
-            if learned := news.take(self.settings.run):
-                self.link.learn(learned)
-            needs_resend = self.agent.can_catch_up()
+            self.runtime.logs.rotate()
+            self.agent.check_clock()
+            self.neighbourhood.exchange.tick(has_hub=self.link.is_connected)
+            if learned := spool.take_documents(self.settings.run):
+                self.link.receive_documents(learned)
+            needs_resend = self.agent.retry_after_store_error()
             if needs_resend:
-                self.bell.look()
-            if needs_resend or self.link.is_outdated:
-                await self.link.reload()
+                self.wakeup.request_observation()
+            if needs_resend or self.link.needs_reconnect:
+                await self.link.reconnect()
 
     def _check_hotplug(self) -> None:
         """Report hotplugged devices, and wake the containers that wait for them."""
-        if self.plugs.has_news():
-            self.told.set()
-            self.bell.look()
+        if self.hotplug.has_changed():
+            self.report_due.set()
+            self.wakeup.request_observation()
 
-    def _surroundings(self) -> Surroundings:
+    def _surroundings(self) -> Overlay:
         """Return the component that handles traffic to and from other devices."""
-        return Surroundings(
+        return Overlay(
             agent=self.agent,
             mesh=self.neighbourhood.mesh,
             port=self.settings.mesh_port,
-            holder=self.neighbourhood.holder,
-            woken=self.bell.traffic.set,
+            slot_owner=self.neighbourhood.slot_owner,
+            wake=self.wakeup.traffic.set,
         )
 
-    def _calls(self) -> Calls:
-        return Calls(
+    def _calls(self) -> RemoteCallServer:
+        return RemoteCallServer(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
             podman=self.settings.podman,
             status=self._status,
             traffic=self.traffic,
-            runs=lambda: self.work.runs,
+            runs=lambda: self.reconciler.runs,
             on_volumes_changed=self._report_volumes,
             clock=boot_time,
         )
 
-    def _build_reconciler(self) -> Work:
-        return assembly.work(
-            assembly.Supplies(
+    def _build_reconciler(self) -> Reconciler:
+        return assembly.build_reconciler(
+            assembly.ReconcilerDependencies(
                 settings=self.settings,
                 agent=self.agent,
                 runtime=self.runtime,
                 host=self.host,
-                images=lambda: self.images,
+                image_folder=lambda: self.image_folder,
                 clock=boot_time,
-                bell=self.bell,
-                told=self.told,
-                admit=self._before_start,
-                write_down=self.neighbourhood.write_down,
-                dismiss=self.traffic.dismiss,
+                wakeup=self.wakeup,
+                report_due=self.report_due,
+                before_start=self._before_start,
+                record_job_note=self.neighbourhood.record_note,
+                before_stop=self.traffic.drain,
             )
         )
 
     def _status(self) -> dict[str, Any]:
-        current = status.of(self.agent, self.link.state, self._statuses())
-        current |= {"pid": os.getpid(), "site_view": self.neighbourhood.shown()}
+        current = status.build_status(self.agent, self.link.state, self._statuses())
+        current |= {"pid": os.getpid(), "site_view": self.neighbourhood.status()}
         own = self.agent.facts
         current |= {"trouble": own.trouble, "firewall": own.firewall}
         return current | {"written_at": boot_time()}

@@ -1,11 +1,11 @@
 """Entry point of the `edge-node` command."""
 
-from edge.install import programs
+from edge.install import extras
 
 
 def main() -> None:
     """Run `edge-node`, or explain how to install its missing dependencies."""
-    with programs.MissingExtraHandler("edge-node", "node"):
+    with extras.MissingExtraHandler("edge-node", "node"):
         from node import cli  # noqa: PLC0415 - this import is what may fail
 
         cli.main()

@@ -11,17 +11,23 @@ from typing import Literal, get_args
 
 from edge import files
 from edge.errors import ConfigError
-from edge.install import hook
-from edge.settings import FILE_MAX, PORT_MAX, Reader, bad, number
+from edge.install import oci_hook
+from edge.settings import (
+    FILE_MAX,
+    PORT_MAX,
+    SettingsReader,
+    invalid_setting,
+    parse_number,
+)
 
 DEFAULT_FILE = Path("/etc/tutti/node.toml")
 PREFIX = "EDGE_NODE_"
 Uplink = Literal["lan", "wan", "metered"]
-Guarding = Literal["process", "unit"]
+GuardMode = Literal["process", "unit"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pace:
+class UplinkProfile:
     """How often and how much a device sends, for one kind of uplink."""
 
     telemetry_every: float
@@ -34,14 +40,14 @@ class Pace:
     """Seconds of silence before an MQTT ping; with TLS one costs 204 bytes."""
     report_every: float
     """Seconds between reports when nothing changes."""
-    hears_beacons: bool = True
+    receives_beacons: bool = True
     """Whether to receive the hub's half-hourly beacon, which costs 1 MB a month."""
 
 
-PACES: Mapping[str, Pace] = {
+UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
     # 0.5 kbit/s is 5.4 MB a day, of which pings use 1.2 MB and reports 0.5 MB. Pings
     # are the only way to notice a broker that lost power.
-    "lan": Pace(
+    "lan": UplinkProfile(
         telemetry_every=60.0,
         sample_every=20.0,
         telemetry_budget=3e6,
@@ -49,7 +55,7 @@ PACES: Mapping[str, Pace] = {
         report_every=600.0,
     ),
     # 5 MB a month for telemetry is 166 kB a day.
-    "wan": Pace(
+    "wan": UplinkProfile(
         telemetry_every=600.0,
         sample_every=60.0,
         telemetry_budget=160e3,
@@ -57,13 +63,13 @@ PACES: Mapping[str, Pace] = {
         report_every=3600.0,
     ),
     # One MB a month is 33 kB a day: pings take 15 of it.
-    "metered": Pace(
+    "metered": UplinkProfile(
         telemetry_every=6 * 3600.0,
         sample_every=300.0,
         telemetry_budget=8e3,
         keepalive=1200,
         report_every=86400.0,
-        hears_beacons=False,
+        receives_beacons=False,
     ),
 }
 
@@ -78,7 +84,7 @@ class Settings:
     """Decrypted secrets and status; must not survive a reboot (tmpfs)."""
     podman: str = "unix:///run/podman/podman.sock"
     """Podman's API socket; a socket unit may start the service on demand."""
-    hooks: Path = Path(hook.FOLDER)
+    hooks: Path = Path(oci_hook.HOOKS_DIR)
     """The folder of Podman's OCI hooks, which run before a container starts."""
     name: str = ""
     """The node's name, fixed at enrolment.
@@ -89,7 +95,7 @@ class Settings:
     """``https://host:port``; defaults to the join file, the trust document or mDNS."""
     uplink: Uplink = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
-    guard: Guarding = "process"
+    guard: GuardMode = "process"
     """What starts the lease guard: the daemon (``process``) or systemd (``unit``)."""
     mesh_port: int = 8445
     """The UDP port of the mesh; it must be the same on all devices of a site."""
@@ -104,9 +110,9 @@ class Settings:
     """Seconds between idle resyncs; each starts Podman's service (0.1 s of CPU)."""
 
     @property
-    def pace(self) -> Pace:
+    def uplink_profile(self) -> UplinkProfile:
         """Return the uplink profile, with this device's overrides applied."""
-        pace = PACES[self.uplink]
+        pace = UPLINK_PROFILES[self.uplink]
         if every := self.telemetry_every:
             pace = replace(
                 pace,
@@ -127,8 +133,8 @@ def load(
     content = files.read(path, at_most=FILE_MAX)
     if content is None and file is not None:
         raise ConfigError(f"cannot use {path}: there is no such file")
-    written = READER.written(path, content or b"")
-    return Settings(**(written | READER.given(environment, flags)))
+    written = READER.read_file(path, content or b"")
+    return Settings(**(written | READER.read_overrides(environment, flags)))
 
 
 def _value(key: str, value: object, source: str) -> object:
@@ -140,29 +146,29 @@ def _value(key: str, value: object, source: str) -> object:
         return _positive(key, value, source, "bytes")
     if key == "mesh_port":
         return _port(key, value, source)
-    if key == "uplink" and value not in PACES:
-        known = " or ".join(PACES)
+    if key == "uplink" and value not in UPLINK_PROFILES:
+        known = " or ".join(UPLINK_PROFILES)
         raise ConfigError(f"cannot use uplink {value!r} in {source}: use {known}")
-    if key == "guard" and value not in get_args(Guarding):
-        known = " or ".join(get_args(Guarding))
+    if key == "guard" and value not in get_args(GuardMode):
+        known = " or ".join(get_args(GuardMode))
         raise ConfigError(f"cannot use guard {value!r} in {source}: use {known}")
     if not isinstance(value, str):
-        raise bad(key, value, source, "expected a string")
+        raise invalid_setting(key, value, source, "expected a string")
     return value
 
 
 def _port(key: str, value: object, source: str) -> int:
     text = str(value)
     if not text.isascii() or not text.isdigit() or not 0 < int(text[:6]) <= PORT_MAX:
-        raise bad(key, value, source, f"give 1 to {PORT_MAX}")
+        raise invalid_setting(key, value, source, f"give 1 to {PORT_MAX}")
     return int(text)
 
 
 def _positive(key: str, value: object, source: str, unit: str) -> float:
-    amount = number(value)
+    amount = parse_number(value)
     if amount < 0.0:
-        raise bad(key, value, source, f"give {unit}")
+        raise invalid_setting(key, value, source, f"give {unit}")
     return amount
 
 
-READER = Reader(PREFIX, tuple(each.name for each in fields(Settings)), _value)
+READER = SettingsReader(PREFIX, tuple(each.name for each in fields(Settings)), _value)

@@ -10,21 +10,23 @@ from typing import Any
 
 import msgspec
 
-from edge import files, legible
+from edge import files, text_utils
 from edge.errors import ConfigError
 from edge.model import ReplicaStatus
 from edge.services import firewalls
 from node.desired.agent import Agent
 from node.device import journal
 
-FILE = "status.json"
+STATUS_FILE = "status.json"
 FILE_MAX = 4 * 1024 * 1024
-JOURNAL = "events.jsonl"
+EVENTS_FILE = "events.jsonl"
 
 
-def of(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:
+def build_status(
+    agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]
+) -> dict[str, Any]:
     """Return the daemon's status; ``hub`` describes the hub connection."""
-    device, ledger = agent.standing(), agent.ledger
+    device, ledger = agent.device_status(), agent.ledger
     trust = ledger.trust
     return {
         "name": device.name,
@@ -46,7 +48,7 @@ def of(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, A
 
 def _failed_revisions(agent: Agent) -> list[dict[str, Any]]:
     """Return the revisions that failed during bake time, with their last log lines."""
-    bake = agent.staged.trials
+    bake = agent.rollouts.bake
     return [
         {**msgspec.to_builtins(each), "log": bake.last_lines(each)}
         for each in bake.failures()
@@ -54,36 +56,36 @@ def _failed_revisions(agent: Agent) -> list[dict[str, Any]]:
 
 
 def _baking_revisions(agent: Agent) -> list[dict[str, Any]]:
-    bake = agent.staged.trials
+    bake = agent.rollouts.bake
     return [
         {
             "slot": slot,
             "version": watch.version,
-            "healthy_for": bake.terms[slot].healthy_for,
+            "healthy_for": bake.criteria[slot].healthy_for,
         }
-        for slot, watch in sorted(bake.book.watched.items())
+        for slot, watch in sorted(bake.state.watched.items())
     ]
 
 
 def write(run: Path, status: dict[str, Any]) -> None:
     """Write the daemon's status file."""
-    path = run / FILE
+    path = run / STATUS_FILE
     fresh = path.with_suffix(".new")
     fresh.write_bytes(msgspec.json.encode(status))
-    fresh.chmod(files.PRIVATE)
+    fresh.chmod(files.PRIVATE_MODE)
     fresh.replace(path)  # no fsync: it means nothing after a reboot
 
 
 def read(run: Path) -> dict[str, Any]:
     """Return the daemon's status; raise `ConfigError` when it never ran here."""
-    content = files.read(run / FILE, at_most=FILE_MAX)
+    content = files.read(run / STATUS_FILE, at_most=FILE_MAX)
     if content is None:
         problem = f"cannot read the status: no edge-node has written one in {run}"
         raise ConfigError(f"{problem}; start it, or name its folder with --run")
     return dict(msgspec.json.decode(content, type=dict[str, Any]))
 
 
-def aged(status: dict[str, Any], now: float) -> dict[str, Any]:
+def with_age(status: dict[str, Any], now: float) -> dict[str, Any]:
     """Return the status with its age in seconds and whether the daemon is running.
 
     ``now`` is CLOCK_BOOTTIME, like the file's timestamp, because the wall clock can
@@ -94,7 +96,7 @@ def aged(status: dict[str, Any], now: float) -> dict[str, Any]:
     return {**status, "age": age, "running": _is_running(int(status.get("pid", 0)))}
 
 
-def running(run: Path) -> int:
+def daemon_pid(run: Path) -> int:
     """Return the daemon's PID; raise `ConfigError` if it is not running."""
     pid = int(read(run).get("pid", 0))
     if not _is_running(pid):
@@ -112,11 +114,11 @@ def _is_running(pid: int) -> bool:
 
 def events(state: Path) -> list[dict[str, Any]]:
     """Return the device's event log, oldest first."""
-    logged = journal.load(state / JOURNAL).events
+    logged = journal.load(state / EVENTS_FILE).events
     return [msgspec.to_builtins(event) for event in logged]
 
 
-def tell(status: dict[str, Any]) -> str:
+def format_status(status: dict[str, Any]) -> str:
     """Format the status as text, with control codes removed."""
     lines = [
         f"daemon  {_daemon(status)}",
@@ -128,7 +130,9 @@ def tell(status: dict[str, Any]) -> str:
     if status.get("trouble"):
         lines.append(f"podman  {status['trouble']}")
     if firewall := status.get("firewall"):
-        lines.append(f"net     {firewalls.told(firewall)}: {firewalls.cure(firewall)}")
+        lines.append(
+            f"net     {firewalls.describe_problem(firewall)}: {firewalls.fix_command(firewall)}"
+        )
     for replica in status["replicas"]:
         health = "healthy" if replica.get("healthy") else "not healthy"
         reason = f"  {replica['reason']}" if replica.get("reason") else ""
@@ -140,7 +144,7 @@ def tell(status: dict[str, Any]) -> str:
     lines += _site(status.get("site_view", {}))
     refusals = sorted(status["refusals"].items())
     lines += [f"refused {count} × {name}" for name, count in refusals]
-    return "\n".join(map(legible.plain, lines))
+    return "\n".join(map(text_utils.replace_unprintable, lines))
 
 
 def _daemon(status: dict[str, Any]) -> str:

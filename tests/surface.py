@@ -68,7 +68,7 @@ def lines() -> list[str]:
     """Return all of it, in order."""
     found = {
         *_edgectl(main.cli, "edgectl"),
-        *(f"edgectl ends with {each.value}: {each.name}" for each in exits.Exit),
+        *(f"edgectl ends with {each.value}: {each.name}" for each in exits.ExitCode),
         *_program("edge-hub", "hub.cli"),
         *_program("edge-node", "node.cli"),
         *_manifest(),

@@ -5,7 +5,7 @@
 
 from pathlib import Path
 
-from edge.telemetry.keys import TABLE
+from edge.telemetry.keys import METRICS
 
 MANUAL = Path("docs/observability.md")
 BEGIN, END = "python -m tests.telemetry_keys -->\n", "<!-- end -->"
@@ -20,9 +20,9 @@ LEFT = {
 def table() -> str:
     """Return it as Markdown."""
     rows = [
-        f"| `{each.name}` | {each.unit} | {' and '.join(each.of)} | {each.text} "
-        f"| {LEFT[each.degrade]} |"
-        for each in TABLE
+        f"| `{each.name}` | {each.unit} | {' and '.join(each.subjects)} | {each.text} "
+        f"| {LEFT[each.aggregation]} |"
+        for each in METRICS
     ]
     head = "| key | in | of | what it says | what is left of many |"
     return "\n".join(["", head, "|---|---|---|---|---|", *rows, "", ""])

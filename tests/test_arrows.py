@@ -25,7 +25,10 @@ PLANTED = {
     ),
     "The floors of node": ("node/containers/vault.py", "import node.failover.claims"),
     "The floors of hub": ("hub/fleet/devices.py", "import hub.store.state"),
-    "The floors of edgectl": ("edge/ctl/output/bar.py", "import edge.ctl.fleet.fleet"),
+    "The floors of edgectl": (
+        "edge/ctl/output/progress_bar.py",
+        "import edge.ctl.fleet.fleet",
+    ),
     "Every third-party library has one home": ("edge/topics.py", "import nacl"),
 }
 

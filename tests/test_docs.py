@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from edge.ctl.registry import asking
+from edge.ctl.registry import resolver
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted(
@@ -36,4 +36,4 @@ def test_the_page_names_every_host_that_is_asked_without_tls():
     """And calls no other one safe."""
     lines = (ROOT / "docs/edgectl.md").read_text().splitlines()
     (line,) = (each for each in lines if "TLS" in each and "`localhost`" in each)
-    assert set(re.findall(r"`(localhost|[\d.:]+)`", line)) == asking.LOCAL
+    assert set(re.findall(r"`(localhost|[\d.:]+)`", line)) == resolver.LOOPBACK_HOSTS

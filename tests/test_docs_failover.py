@@ -8,7 +8,13 @@ import msgspec
 import pytest
 
 from edge.model import Workload
-from node.lease.lease import Denied, Granted, Holder, Request, Voter
+from node.lease.protocol import (
+    LeaseDenied,
+    LeaseGranted,
+    LeaseHolder,
+    LeaseRequest,
+    Voter,
+)
 from tests.claims import check
 
 ROOT = Path(__file__).parent.parent
@@ -49,9 +55,9 @@ def test_a_machine_that_stood_still_believes_in_its_lease():
     voters = frozenset({"d-1", "d-2", "d-3"})
     asked = [Voter(me=each) for each in sorted(voters)]
     for each in asked:
-        each.take_up(1, voters, 0.0)
+        each.set_voters(1, voters, 0.0)
     paused, other = (
-        Holder(me=name, slot=SLOT, term=term, lease=8.0)
+        LeaseHolder(me=name, slot=SLOT, term=term, lease=8.0)
         for name, term in (("d-1", 1), ("d-2", 2))
     )
     _collect(paused, asked, voters, 0.0)
@@ -64,11 +70,11 @@ def test_a_machine_that_stood_still_believes_in_its_lease():
 
 def _collect(holder, asked, voters, now):
     """Ask everybody at one moment, without any network between."""
-    request = holder.ask(1, now)
-    assert isinstance(request, Request)
+    request = holder.next_request(1, now)
+    assert isinstance(request, LeaseRequest)
     for voter in asked:
         answer = voter.receive(request, holder.me, now)
-        assert isinstance(answer, Granted | Denied)
+        assert isinstance(answer, LeaseGranted | LeaseDenied)
         holder.receive(answer, voter.me, voters, now)
 
 

@@ -13,7 +13,7 @@ import node.cli
 from edge import manifest, networkfile
 from edge.ctl import main
 from hub import settings
-from hub.alerts.telling import ways
+from hub.alerts.notifications import receivers
 
 ROOT = Path(__file__).parent.parent
 PAGES = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(ROOT.glob("docs/*.md")))
@@ -62,7 +62,7 @@ def test_an_example_in_toml_is_read_by_what_it_is_for(place: str, text: str) -> 
         assert settings.load({}, {}, text.encode()) != settings.Settings()
         return
     if "[webhook." in text:
-        assert ways.parse(text.encode(), place)
+        assert receivers.parse(text.encode(), place)
         return
     if "name = " not in text.partition("[")[0]:
         missing = WHOLE if "[workload." not in text else WHOLE.partition("[")[0]

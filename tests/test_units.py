@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.boot import firstboot, hostfiles
+from node.boot import firstboot, network_config
 
 ROOT = Path(__file__).parent.parent
 UNITS = {
@@ -150,10 +150,17 @@ def test_first_boot_may_write_all_its_files() -> None:
     tmpfiles = (IMAGE.parents[1] / "tmpfiles.d/tutti.conf").read_text()
     assert all(f"d {directory} " in tmpfiles for directory in line.split())
     names = (
-        *(hostfiles.ETHERNET, hostfiles.TIME, hostfiles.WIFI),
-        *(hostfiles.REGISTRIES, hostfiles.SETTINGS),
+        *(
+            network_config.ETHERNET_FILE,
+            network_config.TIMESYNCD_FILE,
+            network_config.WIFI_FILE,
+        ),
+        *(network_config.REGISTRIES_FILE, network_config.NODE_SETTINGS_FILE),
     )
-    for path in (*(Path("/run", name) for name in names), Path("/", firstboot.NOTE)):
+    for path in (
+        *(Path("/run", name) for name in names),
+        Path("/", firstboot.CARD_STATUS_FILE),
+    ):
         assert any(path.is_relative_to(directory) for directory in line.split())
 
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At
+from edge.api.nodes import Timestamp
 
 
 class CertificateRow(Struct, frozen=True, kw_only=True):
@@ -15,8 +15,8 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
     operators: Annotated[
         tuple[str, ...], Meta(description="the requesters; empty if not recorded")
     ]
-    issued_at: At
-    ends_at: At
+    issued_at: Timestamp
+    ends_at: Timestamp
     is_revoked: bool
 
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At
+from edge.api.nodes import Timestamp
 from edge.names import Counter
 
 SUBJECTS_MAX = 100
@@ -18,8 +18,10 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     kind: Annotated[str, Meta(description="machine-readable alert type")]
     text: Annotated[str, Meta(description="a one-sentence summary")]
     advice: Annotated[str, Meta(description="the remedy, often a command")] = ""
-    began_at: At
-    ended_at: Annotated[At, Meta(description="0 while the alert is active")] = 0.0
+    began_at: Timestamp
+    ended_at: Annotated[Timestamp, Meta(description="0 while the alert is active")] = (
+        0.0
+    )
     subjects: Annotated[
         tuple[str, ...],
         Meta(description=f"affected devices, deployments, …; the first {SUBJECTS_MAX}"),

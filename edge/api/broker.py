@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-CHECKED_WITHIN = 240.0
+BROKER_CHECKS_TIMEOUT = 240.0
 """Seconds after which the hub skips the remaining checks."""
 
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At
+from edge.api.nodes import Timestamp
 
 
 class WorkloadCost(Struct, frozen=True, kw_only=True):
@@ -37,5 +37,5 @@ class CostRow(Struct, frozen=True, kw_only=True):
 class Costs(Struct, frozen=True, kw_only=True):
     """Network traffic and disk writes of all devices, sorted by name."""
 
-    counted_at: Annotated[At, Meta(description="start of the counts by feature")]
+    counted_at: Annotated[Timestamp, Meta(description="start of the counts by feature")]
     nodes: tuple[CostRow, ...] = ()

@@ -8,11 +8,11 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At, ReplicaRow
+from edge.api.nodes import ReplicaRow, Timestamp
 from edge.model import SealedText
 from edge.names import Counter
 
-PHASES = (
+ROLLOUT_PHASES = (
     "idle",
     "waiting",
     "rolling",
@@ -67,7 +67,7 @@ class SealedTextRow(SealedText, frozen=True, forbid_unknown_fields=False):
     """Encrypted text, with its key sealed to each authorised reader."""
 
 
-def log_row(log: SealedText | None) -> SealedTextRow | None:
+def sealed_log_row(log: SealedText | None) -> SealedTextRow | None:
     """Convert a failed replica's encrypted log tail to its API type."""
     return SealedTextRow(box=log.box, keys=log.keys) if log else None
 
@@ -104,7 +104,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     """One revision in a deployment's history."""
 
     version: Counter
-    issued_at: At = 0.0
+    issued_at: Timestamp = 0.0
     deleted: Annotated[bool, Meta(description="whether this is a deletion")] = False
     is_newest: bool = False
     workloads: Annotated[Counter, Meta(description="number of workloads")] = 0
@@ -155,13 +155,15 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
             description="`waiting` for its window until `deadline`; `promotable` when "
             "both sets of a blue-green rollout run and await the operator; `idle` "
             "without rollout limits",
-            extra_json_schema={"enum": PHASES},
+            extra_json_schema={"enum": ROLLOUT_PHASES},
         ),
     ] = "idle"
     wave: Annotated[Counter, Meta(description="the current wave")] = 0
     waves: Annotated[Counter, Meta(description="number of waves")] = 0
     reason: str = ""
-    since: Annotated[At, Meta(description="when this phase and wave began")] = 0.0
+    since: Annotated[Timestamp, Meta(description="when this phase and wave began")] = (
+        0.0
+    )
     deadline: Annotated[
         float | None,
         Meta(description="when this phase ends, epoch seconds; null for never"),

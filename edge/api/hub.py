@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At
+from edge.api.nodes import Timestamp
 from edge.names import Counter
 
 
@@ -42,11 +42,11 @@ class HubRow(Struct, frozen=True, kw_only=True):
         str,
         Meta(description="`leader`, `follower`, or `silent` (connected but hung)"),
     ]
-    since: At = 0.0
+    since: Timestamp = 0.0
     term: Annotated[Counter, Meta(description="the leader's election term")] = 0
 
     @property
-    def told(self) -> str:
+    def summary(self) -> str:
         """Return the hub's address and role, to be followed by "since" and a time."""
         roles = {"leader": f"leads in term {self.term}", "follower": "follows"}
         return f"{self.address} {roles.get(self.role, f'is {self.role}')}"
@@ -124,7 +124,7 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     subject: str
     text: str
     happened_at: Annotated[
-        At,
+        Timestamp,
         Meta(description="by the hub's clock; offline devices report events late"),
     ] = 0.0
     site: str = ""

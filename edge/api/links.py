@@ -4,39 +4,41 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import At
+from edge.api.nodes import Timestamp
 from edge.names import Name
 
-Shows = Literal["wall", "all"]
+LinkScope = Literal["wall", "all"]
 """The pages that a link opens: only the wall display, or all."""
 
 
-LASTS_MAX = 10 * 365 * 24 * 3600.0
+LINK_LIFETIME_MAX = 10 * 365 * 24 * 3600.0
 
 
 class LinkWish(Struct, frozen=True, kw_only=True):
     """A request to create a dashboard share link."""
 
     name: Name
-    shows: Shows = "wall"
-    lasts: Annotated[float, Meta(gt=0, le=LASTS_MAX, description="lifetime in seconds")]
+    shows: LinkScope = "wall"
+    lasts: Annotated[
+        float, Meta(gt=0, le=LINK_LIFETIME_MAX, description="lifetime in seconds")
+    ]
 
 
 class LinkMade(Struct, frozen=True, kw_only=True):
     """A newly created share link; its URL is returned only once."""
 
     url: str
-    ends_at: At
+    ends_at: Timestamp
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
     """A valid dashboard share link."""
 
     name: str
-    shows: Shows
+    shows: LinkScope
     operator: Annotated[str, Meta(description="its owner; it is revoked with them")]
-    made_at: At
-    ends_at: At
+    made_at: Timestamp
+    ends_at: Timestamp
 
 
 class Links(Struct, frozen=True, kw_only=True):

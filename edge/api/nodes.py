@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 from edge.model import Facts, Port, VolumeStatus
 from edge.names import Counter
 
-STATES = (
+NODE_STATES = (
     "revoked",
     "pending",
     "relayed",
@@ -26,7 +26,7 @@ STATES = (
     "ready",
 )
 """Device states; docs/protocol.md defines each."""
-At = Annotated[float, Meta(description="seconds since the epoch, 0 for never")]
+Timestamp = Annotated[float, Meta(description="seconds since the epoch, 0 for never")]
 
 
 class PortRow(Port, frozen=True, forbid_unknown_fields=False):
@@ -53,12 +53,12 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         dict[str, str],
         Meta(description="operator labels, plus `fact.` labels derived from `facts`"),
     ]
-    state: Annotated[str, Meta(extra_json_schema={"enum": STATES})]
+    state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
     address: str = ""
     revisions: Annotated[
         dict[str, Counter], Meta(description="deployment → the newest revision it has")
     ] = {}
-    last_seen: At = 0.0
+    last_seen: Timestamp = 0.0
     facts: FactsRow | None = None
     scheduling: Annotated[str, Meta(description="active, cordoned or drained")] = (
         "active"
@@ -81,7 +81,8 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     alarm: Annotated[str, Meta(description="a problem with its identity")] = ""
     reason: Annotated[str, Meta(description="the evidence for its state")] = ""
     joined_at: Annotated[
-        At, Meta(description="when it joined, by its oldest certificate on record")
+        Timestamp,
+        Meta(description="when it joined, by its oldest certificate on record"),
     ] = 0.0
     schema: Annotated[
         Counter, Meta(description="the schema version it supports, 0 if unknown")
@@ -138,7 +139,7 @@ class NeighbourRow(Struct, frozen=True, kw_only=True):
         bool, Meta(description="whether `peer` reports a hub connection")
     ] = False
     reason: str = ""
-    at: At = 0.0
+    at: Timestamp = 0.0
 
 
 class Neighbours(Struct, frozen=True, kw_only=True):
@@ -150,12 +151,12 @@ class Neighbours(Struct, frozen=True, kw_only=True):
 class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     """A job's next run and last finished run; 0 or empty for none."""
 
-    next_at: At = 0.0
+    next_at: Timestamp = 0.0
     run: str = ""
     outcome: Annotated[str, Meta(description="`done`, `failed` or `interrupted`")] = ""
-    ended_at: At = 0.0
+    ended_at: Timestamp = 0.0
     took: Annotated[float, Meta(description="seconds of its last attempt")] = 0.0
-    done_at: At = 0.0
+    done_at: Timestamp = 0.0
     turn: Annotated[
         str,
         Meta(description="a step's state in the newest run: `waiting`, `passed over`"),
@@ -180,7 +181,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     ]
     healthy: bool
     address: str = ""
-    since: At = 0.0
+    since: Timestamp = 0.0
     slot: str = ""
     term: Annotated[Counter, Meta(description="increases with each new owner")] = 0
     restarts: Counter = 0
@@ -212,8 +213,8 @@ class VoucherRow(Struct, frozen=True, kw_only=True):
     labels: dict[str, str] = {}
     uses: Annotated[Counter, Meta(description="how many devices may join with it")]
     used: Annotated[Counter, Meta(description="how many have joined")]
-    opens_at: At
-    closes_at: At
+    opens_at: Timestamp
+    closes_at: Timestamp
     approve: Annotated[
         bool, Meta(description="whether its devices wait for an approval")
     ] = False

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 
-Object = dict[str, Any]
+JsonObject = dict[str, Any]
 
 
-def fill(description: Object) -> tuple[Object, Object]:
+def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
     """Replace the types in a description with schemas; also return the named ones.
 
     Schema names are part of the released API: `NodeRow` is Node in generated clients.
@@ -23,6 +23,6 @@ def fill(description: Object) -> tuple[Object, Object]:
     text = msgspec.json.encode(components).replace(b'Row"', b'"')
     # Other languages lack \A and \Z; their ^ and $ have the same meaning.
     text = text.replace(rb'"pattern":"\\A', b'"pattern":"^').replace(rb'\\Z"', b'$"')
-    schemas, named = msgspec.json.decode(text, type=tuple[list[Object], Object])
+    schemas, named = msgspec.json.decode(text, type=tuple[list[JsonObject], JsonObject])
     by_type = dict(zip(types, schemas, strict=True))
     return msgspec.to_builtins(description, enc_hook=by_type.get), named

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from edge.api.nodes import STATES, At
+from edge.api.nodes import NODE_STATES, Timestamp
 
 
 class Point(Struct, frozen=True, kw_only=True):
@@ -23,7 +23,7 @@ class Telemetry(Struct, frozen=True, kw_only=True):
     """
 
     node: str
-    at: Annotated[At, Meta(description="time of its last metrics, 0 for never")]
+    at: Annotated[Timestamp, Meta(description="time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
         dict[str, tuple[Point, ...]],
@@ -36,8 +36,8 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
 
     node: str
     site: str
-    state: Annotated[str, Meta(extra_json_schema={"enum": STATES})]
-    at: Annotated[At, Meta(description="time of its last metrics, 0 for never")]
+    state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
+    at: Annotated[Timestamp, Meta(description="time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     speeds: Annotated[
         dict[str, float],

@@ -9,37 +9,41 @@ from collections.abc import Callable, Iterable, Mapping
 
 import click
 
-from edge.ctl.home import contexts, last_seen
-from edge.ctl.home.last_seen import Names
+from edge.ctl.home import contexts, trust_store
+from edge.ctl.home.trust_store import CompletionNames
 from edge.errors import EdgeError
 from edge.lab import layout, state
 
 
-def names(kind: str, ctx: click.Context, prefix: str) -> list[str]:
+def matching_names(kind: str, ctx: click.Context, prefix: str) -> list[str]:
     """Return the names of a kind that begin with what was typed."""
     try:
-        return sorted(name for name in KNOWN[kind](ctx) if name.startswith(prefix))
+        return sorted(
+            name for name in NAME_SOURCES[kind](ctx) if name.startswith(prefix)
+        )
     except EdgeError:
         return []
 
 
-def _cached_names(ctx: click.Context) -> Names:
+def _cached_names(ctx: click.Context) -> CompletionNames:
     typed = (each.params.get("context_name") for each in (ctx, ctx.find_root()))
     name, _ = contexts.get(next(filter(None, typed), None))
-    return last_seen.names(contexts.context_folder(name))
+    return trust_store.load_completion_names(contexts.context_folder(name))
 
 
 def _machines(ctx: click.Context) -> Iterable[str]:
-    home = layout.homes(os.environ)
-    name = ctx.params.get("name") or state.meant(contexts.meant(contexts.load()), home)
+    home = layout.labs_dir(os.environ)
+    name = ctx.params.get("name") or state.default_lab(
+        contexts.selected_name(contexts.load()), home
+    )
     lab = state.load(str(name), home)
     return [machine.name for machine in lab.machines] if lab else ()
 
 
-KNOWN: Mapping[str, Callable[[click.Context], Iterable[str]]] = {
+NAME_SOURCES: Mapping[str, Callable[[click.Context], Iterable[str]]] = {
     "contexts": lambda _: contexts.load().contexts,
     "nodes": lambda ctx: _cached_names(ctx).nodes,
     "deployments": lambda ctx: _cached_names(ctx).deployments,
-    "labs": lambda _: state.known(layout.homes(os.environ)),
+    "labs": lambda _: state.list_labs(layout.labs_dir(os.environ)),
     "machines": _machines,
 }

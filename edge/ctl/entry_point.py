@@ -2,7 +2,7 @@
 
 import sys
 
-from edge.ctl.standby import client
+from edge.ctl.command_server import client
 
 
 def main() -> None:

@@ -11,15 +11,15 @@ from typing import Any, Generic, TypeVar
 
 import click
 
-from edge.ctl.options import Chosen
+from edge.ctl.options import GlobalOptions
 from edge.ctl.output import live, terminal
 
 Row = TypeVar("Row")
-Ask = Callable[[str, float], tuple[Sequence[Row] | None, str]]
+FetchRows = Callable[[str, float], tuple[Sequence[Row] | None, str]]
 """Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
-RESTLESS = frozenset({"last_seen"})
+VOLATILE_FIELDS = frozenset({"last_seen"})
 """Fields whose changes ``--watch`` ignores."""
-WATCH = click.option(
+WATCH_OPTION = click.option(
     "--watch", "-w", "is_watched", is_flag=True, help="Watch for changes until Ctrl-C."
 )
 
@@ -28,7 +28,7 @@ WATCH = click.option(
 class Listing(Generic[Row]):
     """How to fetch rows, and how to format them as data and as a table."""
 
-    ask: Ask[Row]
+    fetch: FetchRows[Row]
     data: Callable[[Row], Mapping[str, Any]]
     table: Callable[[Sequence[Row]], str]
     """Formats a header line and one line for each row."""
@@ -36,20 +36,20 @@ class Listing(Generic[Row]):
     """The fields that identify a row."""
 
 
-def show(opts: Chosen, listing: Listing[Row], *, is_watched: bool) -> None:
+def show(opts: GlobalOptions, listing: Listing[Row], *, is_watched: bool) -> None:
     """Print the rows, then keep printing changes if ``is_watched``."""
     if is_watched:
         _watch(opts, listing)
         return
-    rows, _ = listing.ask("", 0.0)
+    rows, _ = listing.fetch("", 0.0)
     assert rows is not None  # noqa: S101 - None needs an ETag in the request
     if opts.is_json:
-        terminal.show(opts.data([listing.data(row) for row in rows]))
+        terminal.print_data(opts.format_data([listing.data(row) for row in rows]))
     else:
-        terminal.show(listing.table(rows))
+        terminal.print_data(listing.table(rows))
 
 
-def news(
+def diff_keys(
     before: Mapping[object, object], after: Mapping[object, object]
 ) -> tuple[list[object], list[object]]:
     """Return the keys of new or changed rows, and those of removed rows."""
@@ -57,16 +57,16 @@ def news(
     return changed, [key for key in before if key not in after]
 
 
-def _watch(opts: Chosen, listing: Listing[Row]) -> None:
-    from edge.ctl.deploy.watch import POLL_FOR, REDRAW_EVERY, Watch
+def _watch(opts: GlobalOptions, listing: Listing[Row]) -> None:
+    from edge.ctl.deploy.watch import LONG_POLL_SECONDS, REDRAW_INTERVAL, LongPoller
 
-    watch = Watch(listing.ask, None)
+    watch = LongPoller(listing.fetch, None)
     is_drawn = sys.stdout.isatty() and not opts.is_json
-    screen = live.Screen(sys.stdout) if is_drawn else None
+    screen = live.TerminalView(sys.stdout) if is_drawn else None
     log = _ChangeLog(opts, listing)
     rows: Sequence[Row] | None = None
     while True:
-        update = watch.look(REDRAW_EVERY if screen else POLL_FOR)
+        update = watch.poll(REDRAW_INTERVAL if screen else LONG_POLL_SECONDS)
         rows = rows if update is None else update
         if screen and rows is not None:
             screen.show(listing.table(rows).split("\n"), ())
@@ -77,7 +77,7 @@ def _watch(opts: Chosen, listing: Listing[Row]) -> None:
 class _ChangeLog(Generic[Row]):
     """Prints each row to stdout when it is new or changed."""
 
-    def __init__(self, opts: Chosen, listing: Listing[Row]) -> None:
+    def __init__(self, opts: GlobalOptions, listing: Listing[Row]) -> None:
         self._chosen = opts
         self._listing = listing
         self._seen: dict[object, object] | None = None
@@ -86,16 +86,16 @@ class _ChangeLog(Generic[Row]):
         """Print the changed rows, and the header the first time."""
         listing, known = self._listing, {self._key(row): row for row in rows}
         after = {key: self._stable_fields(row) for key, row in known.items()}
-        changed, removed = news(self._seen or {}, after)
+        changed, removed = diff_keys(self._seen or {}, after)
         titles, *lines = listing.table(rows).split("\n")
         if self._seen is None and not self._chosen.is_json:
-            terminal.show(titles)
+            terminal.print_data(titles)
         line_by_key = dict(zip(map(self._key, rows), lines, strict=True))
         for key in changed:
-            data = self._chosen.line(listing.data(known[key]))
-            terminal.show(data if self._chosen.is_json else line_by_key[key])
+            data = self._chosen.format_line(listing.data(known[key]))
+            terminal.print_data(data if self._chosen.is_json else line_by_key[key])
         for key in removed:
-            terminal.tell(f"{key} was removed")
+            terminal.print_message(f"{key} was removed")
         self._seen = after
 
     def _key(self, row: Row) -> object:
@@ -104,4 +104,4 @@ class _ChangeLog(Generic[Row]):
 
     def _stable_fields(self, row: Row) -> object:
         data = self._listing.data(row).items()
-        return {name: value for name, value in data if name not in RESTLESS}
+        return {name: value for name, value in data if name not in VOLATILE_FIELDS}

@@ -15,72 +15,135 @@ import click
 
 from edge import __version__
 from edge.ctl import options
-from edge.ctl.options import Chosen
+from edge.ctl.options import GlobalOptions
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import Exit, code_of, epilogue
+from edge.ctl.output.exits import ExitCode, exit_code_for, help_epilog
 from edge.errors import EdgeError, ManifestError, Unreachable
-from edge.install import programs
+from edge.install import extras
 
-HERE = "edge.ctl.commands"
+COMMANDS_PACKAGE = "edge.ctl.commands"
 # Command name → its "module:attribute" and its summary in `--help`.
 COMMANDS = {
-    "fleet": (f"{HERE}.fleet:fleet", "Create a fleet or show its details."),
-    "hub": (f"{HERE}.hub:hub", "Add a hub to the fleet, or restore one."),
-    "token": (f"{HERE}.token:token", "Manage join tokens for new devices."),
-    "get": (f"{HERE}.show:get", "List devices or deployments."),
-    "describe": (f"{HERE}.describe:describe", "Show a device or deployment in detail."),
-    "ps": (f"{HERE}.show:ps", "List replicas."),
-    "plan": (f"{HERE}.plan:plan", "Preview what deploying a manifest would do."),
-    "diff": (f"{HERE}.plan:diff", "Compare a manifest with what is deployed."),
-    "apply": (f"{HERE}.apply:apply", "Deploy the changed manifests in a folder."),
-    "pin": (f"{HERE}.apply:pin", "Promote images from one folder to another."),
-    "show": (f"{HERE}.apply:show", "Print the manifest of a deployment."),
-    "convert": (f"{HERE}.convert:convert", "Convert a Compose file to a manifest."),
-    "deploy": (f"{HERE}.deploy:deploy", "Sign and deploy a manifest."),
-    "rollout": (f"{HERE}.rollout:rollout", "Watch, pause or roll back a rollout."),
-    "delete": (f"{HERE}.deploy:delete", "Delete a deployment."),
-    "secret": (f"{HERE}.secret:secret", "Manage encrypted secrets."),
-    "registry": (f"{HERE}.registry:registry", "Manage registry logins and mirrors."),
-    "node": (f"{HERE}.node:node", "Approve, label, cordon, drain or revoke devices."),
-    "site": (f"{HERE}.site:site", "Manage a site's voters and DNS."),
-    "dashboard": (f"{HERE}.dashboard:dashboard", "Open the web dashboard."),
-    "logs": (f"{HERE}.logs:logs", "Print container logs."),
-    "exec": (f"{HERE}.exec:execute", "Run a command in a container."),
-    "cp": (f"{HERE}.cp:cp", "Copy files to or from a container or volume."),
-    "volumes": (f"{HERE}.volumes:manage_volumes", "List, remove or reattach volumes."),
+    "fleet": (f"{COMMANDS_PACKAGE}.fleet:fleet", "Create a fleet or show its details."),
+    "hub": (f"{COMMANDS_PACKAGE}.hub:hub", "Add a hub to the fleet, or restore one."),
+    "token": (f"{COMMANDS_PACKAGE}.token:token", "Manage join tokens for new devices."),
+    "get": (f"{COMMANDS_PACKAGE}.show:get", "List devices or deployments."),
+    "describe": (
+        f"{COMMANDS_PACKAGE}.describe:describe",
+        "Show a device or deployment in detail.",
+    ),
+    "ps": (f"{COMMANDS_PACKAGE}.show:ps", "List replicas."),
+    "plan": (
+        f"{COMMANDS_PACKAGE}.plan:plan",
+        "Preview what deploying a manifest would do.",
+    ),
+    "diff": (
+        f"{COMMANDS_PACKAGE}.plan:diff",
+        "Compare a manifest with what is deployed.",
+    ),
+    "apply": (
+        f"{COMMANDS_PACKAGE}.apply:apply",
+        "Deploy the changed manifests in a folder.",
+    ),
+    "pin": (
+        f"{COMMANDS_PACKAGE}.apply:pin",
+        "Promote images from one folder to another.",
+    ),
+    "show": (f"{COMMANDS_PACKAGE}.apply:show", "Print the manifest of a deployment."),
+    "convert": (
+        f"{COMMANDS_PACKAGE}.convert:convert",
+        "Convert a Compose file to a manifest.",
+    ),
+    "deploy": (f"{COMMANDS_PACKAGE}.deploy:deploy", "Sign and deploy a manifest."),
+    "rollout": (
+        f"{COMMANDS_PACKAGE}.rollout:rollout",
+        "Watch, pause or roll back a rollout.",
+    ),
+    "delete": (f"{COMMANDS_PACKAGE}.deploy:delete", "Delete a deployment."),
+    "secret": (f"{COMMANDS_PACKAGE}.secret:secret", "Manage encrypted secrets."),
+    "registry": (
+        f"{COMMANDS_PACKAGE}.registry:registry",
+        "Manage registry logins and mirrors.",
+    ),
+    "node": (
+        f"{COMMANDS_PACKAGE}.node:node",
+        "Approve, label, cordon, drain or revoke devices.",
+    ),
+    "site": (f"{COMMANDS_PACKAGE}.site:site", "Manage a site's voters and DNS."),
+    "dashboard": (f"{COMMANDS_PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
+    "logs": (f"{COMMANDS_PACKAGE}.logs:logs", "Print container logs."),
+    "exec": (f"{COMMANDS_PACKAGE}.exec:execute", "Run a command in a container."),
+    "cp": (f"{COMMANDS_PACKAGE}.cp:cp", "Copy files to or from a container or volume."),
+    "volumes": (
+        f"{COMMANDS_PACKAGE}.volumes:manage_volumes",
+        "List, remove or reattach volumes.",
+    ),
     "port-forward": (
-        f"{HERE}.port_forward:port_forward",
+        f"{COMMANDS_PACKAGE}.port_forward:port_forward",
         "Forward a local port to a container.",
     ),
-    "top": (f"{HERE}.top:top", "Show resource usage of devices or replicas."),
-    "restart": (f"{HERE}.restart:restart", "Restart containers."),
-    "run": (f"{HERE}.run:run", "Run a job now."),
-    "runs": (f"{HERE}.run:runs", "List job runs and their results."),
-    "events": (f"{HERE}.events:events", "List events from the hub and devices."),
-    "alerts": (f"{HERE}.alerts:alerts", "List active alerts."),
-    "maintenance": (f"{HERE}.maintenance:maintenance", "Silence a site's alerts."),
-    "why": (f"{HERE}.why:why", "Explain why a replica runs where it does."),
-    "net": (f"{HERE}.net:net", "List services and test connectivity."),
-    "cost": (f"{HERE}.cost:cost", "Show network traffic and disk writes."),
-    "doctor": (f"{HERE}.doctor:doctor", "Diagnose problems and suggest fixes."),
-    "bundle": (f"{HERE}.bundle:bundle", "Create a support bundle for a bug report."),
-    "context": (f"{HERE}.context:context", "Manage and switch between fleets."),
-    "key": (f"{HERE}.key:key", "Create, unlock or lock your operator key."),
-    "operator": (f"{HERE}.operator:operator", "Manage operators and their access."),
-    "trust": (f"{HERE}.fleet:trust", "Show the keys that the fleet trusts."),
-    "mqtt": (f"{HERE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
+    "top": (
+        f"{COMMANDS_PACKAGE}.top:top",
+        "Show resource usage of devices or replicas.",
+    ),
+    "restart": (f"{COMMANDS_PACKAGE}.restart:restart", "Restart containers."),
+    "run": (f"{COMMANDS_PACKAGE}.run:run", "Run a job now."),
+    "runs": (f"{COMMANDS_PACKAGE}.run:runs", "List job runs and their results."),
+    "events": (
+        f"{COMMANDS_PACKAGE}.events:events",
+        "List events from the hub and devices.",
+    ),
+    "alerts": (f"{COMMANDS_PACKAGE}.alerts:alerts", "List active alerts."),
+    "maintenance": (
+        f"{COMMANDS_PACKAGE}.maintenance:maintenance",
+        "Silence a site's alerts.",
+    ),
+    "why": (f"{COMMANDS_PACKAGE}.why:why", "Explain why a replica runs where it does."),
+    "net": (f"{COMMANDS_PACKAGE}.net:net", "List services and test connectivity."),
+    "cost": (f"{COMMANDS_PACKAGE}.cost:cost", "Show network traffic and disk writes."),
+    "doctor": (
+        f"{COMMANDS_PACKAGE}.doctor:doctor",
+        "Diagnose problems and suggest fixes.",
+    ),
+    "bundle": (
+        f"{COMMANDS_PACKAGE}.bundle:bundle",
+        "Create a support bundle for a bug report.",
+    ),
+    "context": (
+        f"{COMMANDS_PACKAGE}.context:context",
+        "Manage and switch between fleets.",
+    ),
+    "key": (f"{COMMANDS_PACKAGE}.key:key", "Create, unlock or lock your operator key."),
+    "operator": (
+        f"{COMMANDS_PACKAGE}.operator:operator",
+        "Manage operators and their access.",
+    ),
+    "trust": (
+        f"{COMMANDS_PACKAGE}.fleet:trust",
+        "Show the keys that the fleet trusts.",
+    ),
+    "mqtt": (f"{COMMANDS_PACKAGE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
     "integrations": (
-        f"{HERE}.integrations:integrations",
+        f"{COMMANDS_PACKAGE}.integrations:integrations",
         "Connect Prometheus or Home Assistant.",
     ),
-    "image": (f"{HERE}.image:image", "Build and flash bootable device images."),
-    "simulate": (f"{HERE}.simulate:simulate", "Test a manifest against failures."),
-    "lab": (f"{HERE}.lab:lab", "Run a test fleet on this machine."),
-    "completion": (f"{HERE}.completion:completion", "Print a shell completion script."),
+    "image": (
+        f"{COMMANDS_PACKAGE}.image:image",
+        "Build and flash bootable device images.",
+    ),
+    "simulate": (
+        f"{COMMANDS_PACKAGE}.simulate:simulate",
+        "Test a manifest against failures.",
+    ),
+    "lab": (f"{COMMANDS_PACKAGE}.lab:lab", "Run a test fleet on this machine."),
+    "completion": (
+        f"{COMMANDS_PACKAGE}.completion:completion",
+        "Print a shell completion script.",
+    ),
 }
 
 
-class Lazy(click.Group):
+class LazyGroup(click.Group):
     """A click group that imports a command's module only when it is called.
 
     The method signatures are click's; the context is not needed here.
@@ -113,7 +176,7 @@ class Lazy(click.Group):
         module, attribute = COMMANDS[cmd_name][0].split(":")
         # Imported objects stay alive, and collecting among them costs a deploy 50 ms.
         gc.disable()
-        programs.import_msgspec()
+        extras.import_msgspec()
         command = getattr(importlib.import_module(module), attribute)
         gc.freeze()
         gc.enable()
@@ -131,17 +194,17 @@ class Lazy(click.Group):
 
 
 @click.group(
-    cls=Lazy,
-    epilog=epilogue(),
+    cls=LazyGroup,
+    epilog=help_epilog(),
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__, message="%(version)s")
-@options.output
-@options.context
+@options.output_option
+@options.context_option
 @click.pass_context
 def cli(ctx: click.Context, context_name: str | None, output_as: str | None) -> None:
     """Run containers on fleets of small devices, even while the hub is down."""
-    ctx.obj = Chosen(context=context_name, output=output_as or options.TABLE)
+    ctx.obj = GlobalOptions(context=context_name, output=output_as or options.TABLE)
 
 
 def main(arguments: list[str] | None = None) -> None:
@@ -154,7 +217,7 @@ def main(arguments: list[str] | None = None) -> None:
         except BrokenPipeError:
             continue
         except OSError:  # the failed write was reported already
-            code = code or Exit.FAILURE
+            code = code or ExitCode.FAILURE
     if arguments is None:
         # A thread may still be querying a registry. `exit` makes OpenSSL free memory
         # that the thread uses, and the process would crash instead of returning its
@@ -169,34 +232,36 @@ def run(command: Callable[[], object]) -> int:
         result = command()
     except click.ClickException as error:
         error.show()
-        return Exit.USAGE
+        return ExitCode.USAGE
     except (KeyboardInterrupt, click.Abort) as error:
         return _report_interrupt(error)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return Exit.FAILURE
+        return ExitCode.FAILURE
     except EdgeError as error:
-        _report(error, f"{error}; {PLAY_ON}" if isinstance(error, Unreachable) else "")
-        return code_of(error)
+        _report(
+            error, f"{error}; {HUB_DOWN_HINT}" if isinstance(error, Unreachable) else ""
+        )
+        return exit_code_for(error)
     except Exception as error:  # noqa: BLE001 - report it without a traceback
-        defect = f"unexpected error: {type(error).__name__}: {error}; {REPORT}"
-        _report(error, programs.missing(error, "cli") or defect)
-        return Exit.FAILURE
-    return result if isinstance(result, int) else Exit.OK
+        defect = f"unexpected error: {type(error).__name__}: {error}; {BUG_HINT}"
+        _report(error, extras.explain_import_error(error, "cli") or defect)
+        return ExitCode.FAILURE
+    return result if isinstance(result, int) else ExitCode.OK
 
 
 def _report_interrupt(error: BaseException) -> int:
     """Return the exit code for Ctrl-C, or for a prompt without a terminal."""
     if isinstance(error.__context__, EOFError) and not sys.stdin.isatty():
-        terminal.tell(f"edgectl: {UNASKED}")
-        return Exit.FAILURE
-    terminal.tell("interrupted; changes already submitted continue")
-    return Exit.INTERRUPTED
+        terminal.print_message(f"edgectl: {NO_TERMINAL_ERROR}")
+        return ExitCode.FAILURE
+    terminal.print_message("interrupted; changes already submitted continue")
+    return ExitCode.INTERRUPTED
 
 
-UNASKED = "cannot prompt without a terminal: confirm with --yes, see --help"
-PLAY_ON = "devices keep running without it; run `edgectl doctor` to diagnose"
-REPORT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
+NO_TERMINAL_ERROR = "cannot prompt without a terminal: confirm with --yes, see --help"
+HUB_DOWN_HINT = "devices keep running without it; run `edgectl doctor` to diagnose"
+BUG_HINT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
 
 
 def _report(error: Exception, sentence: str = "") -> None:
@@ -206,9 +271,9 @@ def _report(error: Exception, sentence: str = "") -> None:
         traceback.print_exception(error)
     message = f"edgectl: {sentence or error}"
     if isinstance(error, ManifestError):  # one line for each error in the user's file
-        terminal.tell_lines(message)
+        terminal.print_lines(message)
     else:
-        terminal.tell(message)
+        terminal.print_message(message)
 
 
 if __name__ == "__main__":

@@ -12,12 +12,12 @@ import click
 
 Arguments = ParamSpec("Arguments")
 
-DURATION_TEXT = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
-SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
+DURATION_PATTERN = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
+SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
 
 
-class Chosen(NamedTuple):
+class GlobalOptions(NamedTuple):
     """The values of ``--context`` and ``--output``."""
 
     context: str | None = None
@@ -33,28 +33,28 @@ class Chosen(NamedTuple):
         """Return whether ``-o wide`` asks for extra columns."""
         return self.output == WIDE
 
-    def data(self, value: object) -> str:
+    def format_data(self, value: object) -> str:
         """Format a value as JSON or YAML."""
         from edge.ctl.output import tables
 
         is_yaml = self.output == YAML
         return tables.to_yaml(value) if is_yaml else tables.to_json(value)
 
-    def line(self, value: object) -> str:
+    def format_line(self, value: object) -> str:
         """Format one item of a stream on one line; in YAML, as a list item."""
         from edge.ctl.output import tables
 
-        return f"{'- ' if self.output == YAML else ''}{tables.to_line(value)}"
+        return f"{'- ' if self.output == YAML else ''}{tables.to_json_line(value)}"
 
 
-class Duration(click.ParamType[float]):
+class DurationParam(click.ParamType[float]):
     """A duration such as ``90s``, ``24h`` or ``365d``, converted to seconds."""
 
     name = "duration"
 
-    def __init__(self, *, is_life: bool = False) -> None:
+    def __init__(self, *, is_lifetime: bool = False) -> None:
         """With ``is_lifetime``, a duration of zero is rejected."""
-        self._is_lifetime = is_life
+        self._is_lifetime = is_lifetime
 
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
@@ -62,21 +62,21 @@ class Duration(click.ParamType[float]):
         """Return seconds, or fail with a usage error."""
         if isinstance(value, int | float):
             return float(value)
-        match = re.fullmatch(DURATION_TEXT, str(value))
+        match = re.fullmatch(DURATION_PATTERN, str(value))
         if match is None:
             problem = f"{value!r} is not a duration; use 90s, 15m, 24h or 365d"
             self.fail(problem, param, ctx)
-        seconds = float(match[1]) * SECONDS[match[2]]
+        seconds = float(match[1]) * SECONDS_PER_UNIT[match[2]]
         if self._is_lifetime and not seconds:
             self.fail(f"{value!r} must be more than zero, such as 24h", param, ctx)
         return seconds
 
 
-DURATION = Duration()
-LIFETIME = Duration(is_life=True)
+DURATION = DurationParam()
+LIFETIME = DurationParam(is_lifetime=True)
 
 
-class Name(click.ParamType[str]):
+class NameParam(click.ParamType[str]):
     """A valid resource name, such as that of a site."""
 
     name = "name"
@@ -94,10 +94,10 @@ class Name(click.ParamType[str]):
         return str(value)
 
 
-NAME = Name()
+NAME = NameParam()
 
 
-class Selector(click.ParamType[dict[str, str]]):
+class SelectorParam(click.ParamType[dict[str, str]]):
     """A label selector such as ``role=sensor,floor=2``."""
 
     name = "key=value"
@@ -112,40 +112,40 @@ class Selector(click.ParamType[dict[str, str]]):
         return {key: wanted for key, _, wanted in pairs}
 
 
-SELECTOR = Selector()
+SELECTOR = SelectorParam()
 
 
-def completed(kind: str) -> Callable[..., list[str]]:
+def completer(kind: str) -> Callable[..., list[str]]:
     """Return click's shell completion callback for names of this kind."""
 
     def ask(ctx: click.Context, _: click.Parameter, prefix: str) -> list[str]:
         from edge.ctl import complete
 
-        return complete.names(kind, ctx, prefix)
+        return complete.matching_names(kind, ctx, prefix)
 
     return ask
 
 
-NODES, DEPLOYMENTS = completed("nodes"), completed("deployments")
+COMPLETE_NODES, COMPLETE_DEPLOYMENTS = completer("nodes"), completer("deployments")
 
 
-def shared(
-    command: Callable[Concatenate[Chosen, Arguments], int | None],
+def with_global_options(
+    command: Callable[Concatenate[GlobalOptions, Arguments], int | None],
 ) -> Callable[..., None]:
     """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
 
     If the command returns a number, that is the exit code of `edgectl`.
     """
 
-    @output
-    @context
+    @output_option
+    @context_option
     @click.pass_context
     @functools.wraps(command)
     def run(
         ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs
     ) -> int | None:
-        parent = ctx.find_object(Chosen) or Chosen()
-        opts = Chosen(
+        parent = ctx.find_object(GlobalOptions) or GlobalOptions()
+        opts = GlobalOptions(
             context=str(name)
             if (name := kwargs.pop("context_name"))
             else parent.context,
@@ -156,7 +156,7 @@ def shared(
     return run
 
 
-def output(command: Callable[..., Any]) -> Callable[..., None]:
+def output_option(command: Callable[..., Any]) -> Callable[..., None]:
     """Add ``-o``."""
     return click.option(
         "-o",
@@ -167,18 +167,18 @@ def output(command: Callable[..., Any]) -> Callable[..., None]:
     )(command)
 
 
-def context(command: Callable[..., Any]) -> Callable[..., None]:
+def context_option(command: Callable[..., Any]) -> Callable[..., None]:
     """Add ``--context``."""
     return click.option(
         "--context",
         "context_name",
         metavar="NAME",
-        shell_complete=completed("contexts"),
+        shell_complete=completer("contexts"),
         help="Context (fleet) to use.",
     )(command)
 
 
-def picked(command: Callable[..., Any]) -> Callable[..., Any]:
+def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add ``--profile``, ``--without`` and ``--on``, passed as ``picked``."""
 
     @click.option(
@@ -197,7 +197,7 @@ def picked(command: Callable[..., Any]) -> Callable[..., Any]:
         "--on",
         "node",
         default="",
-        shell_complete=NODES,
+        shell_complete=COMPLETE_NODES,
         metavar="NODE",
         help="Pin all workloads to this device in the signed deployment.",
     )
@@ -209,9 +209,9 @@ def picked(command: Callable[..., Any]) -> Callable[..., Any]:
         node: str,
         **kwargs: object,
     ) -> object:
-        from edge.compose.picking import Picked
+        from edge.ctl.compose.selection import ComposeOptions
 
-        selection = Picked(
+        selection = ComposeOptions(
             profiles=frozenset(profiles), without=frozenset(without), node=node
         )
         return command(*args, picked=selection, **kwargs)

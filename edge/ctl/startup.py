@@ -4,7 +4,7 @@ import gc
 import sys
 from collections.abc import Sequence
 
-from edge.install import programs
+from edge.install import extras
 
 GC_THRESHOLD = 50_000
 """Objects. At Python's default of 700, collection takes 1/12 of a short command."""
@@ -17,7 +17,7 @@ def run_command() -> None:
     """Run the command in ``sys.argv`` in this process."""
     gc.set_threshold(GC_THRESHOLD)
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
-    with programs.MissingExtraHandler("edgectl", "cli"):
+    with extras.MissingExtraHandler("edgectl", "cli"):
         _prefetch(sys.argv[1:])
         from edge.ctl import main
 
@@ -32,10 +32,10 @@ def _prefetch(args: Sequence[str]) -> None:
         return
     if any(arg.startswith(("--context", "--help", "-h")) for arg in args):
         return
-    programs.import_msgspec()
-    from edge.ctl.fleet import early
+    extras.import_msgspec()
+    from edge.ctl.fleet import prefetch
 
     if is_deploy:
-        early.begin_deploy(None)
+        prefetch.start_for_deploy(None)
     else:
-        early.begin_nodes(None)
+        prefetch.start_for_nodes(None)

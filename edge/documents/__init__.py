@@ -8,6 +8,19 @@ partly understood document. Status reports (`TOLD`) may gain fields, which older
 skip. Reserved kinds are rejected until the features that need them exist.
 """
 
+from edge.documents.base import (
+    PEM_MAX,
+    Box,
+    Document,
+    Id,
+    Ids,
+    Parent,
+    Recipient,
+    Scheduling,
+    SecretName,
+    Subject,
+    Threshold,
+)
 from edge.documents.codec import (
     SHAPES,
     TOLD,
@@ -20,7 +33,7 @@ from edge.documents.codec import (
     type_of,
 )
 from edge.documents.kinds import RESERVED
-from edge.documents.orders import (
+from edge.documents.operator_signed import (
     Command,
     Control,
     Deployment,
@@ -36,20 +49,7 @@ from edge.documents.orders import (
     Voters,
     Voucher,
 )
-from edge.documents.roots import HubSite, KeySet, Operator, Scope, Trust
-from edge.documents.shape import (
-    PEM_MAX,
-    Box,
-    Document,
-    Id,
-    Ids,
-    Parent,
-    Recipient,
-    Scheduling,
-    SecretName,
-    Subject,
-    Threshold,
-)
+from edge.documents.root_signed import HubSite, KeySet, Operator, Scope, Trust
 from edge.documents.voices import (
     Assignment,
     Beacon,

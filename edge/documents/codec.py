@@ -7,12 +7,12 @@ from types import MappingProxyType
 import msgspec
 
 from edge import envelope, model, sealing
-from edge.documents import kinds, schemas, spelling, told
-from edge.documents.shape import Document
+from edge.documents import canonical, kinds, lenient, schemas
+from edge.documents.base import Document
 from edge.documents.voices import Report
 from edge.errors import WireError
 
-UNREADABLE = (msgspec.MsgspecError, RecursionError, UnicodeError)
+DECODE_ERRORS = (msgspec.MsgspecError, RecursionError, UnicodeError)
 TOLD = frozenset({Report})
 """Status report types, which are decoded leniently because a newer sender may add
 fields. All other documents are instructions and must be understood completely."""
@@ -23,18 +23,18 @@ def kind_of(shape: type[Document]) -> str:
     return str(shape.__struct_config__.tag)
 
 
-def payload_type(shape: type[Document], schema: int = schemas.FIRST) -> str:
+def payload_type(shape: type[Document], schema: int = schemas.FIRST_SCHEMA) -> str:
     """Return the DSSE payload type: ``application/vnd.tutti.trust.v1+json``."""
     return f"{envelope.TYPE_PREFIX}{kind_of(shape)}.v{schema}+json"
 
 
 def type_of(document: Document) -> str:
     """Return a document's payload type, with the lowest sufficient schema version."""
-    return payload_type(type(document), schemas.needed(document)[0])
+    return payload_type(type(document), schemas.required_schema(document)[0])
 
 
 SHAPES: Mapping[str, type[Document]] = MappingProxyType(
-    {payload_type(shape): shape for shape in kinds.SIGNED}
+    {payload_type(shape): shape for shape in kinds.SIGNED_TYPES}
 )
 
 
@@ -52,9 +52,12 @@ def parse(payload_type: str, body: bytes) -> Document:
     shape = SHAPES.get(payload_type) or _type_for_later_schema(payload_type)
     try:
         document = msgspec.json.decode(body, type=shape)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         return _parse_leniently(body, shape, error)
-    if encode(spelling.plain(document)) != body or type_of(document) != payload_type:
+    if (
+        encode(canonical.canonicalise(document)) != body
+        or type_of(document) != payload_type
+    ):
         raise WireError(f"cannot read a {kind_of(shape)}: not canonically encoded")
     return document
 
@@ -62,12 +65,12 @@ def parse(payload_type: str, body: bytes) -> Document:
 def _type_for_later_schema(payload_type: str) -> type[Document]:
     """Return the type for a schema version above 1; raise `WireError` if unknown."""
     kind, _, number = payload_type.removesuffix("+json").rpartition(".v")
-    shape = SHAPES.get(f"{kind}.v{schemas.FIRST}+json")
+    shape = SHAPES.get(f"{kind}.v{schemas.FIRST_SCHEMA}+json")
     if shape is None or not number.isdecimal():
         raise WireError(f"cannot read {payload_type[:80]!r}: unknown document type")
-    if int(number[:9]) > schemas.newest():
+    if int(number[:9]) > schemas.newest_schema():
         problem = f"cannot read a {kind_of(shape)} of schema {number[:9]}"
-        supported = f"this program reads up to {schemas.newest()}"
+        supported = f"this program reads up to {schemas.newest_schema()}"
         raise WireError(f"{problem}: {supported}; upgrade it")
     return shape
 
@@ -76,8 +79,8 @@ def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Do
     """Decode the known parts of a newer status report; else raise `WireError`."""
     if shape in TOLD:
         try:
-            return told.read(body, shape)
-        except (*UNREADABLE, LookupError) as other:
+            return lenient.decode_known(body, shape)
+        except (*DECODE_ERRORS, LookupError) as other:
             error = other
     reason = envelope.excerpt(error)
     raise WireError(f"cannot read a {kind_of(shape)}: {reason}") from error
@@ -103,6 +106,6 @@ def _round_trip(document: Document) -> Document:
     """Return ``document`` as a reader would see it: 1 in a float field becomes 1.0."""
     try:
         shape = type(document)
-        return spelling.plain(msgspec.json.decode(encode(document), type=shape))
+        return canonical.canonicalise(msgspec.json.decode(encode(document), type=shape))
     except msgspec.MsgspecError as error:
         raise WireError(f"cannot sign a {kind_of(type(document))}: {error}") from error

@@ -2,7 +2,7 @@
 
 A kind comes after the kinds needed to verify it, so loading from disk and recovering
 lost documents follow this table. A new kind needs a row here and a rule for its signers
-(`edge.trust.operators`, `edge.trust.devices`).
+(`edge.trust.operator_rules`, `edge.trust.device_rules`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,7 +10,8 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from edge.documents.orders import (
+from edge.documents.base import Document
+from edge.documents.operator_signed import (
     Command,
     Control,
     Deployment,
@@ -26,8 +27,7 @@ from edge.documents.orders import (
     Voters,
     Voucher,
 )
-from edge.documents.roots import Trust
-from edge.documents.shape import Document
+from edge.documents.root_signed import Trust
 from edge.documents.voices import (
     Assignment,
     Beacon,
@@ -37,48 +37,48 @@ from edge.documents.voices import (
     Report,
 )
 
-ALL = 0
+KEEP_ALL = 0
 RESERVED = ("config", "claim", "grant")
 """Kinds reserved for future features; they are rejected until then."""
 
 
-class KeptKind(Struct, frozen=True, kw_only=True):
+class StoredKind(Struct, frozen=True, kw_only=True):
     """The storage rules for documents whose streams share a prefix."""
 
-    shapes: tuple[type[Document], ...]
+    types: tuple[type[Document], ...]
     versions: int = 1
     """How many versions per stream the hub's database keeps, or `KEEP_ALL`."""
     is_vital: bool = False
     """Whether a device stores a second copy of its own, as part of its identity."""
 
 
-KINDS: Mapping[str, KeptKind] = MappingProxyType(
+STORED_KINDS: Mapping[str, StoredKind] = MappingProxyType(
     {
         # The whole chain of trust, against which everything else is verified.
-        "trust": KeptKind(shapes=(Trust,), versions=ALL, is_vital=True),
-        "revocation": KeptKind(shapes=(Revocation,)),
-        "voucher": KeptKind(shapes=(Voucher,), versions=ALL, is_vital=True),
-        "member": KeptKind(shapes=(Member,), versions=ALL, is_vital=True),
-        "node": KeptKind(shapes=(Node,), is_vital=True),
-        "voters": KeptKind(shapes=(Voters,)),
-        "maintenance": KeptKind(shapes=(Maintenance,)),
-        "site": KeptKind(shapes=(SiteSettings,)),
+        "trust": StoredKind(types=(Trust,), versions=KEEP_ALL, is_vital=True),
+        "revocation": StoredKind(types=(Revocation,)),
+        "voucher": StoredKind(types=(Voucher,), versions=KEEP_ALL, is_vital=True),
+        "member": StoredKind(types=(Member,), versions=KEEP_ALL, is_vital=True),
+        "node": StoredKind(types=(Node,), is_vital=True),
+        "voters": StoredKind(types=(Voters,)),
+        "maintenance": StoredKind(types=(Maintenance,)),
+        "site": StoredKind(types=(SiteSettings,)),
         # Enough for history and rollback.
-        "deployment": KeptKind(shapes=(Deployment, Tombstone), versions=10),
+        "deployment": StoredKind(types=(Deployment, Tombstone), versions=10),
         # An aborted rollout stays aborted, whatever commands follow.
-        "control": KeptKind(shapes=(Control,), versions=10),
-        "secret": KeptKind(shapes=(Secret,)),
-        "assignment": KeptKind(shapes=(Assignment,)),
-        "plan": KeptKind(shapes=(Plan,)),
-        "beacon": KeptKind(shapes=(Beacon,)),
-        "integration": KeptKind(shapes=(Integration,)),
+        "control": StoredKind(types=(Control,), versions=10),
+        "secret": StoredKind(types=(Secret,)),
+        "assignment": StoredKind(types=(Assignment,)),
+        "plan": StoredKind(types=(Plan,)),
+        "beacon": StoredKind(types=(Beacon,)),
+        "integration": StoredKind(types=(Integration,)),
     }
 )
 """Keyed by the first segment of the stream name."""
-KEPT = tuple(shape for kind in KINDS.values() for shape in kind.shapes)
+STORED_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
 """The stored document types, which a device accepts from outside."""
-SIGNED: tuple[type[Document], ...] = (
-    *KEPT,
+SIGNED_TYPES: tuple[type[Document], ...] = (
+    *STORED_TYPES,
     Report,
     CertificateRequest,
     Session,
@@ -86,20 +86,20 @@ SIGNED: tuple[type[Document], ...] = (
     Command,
 )
 """All document types."""
-_RANKS = {word: rank for rank, word in enumerate(KINDS)}
+_RANKS = {word: rank for rank, word in enumerate(STORED_KINDS)}
 
 
-def rank(stream: str) -> int:
+def verification_rank(stream: str) -> int:
     """Return the position of a stream's kind in the verification order."""
     return _RANKS[stream.partition("/")[0]]
 
 
-def in_order(streams: Iterable[str]) -> list[str]:
+def in_verification_order(streams: Iterable[str]) -> list[str]:
     """Sort streams so that each follows the streams needed to verify it."""
-    return sorted(streams, key=lambda each: (rank(each), each))
+    return sorted(streams, key=lambda each: (verification_rank(each), each))
 
 
-def versions(stream: str) -> int:
+def versions_to_keep(stream: str) -> int:
     """Return how many versions of a stream the hub keeps, or `KEEP_ALL`."""
-    kind = KINDS.get(stream.partition("/")[0])
+    kind = STORED_KINDS.get(stream.partition("/")[0])
     return kind.versions if kind else 1

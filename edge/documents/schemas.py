@@ -15,10 +15,10 @@ import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
 from edge.documents import kinds
-from edge.documents.shape import fields
+from edge.documents.base import struct_fields
 from edge.documents.voices import (
-    PLAN_MEMBERS_FIRST,
     PLAN_MEMBERS_MAX,
+    PLAN_MEMBERS_MAX_V1,
     Plan,
     PlanSlot,
     Report,
@@ -28,16 +28,16 @@ from edge.model import Since
 
 Part = TypeVar("Part", bound=msgspec.Struct)
 
-FIRST = 1
+FIRST_SCHEMA = 1
 """The schema version that every release supports."""
-PROGRAM = "edge-node/"
-FEATURE = "feature/"
-RELEASES = 16
+RELEASE_PREFIX = "edge-node/"
+FEATURE_PREFIX = "feature/"
+RELEASE_CACHE_SIZE = 16
 """With more releases than this in a fleet, each device's report is parsed again."""
-Shapes = frozenset[type[msgspec.Struct]]
+StructTypes = frozenset[type[msgspec.Struct]]
 
 
-class Feature(Struct, frozen=True, cache_hash=True):
+class SchemaFeature(Struct, frozen=True, cache_hash=True):
     """A field, or a use of a field, that older releases do not support."""
 
     shape: type[msgspec.Struct]
@@ -78,7 +78,7 @@ def _structs_in(kind: object) -> Iterator[type[msgspec.Struct]]:
         yield from _structs_in(argument)
 
 
-def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[Feature, int]:
+def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[SchemaFeature, int]:
     """Find the `Since` markers in these types and the types nested in them.
 
     Annotations are read directly, because having msgspec resolve them for every type
@@ -91,40 +91,43 @@ def _find_features(shapes: Iterable[type[msgspec.Struct]]) -> dict[Feature, int]
             for mark in getattr(kind, "__metadata__", ()):
                 if isinstance(mark, Since):
                     number, *rest = structs.astuple(mark)
-                    features[Feature(shape, name, *rest)] = number
+                    features[SchemaFeature(shape, name, *rest)] = number
     return features
 
 
-LARGE_SITES = Feature(Plan, "members", length=PLAN_MEMBERS_FIRST)
-NUMBERED = Feature(SiteMember, "number")
-SITE_SLOTS = Feature(PlanSlot, "slot", text="~")
-SINCE = _find_features(kinds.SIGNED)
+LARGE_SITES = SchemaFeature(Plan, "members", length=PLAN_MEMBERS_MAX_V1)
+NUMBERED = SchemaFeature(SiteMember, "number")
+SITE_SLOTS = SchemaFeature(PlanSlot, "slot", text="~")
+FEATURE_SCHEMAS = _find_features(kinds.SIGNED_TYPES)
 """Feature → the schema version that introduced it."""
 
 
-def newest() -> int:
+def newest_schema() -> int:
     """Return the highest schema version that this release supports."""
-    return max(SINCE.values(), default=FIRST)
+    return max(FEATURE_SCHEMAS.values(), default=FIRST_SCHEMA)
 
 
-def numbers() -> range:
+def supported_schemas() -> range:
     """Return all schema versions that this release supports, lowest first."""
-    return range(FIRST, newest() + 1)
+    return range(FIRST_SCHEMA, newest_schema() + 1)
 
 
-def needed(part: msgspec.Struct) -> tuple[int, str]:
+def required_schema(part: msgspec.Struct) -> tuple[int, str]:
     """Return the schema version that a part needs, and the field that needs it."""
-    used = _used((part,), _searches(tuple(SINCE)))
-    return max(((SINCE[each], each.name) for each in used), default=(FIRST, ""))
+    used = _used((part,), _searches(tuple(FEATURE_SCHEMAS)))
+    return max(
+        ((FEATURE_SCHEMAS[each], each.name) for each in used),
+        default=(FIRST_SCHEMA, ""),
+    )
 
 
-def plan_members(numbers: Iterable[int]) -> int:
+def max_plan_members(numbers: Iterable[int]) -> int:
     """Return how many devices a site plan may list, given their schema versions."""
-    are_new = all(number >= SINCE[LARGE_SITES] for number in numbers)
-    return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_FIRST
+    are_new = all(number >= FEATURE_SCHEMAS[LARGE_SITES] for number in numbers)
+    return PLAN_MEMBERS_MAX if are_new else PLAN_MEMBERS_MAX_V1
 
 
-def said(
+def encode_capabilities(
     number: int, release: str = "", features: Iterable[str] = ()
 ) -> tuple[str, ...]:
     """Encode a device's schema version, release and features for `Report.schemas`.
@@ -133,35 +136,41 @@ def said(
     entries. A new field would hide reports from older devices, which need them as
     evidence.
     """
-    numbers = (str(number),) if number > FIRST else ()
-    program = (f"{PROGRAM}{release}",) if release else ()
-    return (*numbers, *program, *(FEATURE + each for each in features))
+    numbers = (str(number),) if number > FIRST_SCHEMA else ()
+    program = (f"{RELEASE_PREFIX}{release}",) if release else ()
+    return (*numbers, *program, *(FEATURE_PREFIX + each for each in features))
 
 
-def features(entries: Iterable[str]) -> tuple[str, ...]:
+def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the features in `Report.schemas` that have no schema version."""
-    return tuple(e.removeprefix(FEATURE) for e in entries if e.startswith(FEATURE))
+    return tuple(
+        e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX)
+    )
 
 
-def read(entries: Iterable[str]) -> int:
+def reported_schema(entries: Iterable[str]) -> int:
     """Return the schema version that a device supports, from `Report.schemas`."""
     return _parse_schema(tuple(entries))
 
 
-@lru_cache(maxsize=RELEASES)
+@lru_cache(maxsize=RELEASE_CACHE_SIZE)
 def _parse_schema(entries: tuple[str, ...]) -> int:
-    return max((int(word) for word in entries if word.isdecimal()), default=FIRST)
+    return max(
+        (int(word) for word in entries if word.isdecimal()), default=FIRST_SCHEMA
+    )
 
 
-def release(entries: Iterable[str]) -> str:
+def reported_release(entries: Iterable[str]) -> str:
     """Return a device's edge-node version from `Report.schemas`, or ""."""
     return _parse_release(tuple(entries))
 
 
-@lru_cache(maxsize=RELEASES)
+@lru_cache(maxsize=RELEASE_CACHE_SIZE)
 def _parse_release(words: tuple[str, ...]) -> str:
     releases = (
-        word.removeprefix(PROGRAM) for word in words if word.startswith(PROGRAM)
+        word.removeprefix(RELEASE_PREFIX)
+        for word in words
+        if word.startswith(RELEASE_PREFIX)
     )
     return next(releases, "")
 
@@ -175,42 +184,42 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
     """The version that the hub itself supports; 0 from older hubs."""
 
 
-def notice(number: int) -> bytes:
+def encode_notice(number: int) -> bytes:
     """Encode the hub's announcement of the schema version that reports must use."""
-    return msgspec.json.encode(Notice(schema=number, hub=newest()))
+    return msgspec.json.encode(Notice(schema=number, hub=newest_schema()))
 
 
-def noticed(payload: bytes) -> Notice:
+def decode_notice(payload: bytes) -> Notice:
     """Decode a hub's schema announcement; assume version 1 if it is unreadable."""
     try:
         announced = msgspec.json.decode(payload, type=Notice)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
-        return Notice(schema=FIRST, hub=FIRST)
-    number = max(FIRST, announced.schema)
+        return Notice(schema=FIRST_SCHEMA, hub=FIRST_SCHEMA)
+    number = max(FIRST_SCHEMA, announced.schema)
     return Notice(schema=number, hub=max(number, announced.hub))
 
 
-def told(report: Report, supported: Notice) -> Report:
+def downgrade_report(report: Report, supported: Notice) -> Report:
     """Downgrade a report for all readers, or only for the hub if that drops replicas.
 
     The hub would assume that a replica missing from the report is not running.
     """
-    downgraded = lowered(report, supported.schema)
+    downgraded = downgrade(report, supported.schema)
     is_whole = len(downgraded.replicas) == len(report.replicas)
-    return downgraded if is_whole else lowered(report, supported.hub)
+    return downgraded if is_whole else downgrade(report, supported.hub)
 
 
-def lowered(document: Part, number: int) -> Part:
+def downgrade(document: Part, number: int) -> Part:
     """Remove the parts of a document that need a higher schema version.
 
     Use this only for status reports: removing part of an instruction changes its
     meaning.
     """
-    newer = [feature for feature, since in SINCE.items() if since > number]
+    newer = [feature for feature, since in FEATURE_SCHEMAS.items() if since > number]
     return cast("Part", _without_features(document, newer)) if newer else document
 
 
-def _without_features(part: object, newer: Sequence[Feature]) -> object:
+def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:
     """Return a part without newer features, or NODEFAULT if it must be dropped.
 
     A part is dropped if a required field has a newer value.
@@ -241,11 +250,11 @@ def _defaults(shape: type[msgspec.Struct]) -> dict[str, object]:
         each.name: each.default
         if each.default_factory is NODEFAULT
         else each.default_factory()
-        for each in fields(shape)
+        for each in struct_fields(shape)
     }
 
 
-_Search = tuple[tuple[tuple[Feature, object], ...], tuple[str, ...]]
+_Search = tuple[tuple[tuple[SchemaFeature, object], ...], tuple[str, ...]]
 
 
 class _Searches(dict[type, _Search]):
@@ -254,14 +263,16 @@ class _Searches(dict[type, _Search]):
     Searching every field of a report would take longer than verifying its signature.
     """
 
-    def __init__(self, features: tuple[Feature, ...]) -> None:
+    def __init__(self, features: tuple[SchemaFeature, ...]) -> None:
         self._features = features
 
     def __missing__(self, shape: type) -> _Search:
         shapes = {each.shape for each in self._features}
         inner = tuple(
             field.name
-            for field in (fields(shape) if issubclass(shape, msgspec.Struct) else ())
+            for field in (
+                struct_fields(shape) if issubclass(shape, msgspec.Struct) else ()
+            )
             if any(shapes & _nested_types(each) for each in _structs_in(field.type))
         )
         own = (each for each in self._features if each.shape is shape)
@@ -270,11 +281,11 @@ class _Searches(dict[type, _Search]):
 
 
 @lru_cache(maxsize=1)
-def _searches(features: tuple[Feature, ...]) -> _Searches:
+def _searches(features: tuple[SchemaFeature, ...]) -> _Searches:
     return _Searches(features)
 
 
-def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[Feature]:
+def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[SchemaFeature]:
     """Yield the features that these parts use, or any part inside of them."""
     for part in parts:
         if isinstance(part, tuple):
@@ -289,10 +300,10 @@ def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[Feature]:
 
 
 @cache
-def _nested_types(shape: type[msgspec.Struct]) -> Shapes:
+def _nested_types(shape: type[msgspec.Struct]) -> StructTypes:
     """Return the types that can be nested in a type, including itself."""
     types: set[type[msgspec.Struct]] = {shape}
-    for field in fields(shape):
+    for field in struct_fields(shape):
         for nested in _structs_in(field.type):
             types |= _nested_types(nested)
     return frozenset(types)

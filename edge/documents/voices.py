@@ -5,7 +5,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from edge import model
-from edge.documents.shape import Document, Id, SecretName, Subject
+from edge.documents.base import Document, Id, SecretName, Subject
 from edge.model import Since
 from edge.names import (
     Counter,
@@ -18,14 +18,14 @@ from edge.names import (
     SlotName,
 )
 
-PLAN_MEMBERS_FIRST = 100
+PLAN_MEMBERS_MAX_V1 = 100
 """The most devices in a site plan of schema 1; more need schema 2."""
 PLAN_MEMBERS_MAX = 250
-DOORS_MAX = 256
+GATEWAYS_MAX = 256
 VOLUMES_MAX = 512
 """Volumes in one report."""
 
-NUMBER_MAX = 65_535
+DEVICE_NUMBER_MAX = 65_535
 """A device's number forms two bytes of its containers' addresses."""
 
 
@@ -159,7 +159,7 @@ class SiteMember(model.Value, frozen=True):
     member_version: Counter = 1
     node_version: Counter = 0
     """The versions of the member and node documents this is based on; 0 for none."""
-    number: Annotated[int, Meta(ge=0, le=NUMBER_MAX), Since(6)] = 0
+    number: Annotated[int, Meta(ge=0, le=DEVICE_NUMBER_MAX), Since(6)] = 0
     """Makes its containers' addresses unique; 0 if not yet assigned."""
 
 
@@ -180,7 +180,7 @@ class Door(model.Value, frozen=True):
     by: Id
     """The gateway device at this site."""
     device: Id
-    number: Annotated[int, Meta(ge=1, le=NUMBER_MAX)]
+    number: Annotated[int, Meta(ge=1, le=DEVICE_NUMBER_MAX)]
     """The remote device's number, as in `SiteMember`."""
     port: model.PortNumber
     """The port of the UDP relay that both ends connect to."""
@@ -202,10 +202,10 @@ class Plan(Document, frozen=True, tag="plan"):
     members: Annotated[
         tuple[SiteMember, ...],
         Meta(max_length=PLAN_MEMBERS_MAX),
-        Since(2, length=PLAN_MEMBERS_FIRST),
+        Since(2, length=PLAN_MEMBERS_MAX_V1),
     ] = ()
     slots: Annotated[tuple[PlanSlot, ...], Meta(max_length=1024)] = ()
-    doors: Annotated[tuple[Door, ...], Meta(max_length=DOORS_MAX), Since(6)] = ()
+    doors: Annotated[tuple[Door, ...], Meta(max_length=GATEWAYS_MAX), Since(6)] = ()
 
     @property
     def stream(self) -> str:

@@ -12,18 +12,18 @@ from tempfile import TemporaryDirectory
 from edge import files
 from edge.errors import ImageError
 from edge.image.content import debian, tools
-from edge.image.content.parts import Architecture, Parts, Wishes
+from edge.image.content.parts import Architecture, BuildOptions, ImageParts
 from edge.image.content.recipe import Recipe
-from edge.image.layout import packing
-from edge.image.layout.assemble import Report, assemble
-from edge.image.layout.card import Card
+from edge.image.layout import compression
+from edge.image.layout.assemble import ProgressCallback, assemble
+from edge.image.layout.card import CardContents
 
-STAGED = 0.85
+PROGRESS_STAGED = 0.85
 """Fraction of the build that is done once the image parts exist."""
-WORK = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
+DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Used unless TMPDIR is set. A build is too large for a tmpfs."""
-PACKAGES, BILL, CHECKSUM = ".packages", ".spdx.json", ".sha256"
-MEND = (
+PACKAGES_SUFFIX, SBOM_SUFFIX, CHECKSUM_SUFFIX = ".packages", ".spdx.json", ".sha256"
+EMULATION_HINT = (
     "install the Debian packages qemu-user-static and arch-test; "
     "if systemd is not running, also run as root: "
     "mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc && "
@@ -32,34 +32,43 @@ MEND = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Built:
+class BuildResult:
     """A finished image file and the files written next to it."""
 
     image: Path
     bytes: int
     sha256: str
-    beside: tuple[Path, ...]
+    sidecar_files: tuple[Path, ...]
 
 
 def build(
-    recipe: Recipe, options: Wishes, card: Card, output: Path, report: Report
-) -> Built:
+    recipe: Recipe,
+    options: BuildOptions,
+    card: CardContents,
+    output: Path,
+    report: ProgressCallback,
+) -> BuildResult:
     """Write an image to ``output``, compressed if its name ends in ``.zst``.
 
     Raises:
         ImageError: a tool is missing or failed. Temporary files are removed.
     """
-    check(output)
+    check_output_path(output)
     check_emulation(recipe.architecture)
-    with workshop() as folder:
+    with work_directory() as folder:
         (folder / "stage").mkdir()
-        parts = debian.stage(
-            recipe, options, folder / "stage", between(report, 0.0, STAGED)
+        parts = debian.build_parts(
+            recipe,
+            options,
+            folder / "stage",
+            scale_progress(report, 0.0, PROGRESS_STAGED),
         )
-        return finish(parts, card, output, between(report, STAGED, 1.0))
+        return write_image(
+            parts, card, output, scale_progress(report, PROGRESS_STAGED, 1.0)
+        )
 
 
-def check(output: Path) -> None:
+def check_output_path(output: Path) -> None:
     """Raise `ImageError` now, not after minutes, if ``output`` is not writable."""
     if output.is_dir() or not output.parent.is_dir():
         raise ImageError(f"cannot write {output}: name a file in a folder that exists")
@@ -76,35 +85,41 @@ def check_emulation(architecture: Architecture) -> None:
     Raises:
         ImageError: programs of ``architecture`` cannot run here.
     """
-    native = tools.call("dpkg", "--print-architecture").decode().strip()
+    native = tools.run_command("dpkg", "--print-architecture").decode().strip()
     if native == architecture:
         return
     try:
-        tools.call("arch-test", architecture)
+        tools.run_command("arch-test", architecture)
     except ImageError as error:
-        problem = f"cannot build for {architecture} on this {native} machine: {MEND}"
+        problem = f"cannot build for {architecture} on this {native} machine: {EMULATION_HINT}"
         raise ImageError(problem) from error
 
 
-def finish(parts: Parts, card: Card, output: Path, report: Report) -> Built:
+def write_image(
+    parts: ImageParts, card: CardContents, output: Path, report: ProgressCallback
+) -> BuildResult:
     """Assemble ``parts`` into ``output`` and write its sidecar files."""
-    with workshop() as folder, packing.replacing(output) as part:
-        if output.suffix == packing.SUFFIX:
+    with work_directory() as folder, compression.atomic_output(output) as part:
+        if output.suffix == compression.ZSTD_SUFFIX:
             raw = folder / "raw.img"
-            assemble(parts, card, raw, between(report, 0.0, 0.3))
-            packing.pack(raw, part, between(report, 0.3, 1.0))
+            assemble(parts, card, raw, scale_progress(report, 0.0, 0.3))
+            compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
         else:
             assemble(parts, card, part, report)
-    sidecars = {PACKAGES: parts.packages, BILL: parts.bill}
+    sidecars = {PACKAGES_SUFFIX: parts.packages, SBOM_SUFFIX: parts.sbom}
     for suffix, source in sidecars.items():
-        with packing.replacing(beside(output, suffix), packing.READABLE) as part:
+        with compression.atomic_output(
+            sidecar_path(output, suffix), compression.PUBLIC_MODE
+        ) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
-    return Built(
+    return BuildResult(
         image=output,
         bytes=output.stat().st_size,
         sha256=digest,
-        beside=tuple(beside(output, each) for each in (*sidecars, CHECKSUM)),
+        sidecar_files=tuple(
+            sidecar_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)
+        ),
     )
 
 
@@ -113,19 +128,23 @@ def write_checksum(image: Path) -> str:
     with image.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     text = f"{digest}  {image.name}\n"
-    files.write(beside(image, CHECKSUM), text.encode(), mode=packing.READABLE)
+    files.write(
+        sidecar_path(image, CHECKSUM_SUFFIX),
+        text.encode(),
+        mode=compression.PUBLIC_MODE,
+    )
     return digest
 
 
-def beside(image: Path, suffix: str) -> Path:
+def sidecar_path(image: Path, suffix: str) -> Path:
     """Return the path of a file that accompanies an image, such as its SBOM."""
     return image.with_name(image.name + suffix)
 
 
 @contextmanager
-def workshop() -> Iterator[Path]:
+def work_directory() -> Iterator[Path]:
     """Yield a temporary directory, which is removed even after Ctrl-C."""
-    parent = os.environ.get("TMPDIR", WORK)
+    parent = os.environ.get("TMPDIR", DEFAULT_WORK_DIR)
     try:
         temporary = TemporaryDirectory(
             prefix="tutti-image-", dir=parent, ignore_cleanup_errors=True
@@ -140,7 +159,9 @@ def workshop() -> Iterator[Path]:
             raise ImageError(f"cannot build in {parent}: {error}") from error
 
 
-def between(report: Report, first: float, last: float) -> Report:
+def scale_progress(
+    report: ProgressCallback, first: float, last: float
+) -> ProgressCallback:
     """Return a callback that maps a step's progress to ``first``…``last``."""
 
     def report_step(activity: str, fraction: float) -> None:

@@ -4,19 +4,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.errors import ConfigError, ImageError
-from edge.image.build import between, workshop
+from edge.image.build import scale_progress, work_directory
 from edge.image.content import tools
-from edge.image.layout import assemble, card, fat, gpt, packing
-from edge.image.layout.assemble import Report
-from edge.image.layout.card import Card
-from edge.image.layout.gpt import Table
-from edge.legible import decoded
+from edge.image.layout import assemble, card, compression, fat, gpt
+from edge.image.layout.assemble import ProgressCallback
+from edge.image.layout.card import CardContents
+from edge.image.layout.gpt import PartitionTable
+from edge.text_utils import decode_text
 
-AGAIN = "build it again with `edgectl image build`"
+REBUILD_HINT = "build it again with `edgectl image build`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Change:
+class CardUpdate:
     """New files for a card; None keeps the old one. ``hubs`` go in the join file."""
 
     join: str | None = None
@@ -25,7 +25,7 @@ class Change:
     hubs: tuple[str, ...] = ()
 
 
-def read_table(image: Path) -> Table:
+def read_partition_table(image: Path) -> PartitionTable:
     """Return the partition table of a raw image.
 
     Raises:
@@ -34,41 +34,47 @@ def read_table(image: Path) -> Table:
     if not image.is_file():
         raise ImageError(f"cannot read {image}: there is no such file")
     try:
-        table = gpt.parse(tools.call("sfdisk", "--json", image))
+        table = gpt.parse(tools.run_command("sfdisk", "--json", image))
     except ImageError as error:
         problem = f"cannot use {image}: it is not a Tutti image ({error})"
         raise ImageError(problem) from error
     names = {each.name for each in table.partitions}
-    if gpt.ROOT_A not in names:
-        problem = f"it has no partition {gpt.ROOT_A}"
+    if gpt.ROOT_A_NAME not in names:
+        problem = f"it has no partition {gpt.ROOT_A_NAME}"
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
-    if gpt.CARD not in names:
-        problem = f"it has no partition {gpt.CARD}"
-        raise ImageError(f"cannot use {image}: {problem}; {AGAIN}")
+    if gpt.CARD_NAME not in names:
+        problem = f"it has no partition {gpt.CARD_NAME}"
+        raise ImageError(f"cannot use {image}: {problem}; {REBUILD_HINT}")
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
-        raise ImageError(f"cannot use {image}: it is truncated; {AGAIN}")
+        raise ImageError(f"cannot use {image}: it is truncated; {REBUILD_HINT}")
     return table
 
 
-def read_card(image: Path, table: Table) -> Card:
+def read_card(image: Path, table: PartitionTable) -> CardContents:
     """Return the contents of the TUTTI partition, without validating them.
 
     Raises:
         ImageError: the partition is damaged.
     """
-    volume = fat.at(image, table[gpt.CARD], 0)
+    volume = fat.partition_volume(image, table[gpt.CARD_NAME], 0)
     try:
-        contents = {each: fat.read(volume, each) for each in (card.JOIN, card.NETWORK)}
-        texts = {name: decoded(content or b"") for name, content in contents.items()}
+        contents = {
+            each: fat.read(volume, each) for each in (card.JOIN_FILE, card.NETWORK_FILE)
+        }
+        texts = {
+            name: decode_text(content or b"") for name, content in contents.items()
+        }
     except (ImageError, ValueError) as error:
-        problem = f"cannot read partition {gpt.CARD} of {image}: it is damaged"
+        problem = f"cannot read partition {gpt.CARD_NAME} of {image}: it is damaged"
         advice = "pass both --join and --network to recreate it"
         raise ImageError(f"{problem}; {advice} ({error})") from error
-    return Card(join=texts[card.JOIN], network=texts[card.NETWORK])
+    return CardContents(join=texts[card.JOIN_FILE], network=texts[card.NETWORK_FILE])
 
 
-def configure(image: Path, change: Change, now: float, report: Report) -> Card:
+def configure(
+    image: Path, change: CardUpdate, now: float, report: ProgressCallback
+) -> CardContents:
     """Rewrite the card of a raw or compressed image; return the new card.
 
     The partition is reformatted, so no trace of an older join file or any other file
@@ -78,31 +84,36 @@ def configure(image: Path, change: Change, now: float, report: Report) -> Card:
         ConfigError: the new join or network file is invalid.
         ImageError: the image is not Tutti's or is damaged, or the disk is full.
     """
-    if not packing.is_packed(image):
+    if not compression.is_compressed(image):
         report("copying", 0.0)
-        with packing.replacing(image, packing.PRIVATE) as part:
-            read_table(image)
-            tools.call("cp", "--sparse=always", image, part)
+        with compression.atomic_output(image, compression.PRIVATE_MODE) as part:
+            read_partition_table(image)
+            tools.run_command("cp", "--sparse=always", image, part)
             return _rewrite_card(part, change, now)
-    with workshop() as folder, packing.replacing(image, packing.PRIVATE) as part:
+    with (
+        work_directory() as folder,
+        compression.atomic_output(image, compression.PRIVATE_MODE) as part,
+    ):
         raw = folder / "raw.img"
-        packing.unpack(image, raw, between(report, 0.0, 0.3))
+        compression.decompress(image, raw, scale_progress(report, 0.0, 0.3))
         new_card = _rewrite_card(raw, change, now)
-        packing.pack(raw, part, between(report, 0.3, 1.0))
+        compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
         return new_card
 
 
-def _rewrite_card(raw: Path, change: Change, now: float) -> Card:
-    table = read_table(raw)
+def _rewrite_card(raw: Path, change: CardUpdate, now: float) -> CardContents:
+    table = read_partition_table(raw)
     replaces_all = change.join is not None and change.network is not None
-    before = Card() if replaces_all else read_card(raw, table)
+    before = CardContents() if replaces_all else read_card(raw, table)
     join = before.join if change.join is None else change.join
     network = before.network if change.network is None else change.network
     if not join and change.hubs:
         raise ConfigError("cannot set a hub: the image has no join file; pass --join")
-    new_card = Card(
-        join=card.join_text(join, change.hubs, now) if join else "",
-        network=card.network_text(network or card.NO_NETWORK, change.wifi),
+    new_card = CardContents(
+        join=card.prepare_join_file(join, change.hubs, now) if join else "",
+        network=card.prepare_network_file(
+            network or card.NETWORK_TEMPLATE, change.wifi
+        ),
     )
     assemble.write_card(new_card, raw, table, int(now))
     return new_card

@@ -16,23 +16,23 @@ from typing import IO
 
 from edge.errors import ImageError
 from edge.image import target
-from edge.image.build import between
+from edge.image.build import scale_progress
 from edge.image.content import tools
 from edge.image.layout import gpt
-from edge.image.layout.assemble import Report
-from edge.image.layout.gpt import FIRST, TAIL
-from edge.image.target import Target
+from edge.image.layout.assemble import ProgressCallback
+from edge.image.layout.gpt import BACKUP_TABLE_BYTES, FIRST_OFFSET
+from edge.image.target import BlockDevice
 
-CHUNK = 4 * 1024 * 1024
-SYNC_EVERY = 16
+CHUNK_BYTES = 4 * 1024 * 1024
+CHUNKS_PER_SYNC = 16
 """Syncing keeps the reported progress from running ahead of the disk."""
-READ_AGAIN, FORGET = 0x125F, 0x1261
+BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
 """The ioctls in linux/fs.h that reread the partition table and flush buffers."""
-WRITTEN = 0.7
+PROGRESS_WRITTEN = 0.7
 """Fraction of the work that is done after writing and before verifying."""
 
 
-def look(device: Path) -> Target:
+def inspect_disk(device: Path) -> BlockDevice:
     """Return a block device's type, size and contents.
 
     Raises:
@@ -44,27 +44,27 @@ def look(device: Path) -> Target:
         raise ImageError(f"cannot use {device}: {error.strerror}") from error
     if not stat.S_ISBLK(mode):
         raise ImageError(f"cannot write an image to {device}: it is not a block device")
-    args = ("--json", "--bytes", "--paths", "--output", target.COLUMNS)
-    disk = target.parse(tools.call("lsblk", *args, device.resolve()))
-    return disk if disk.holds else replace(disk, holds=_probe_contents(device))
+    args = ("--json", "--bytes", "--paths", "--output", target.LSBLK_COLUMNS)
+    disk = target.parse(tools.run_command("lsblk", *args, device.resolve()))
+    return disk if disk.contents else replace(disk, contents=_probe_contents(device))
 
 
 def _probe_contents(device: Path) -> tuple[str, ...]:
     """Probe the device directly, because lsblk knows only what udev has seen."""
     try:
-        table = gpt.parse(tools.call("sfdisk", "--json", device))
+        table = gpt.parse(tools.run_command("sfdisk", "--json", device))
         return tuple(each.name or each.kind for each in table.partitions)
     except ImageError:
         pass
     try:
         tags = ("-s", "TYPE", "-s", "PTTYPE", "-s", "LABEL")
-        output = tools.call("blkid", "--probe", "-o", "value", *tags, device)
+        output = tools.run_command("blkid", "--probe", "-o", "value", *tags, device)
     except ImageError:
         return ()
     return (" ".join(output.decode(errors="replace").split()),)
 
 
-def flash(raw: Path, device: Path, report: Report) -> str:
+def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
     """Write a raw image to a disk, sync and verify it; return its SHA-256.
 
     Raises:
@@ -72,9 +72,11 @@ def flash(raw: Path, device: Path, report: Report) -> str:
     """
     try:
         with _open(device) as disk, raw.open("rb") as image:
-            written = _write(image, disk, between(report, 0.0, WRITTEN))
-            read = _read_digest(disk, raw.stat().st_size, between(report, WRITTEN, 1.0))
-            _try_ioctl(disk, READ_AGAIN)
+            written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_WRITTEN))
+            read = _read_digest(
+                disk, raw.stat().st_size, scale_progress(report, PROGRESS_WRITTEN, 1.0)
+            )
+            _try_ioctl(disk, BLKRRPART)
     except OSError as error:
         problem = f"cannot write to {device}: {error.strerror}"
         raise ImageError(f"{problem}; the image on it is incomplete") from error
@@ -99,21 +101,21 @@ def _open(device: Path) -> Iterator[int]:
         os.close(disk)
 
 
-def _write(image: IO[bytes], disk: int, report: Report) -> str:
+def _write(image: IO[bytes], disk: int, report: ProgressCallback) -> str:
     size = os.fstat(image.fileno()).st_size
     end = os.lseek(disk, 0, os.SEEK_END)
     # Erase the old table and its backup, which would be used if the new one is damaged.
-    os.pwrite(disk, bytes(FIRST), 0)
-    if end >= size + TAIL:
-        os.pwrite(disk, bytes(TAIL), end - TAIL)
+    os.pwrite(disk, bytes(FIRST_OFFSET), 0)
+    if end >= size + BACKUP_TABLE_BYTES:
+        os.pwrite(disk, bytes(BACKUP_TABLE_BYTES), end - BACKUP_TABLE_BYTES)
     os.fsync(disk)
-    head = image.read(FIRST)
+    head = image.read(FIRST_OFFSET)
     digest, offset, count = hashlib.sha256(head), len(head), 0
-    while chunk := image.read(CHUNK):
+    while chunk := image.read(CHUNK_BYTES):
         digest.update(chunk)
         _write_at(disk, chunk, offset)
         offset, count = offset + len(chunk), count + 1
-        if count % SYNC_EVERY == 0:
+        if count % CHUNKS_PER_SYNC == 0:
             os.fdatasync(disk)
         report("writing", offset / size)
     os.fsync(disk)
@@ -128,12 +130,12 @@ def _write_at(disk: int, chunk: bytes, offset: int) -> None:
         done += os.pwrite(disk, chunk[done:], offset + done)
 
 
-def _read_digest(disk: int, size: int, report: Report) -> str:
+def _read_digest(disk: int, size: int, report: ProgressCallback) -> str:
     """Return the SHA-256 of the disk's contents, bypassing the page cache."""
-    _try_ioctl(disk, FORGET)
+    _try_ioctl(disk, BLKFLSBUF)
     os.posix_fadvise(disk, 0, 0, os.POSIX_FADV_DONTNEED)
     digest, pos = hashlib.sha256(), 0
-    while pos < size and (chunk := os.pread(disk, min(CHUNK, size - pos), pos)):
+    while pos < size and (chunk := os.pread(disk, min(CHUNK_BYTES, size - pos), pos)):
         digest.update(chunk)
         pos += len(chunk)
         report("verifying", pos / size)

@@ -5,19 +5,23 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from edge.image.layout.gpt import MIB, SECTOR
+from edge.image.layout.gpt import MIB, SECTOR_BYTES
 
-COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
-WHOLE = frozenset({"disk", "loop"})
+LSBLK_COLUMNS = (
+    "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
+)
+WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
 """The lsblk types that are a whole disk rather than a partition."""
-SYSTEM = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
-STATE_LEAST = 640 * MIB
+SYSTEM_MOUNTS = frozenset(
+    {"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"}
+)
+MIN_STATE_SIZE = 640 * MIB
 """Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
 GIGABYTE = 1e9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Target:
+class BlockDevice:
     """A block device. ``contents`` describes each of its partitions in one line."""
 
     path: str
@@ -25,9 +29,9 @@ class Target:
     size: int
     model: str = ""
     is_read_only: bool = False
-    sector: int = SECTOR
+    sector_size: int = SECTOR_BYTES
     """In bytes. The partition table counts in sectors."""
-    holds: tuple[str, ...] = ()
+    contents: tuple[str, ...] = ()
     mounted: tuple[str, ...] = ()
 
     @property
@@ -37,34 +41,34 @@ class Target:
         return f"{self.path} ({model}{self.size / GIGABYTE:.1f} GB)"
 
 
-def parse(output: bytes) -> Target:
+def parse(output: bytes) -> BlockDevice:
     """Parse the output of ``lsblk --json --bytes --paths``."""
     device = json.loads(output)["blockdevices"][0]
     parts = tuple(_walk(device))
     bus, model = (str(device.get(key) or "").strip() for key in ("tran", "model"))
-    return Target(
+    return BlockDevice(
         path=str(device["name"]),
         kind=str(device["type"]),
         size=int(device["size"] or 0),
         model=f"{model} ({bus})" if model and bus else model or bus,
         is_read_only=bool(device["ro"]),
-        sector=int(device.get("log-sec") or SECTOR),
-        holds=tuple(
+        sector_size=int(device.get("log-sec") or SECTOR_BYTES),
+        contents=tuple(
             _describe(each) for each in parts[1:] or parts if _has_content(each)
         ),
         mounted=tuple(place for each in parts for place in _mounts(each)),
     )
 
 
-def refusal(target: Target, image_bytes: int) -> str:
+def refusal_reason(target: BlockDevice, image_bytes: int) -> str:
     """Return why an image must not be written to ``target``, or "" if it may."""
-    if target.kind not in WHOLE:
+    if target.kind not in WHOLE_DISK_TYPES:
         return f"it is a {target.kind}, not a whole disk"
-    return _busy_reason(target) or _unfit_reason(target, image_bytes + STATE_LEAST)
+    return _busy_reason(target) or _unfit_reason(target, image_bytes + MIN_STATE_SIZE)
 
 
-def _busy_reason(target: Target) -> str:
-    if system := sorted(SYSTEM & set(target.mounted)):
+def _busy_reason(target: BlockDevice) -> str:
+    if system := sorted(SYSTEM_MOUNTS & set(target.mounted)):
         return f"this machine runs from it ({', '.join(system)})"
     if target.mounted:
         mounts = ", ".join(sorted(target.mounted))
@@ -72,11 +76,11 @@ def _busy_reason(target: Target) -> str:
     return ""
 
 
-def _unfit_reason(target: Target, needed: int) -> str:
+def _unfit_reason(target: BlockDevice, needed: int) -> str:
     if target.is_read_only:
         return "it is read-only; check the card's write-protect switch"
-    if target.sector != SECTOR:
-        problem = f"its sectors have {target.sector} bytes, but images need {SECTOR}"
+    if target.sector_size != SECTOR_BYTES:
+        problem = f"its sectors have {target.sector_size} bytes, but images need {SECTOR_BYTES}"
         return f"{problem}; reformat it (nvme format), or use another disk"
     if target.size < needed:
         has, needs = target.size / GIGABYTE, needed / GIGABYTE

@@ -8,9 +8,9 @@ includes ``abstractions/base``, whose drop-in directory takes the missing rules.
 
 from pathlib import Path
 
-from edge.install.steps import File
+from edge.install.steps import FileSpec
 
-RULES = File(
+RULES_FILE = FileSpec(
     path="/etc/apparmor.d/abstractions/base.d/tutti",
     text="""\
 # Installed by Tutti. With no-new-privileges, crun stacks a container's profile on its
@@ -20,12 +20,12 @@ signal peer=@{profile_name}//&crun,
 ptrace (read, trace) peer=@{profile_name}//&crun,
 """,
 )
-PROFILES = Path("/sys/kernel/security/apparmor/profiles")
+LOADED_PROFILES_FILE = Path("/sys/kernel/security/apparmor/profiles")
 """The kernel's list of loaded profiles, one ``NAME (MODE)`` per line."""
-PODMAN_PREFIX = "containers-default-"
+PODMAN_PROFILE_PREFIX = "containers-default-"
 
 
-def loaded_podman_profiles(listing: Path = PROFILES) -> tuple[str, ...]:
+def loaded_podman_profiles(listing: Path = LOADED_PROFILES_FILE) -> tuple[str, ...]:
     """Return the names of Podman's loaded profiles; none without AppArmor or root.
 
     There are several after a Podman upgrade: a container keeps its original profile.
@@ -35,4 +35,6 @@ def loaded_podman_profiles(listing: Path = PROFILES) -> tuple[str, ...]:
     except OSError:
         return ()
     names = (line.rpartition(" (")[0] for line in lines)
-    return tuple(sorted(name for name in names if name.startswith(PODMAN_PREFIX)))
+    return tuple(
+        sorted(name for name in names if name.startswith(PODMAN_PROFILE_PREFIX))
+    )

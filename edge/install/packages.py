@@ -3,9 +3,9 @@
 Each package maps to programs or files; if one of them exists, it counts as installed.
 """
 
-from edge.install.steps import File
+from edge.install.steps import FileSpec
 
-DEVICE = {
+DEVICE_PACKAGES = {
     "netavark": ("netavark",),
     "aardvark-dns": ("aardvark-dns",),
     "podman": ("podman",),
@@ -26,8 +26,8 @@ DEVICE = {
 Podman only suggests iptables, but without it no container with a network starts on
 Debian 12.
 """
-HUB = {"mosquitto": ("mosquitto",)}
-PODMAN = File(
+HUB_PACKAGES = {"mosquitto": ("mosquitto",)}
+PODMAN_CONFIG = FileSpec(
     path="/etc/containers/containers.conf.d/50-tutti.conf",
     text="# Of Tutti: what watched an exec leaves at once, not after five minutes.\n"
     "[engine]\nexit_command_delay = 1\n",

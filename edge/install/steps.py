@@ -8,17 +8,17 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-UNITS = "/etc/systemd/system"
-PACKAGED = "/usr/lib/systemd/system"
+ADMIN_UNIT_DIR = "/etc/systemd/system"
+PACKAGE_UNIT_DIR = "/usr/lib/systemd/system"
 """Where systemd finds units. The administrator's override those of packages."""
-HOME = "/opt/tutti"
+DEFAULT_VENV = "/opt/tutti"
 """The Python environment that the unit files name; `relocate_unit` changes it."""
-ASIDE = ".old"
+BACKUP_SUFFIX = ".old"
 """Suffix for a unit that overrides a packaged one, so that systemd ignores it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class File:
+class FileSpec:
     """A file's path, content and mode. The content may be secret."""
 
     path: str
@@ -27,7 +27,7 @@ class File:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Needs:
+class Requirements:
     """What a program needs on its machine.
 
     ``packages`` maps Debian packages to programs or files; if one of those exists, the
@@ -37,25 +37,25 @@ class Needs:
     """
 
     packages: Mapping[str, tuple[str, ...]]
-    files: tuple[File, ...] = ()
-    units: tuple[File, ...] = ()
+    files: tuple[FileSpec, ...] = ()
+    units: tuple[FileSpec, ...] = ()
     links: Mapping[str, str] = field(default_factory=dict)
-    starts: tuple[str, ...] = ()
-    shared: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
+    shared_services: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Present:
+class SystemState:
     """The machine's missing packages, files and links by path, and running units."""
 
-    missing: tuple[str, ...] = ()
-    files: Mapping[str, File] = field(default_factory=dict)
+    missing_packages: tuple[str, ...] = ()
+    files: Mapping[str, FileSpec] = field(default_factory=dict)
     links: Mapping[str, str] = field(default_factory=dict)
     started: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
-class GetPackages:
+class InstallPackages:
     """Step: install Debian packages."""
 
     names: tuple[str, ...]
@@ -65,10 +65,10 @@ class GetPackages:
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class WriteFile:
     """Step: write a file atomically."""
 
-    file: File
+    file: FileSpec
 
     def __str__(self) -> str:
         """Name only the path, because the content may be secret."""
@@ -76,7 +76,7 @@ class Write:
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class CreateLink:
     """Step: create a symbolic link."""
 
     path: str
@@ -87,17 +87,17 @@ class Link:
 
 
 @dataclass(frozen=True, slots=True)
-class SetAside:
+class BackUpUnit:
     """Step: rename a unit file that overrides the packaged one."""
 
     path: str
 
     def __str__(self) -> str:
-        return f"rename {self.path} to {self.path}{ASIDE}: it hides the package's unit"
+        return f"rename {self.path} to {self.path}{BACKUP_SUFFIX}: it hides the package's unit"
 
 
 @dataclass(frozen=True, slots=True)
-class Remove:
+class RemoveFile:
     """Step: remove a file or link."""
 
     path: str
@@ -107,7 +107,7 @@ class Remove:
 
 
 @dataclass(frozen=True, slots=True)
-class Reload:
+class ReloadSystemd:
     """Step: run ``systemctl daemon-reload``."""
 
     def __str__(self) -> str:
@@ -115,19 +115,19 @@ class Reload:
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class StartUnit:
     """Step: enable and start a unit, or restart it if its unit file has changed."""
 
     unit: str
-    again: bool = False
+    restart: bool = False
 
     def __str__(self) -> str:
-        verb = "restart" if self.again else "start"
+        verb = "restart" if self.restart else "start"
         return f"enable and {verb} {self.unit}"
 
 
 @dataclass(frozen=True, slots=True)
-class Stop:
+class StopUnit:
     """Step: stop and disable a unit."""
 
     unit: str
@@ -136,59 +136,74 @@ class Stop:
         return f"stop and disable {self.unit}"
 
 
-Step = GetPackages | Write | Link | SetAside | Remove | Reload | Start | Stop
+InstallStep = (
+    InstallPackages
+    | WriteFile
+    | CreateLink
+    | BackUpUnit
+    | RemoveFile
+    | ReloadSystemd
+    | StartUnit
+    | StopUnit
+)
 
 
-def plan(needs: Needs, state: Present) -> tuple[Step, ...]:
+def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the remaining install steps, in order."""
     links = ((path, target) for path, target in sorted(needs.links.items()))
     units = tuple(_unit_steps(needs, state))
     changed = {
-        each.path if isinstance(each, SetAside) else each.file.path for each in units
+        each.path if isinstance(each, BackUpUnit) else each.file.path for each in units
     }
-    services = (*needs.shared, *needs.starts)
-    outdated = {each for each in services if f"{UNITS}/{each}" in changed}
+    services = (*needs.shared_services, *needs.services)
+    outdated = {each for each in services if f"{ADMIN_UNIT_DIR}/{each}" in changed}
     return (
-        *((GetPackages(state.missing),) if state.missing else ()),
-        *(Write(each) for each in needs.files if state.files.get(each.path) != each),
-        *(Link(path, to) for path, to in links if state.links.get(path) != to),
-        *units,
-        *((Reload(),) if units else ()),
+        *((InstallPackages(state.missing_packages),) if state.missing_packages else ()),
         *(
-            Start(unit, again=unit in outdated & state.started)
+            WriteFile(each)
+            for each in needs.files
+            if state.files.get(each.path) != each
+        ),
+        *(CreateLink(path, to) for path, to in links if state.links.get(path) != to),
+        *units,
+        *((ReloadSystemd(),) if units else ()),
+        *(
+            StartUnit(unit, restart=unit in outdated & state.started)
             for unit in services
             if unit in outdated or unit not in state.started
         ),
     )
 
 
-def _unit_steps(needs: Needs, state: Present) -> Iterator[SetAside | Write]:
+def _unit_steps(
+    needs: Requirements, state: SystemState
+) -> Iterator[BackUpUnit | WriteFile]:
     """Yield steps for outdated unit files. A packaged unit needs no copy."""
     for unit in needs.units:
-        path = f"{UNITS}/{unit.path}"
-        packaged = state.files.get(f"{PACKAGED}/{unit.path}")
+        path = f"{ADMIN_UNIT_DIR}/{unit.path}"
+        packaged = state.files.get(f"{PACKAGE_UNIT_DIR}/{unit.path}")
         installed = state.files.get(path)
         if packaged is not None and packaged.text == unit.text:
             if installed is not None:
-                yield SetAside(path)
+                yield BackUpUnit(path)
         elif installed is None or installed.text != unit.text:
-            yield Write(File(path=path, text=unit.text))
+            yield WriteFile(FileSpec(path=path, text=unit.text))
 
 
-def undo(needs: Needs, state: Present) -> tuple[Step, ...]:
+def plan_uninstall(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the uninstall steps. Debian packages and shared services stay."""
     links = (path for path, to in needs.links.items() if state.links.get(path) == to)
-    units = (f"{UNITS}/{each.path}" for each in needs.units)
+    units = (f"{ADMIN_UNIT_DIR}/{each.path}" for each in needs.units)
     unit_files = [path for path in units if path in state.files]
     return (
-        *(Stop(unit) for unit in reversed(needs.starts) if unit in state.started),
-        *(Remove(path) for path in unit_files),
-        *((Reload(),) if unit_files else ()),
-        *(Remove(each.path) for each in needs.files if each.path in state.files),
-        *(Remove(path) for path in sorted(links)),
+        *(StopUnit(unit) for unit in reversed(needs.services) if unit in state.started),
+        *(RemoveFile(path) for path in unit_files),
+        *((ReloadSystemd(),) if unit_files else ()),
+        *(RemoveFile(each.path) for each in needs.files if each.path in state.files),
+        *(RemoveFile(path) for path in sorted(links)),
     )
 
 
-def placed(text: str, home: str) -> str:
+def relocate_unit(text: str, home: str) -> str:
     """Rewrite a unit file for the Python environment at ``home``."""
-    return text.replace(f"{HOME}/", f"{home}/")
+    return text.replace(f"{DEFAULT_VENV}/", f"{home}/")

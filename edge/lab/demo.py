@@ -21,14 +21,14 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-OCTET = 91
+DEFAULT_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
-ANSWER_WITHIN = 60.0  # seconds; a device boots in about ten on one slow core
-LOOK_EVERY = 0.5  # seconds
+STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
+POLL_INTERVAL = 0.5  # seconds
 WEB_PORT, SHOP_PORT = 8080, 8081
 SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
 
-WEB = """name = "web"
+WEB_MANIFEST = """name = "web"
 
 [workload.web]
 image = "REGISTRY/web:1"
@@ -38,7 +38,7 @@ failover = "available"
 resources = { memory = "32MiB", cpus = 0.25 }
 health = { http = "http://:80/healthz", every = "1s", fail_after = 3 }
 """
-SHOP = """name = "shop"
+SHOP_MANIFEST = """name = "shop"
 
 [workload.till]
 image = "REGISTRY/web:1"
@@ -46,7 +46,7 @@ ports = ["8081:80"]
 replicas = 1
 failover = "available"
 """
-SENSOR = """name = "sensor"
+SENSOR_MANIFEST = """name = "sensor"
 
 [workload.reader]
 image = "REGISTRY/web:1"
@@ -56,14 +56,14 @@ secrets = { token = "/run/secrets/token" }
 """
 
 
-EDGECTL = (sys.executable, "-Pm", "edge.ctl.main")
+EDGECTL_COMMAND = (sys.executable, "-Pm", "edge.ctl.main")
 
 
-class DemoFailed(Exception):  # noqa: N818
+class DemoError(Exception):  # noqa: N818
     """A step of the demo failed."""
 
 
-class Stage:
+class DemoSession:
     """The demo's temporary directory, lab addresses and command environment."""
 
     def __init__(self, folder: Path, octet: int) -> None:
@@ -82,10 +82,10 @@ class Stage:
         """Print and run an edgectl command; return its output."""
         return self.run("edgectl", *args, stdin=stdin)
 
-    def ask(self, *args: str) -> str:
+    def query(self, *args: str) -> str:
         """Run an edgectl command silently; return its output, or "" if it fails."""
         result = subprocess.run(
-            [*EDGECTL, *args],
+            [*EDGECTL_COMMAND, *args],
             env=self.environment,
             cwd=self.folder,
             capture_output=True,
@@ -98,7 +98,7 @@ class Stage:
         """Print and run an `edgectl lab` command for this lab."""
         return self.edgectl("lab", verb, "--name", self.name, *args)
 
-    def manifest(self, name: str, text: str) -> None:
+    def write_manifest(self, name: str, text: str) -> None:
         """Write a manifest, with this lab's registry filled in."""
         path = self.folder / name
         path.write_text(text.replace("REGISTRY", self.registry))
@@ -107,7 +107,7 @@ class Stage:
         """Print and run a command; raise `DemoError` if it fails."""
         shown = " ".join(args) + (" <<< …" if stdin is not None else "")
         print(f"\n\033[1m$ {shown}\033[0m", flush=True)
-        command = [*EDGECTL, *args[1:]] if args[0] == "edgectl" else list(args)
+        command = [*EDGECTL_COMMAND, *args[1:]] if args[0] == "edgectl" else list(args)
         result = subprocess.run(
             command,
             env=self.environment,
@@ -119,21 +119,23 @@ class Stage:
         )
         print(result.stdout, end="", flush=True)
         if result.returncode:
-            raise DemoFailed(f"{shown!r} failed with exit code {result.returncode}")
+            raise DemoError(f"{shown!r} failed with exit code {result.returncode}")
         return result.stdout
 
 
 def main() -> None:
     """Run the demo; exit with 0 if every step succeeded."""
     parser = argparse.ArgumentParser(prog="demo", description=__doc__)
-    parser.add_argument("--octet", type=int, default=OCTET, help="use 10.OCTET.0.0/24")
+    parser.add_argument(
+        "--octet", type=int, default=DEFAULT_OCTET, help="use 10.OCTET.0.0/24"
+    )
     octet = parser.parse_args().octet
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    demo = Stage(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
+    demo = DemoSession(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
     try:
         _run_steps(demo)
         _pause_for_user(demo)
-    except DemoFailed as error:
+    except DemoError as error:
         print(f"\ndemo: {error}", file=sys.stderr)
         sys.exit(1)
     except KeyboardInterrupt:
@@ -144,10 +146,10 @@ def main() -> None:
     _narrate("Everything is removed. Run `edgectl lab up` to start your own lab.")
 
 
-def _run_steps(demo: Stage) -> None:
-    demo.manifest("web.toml", WEB)
-    demo.manifest("sensor.toml", SENSOR)
-    demo.manifest("shop.toml", SHOP)
+def _run_steps(demo: DemoSession) -> None:
+    demo.write_manifest("web.toml", WEB_MANIFEST)
+    demo.write_manifest("sensor.toml", SENSOR_MANIFEST)
+    demo.write_manifest("shop.toml", SHOP_MANIFEST)
     _narrate("1. Start a lab: registry, broker, hub and three self-enrolling devices.")
     demo.lab("up", "--subnet", demo.subnet, "--nodes", "3")
     demo.edgectl("get", "nodes")
@@ -162,11 +164,11 @@ def _run_steps(demo: Stage) -> None:
     demo.edgectl("ps")
 
 
-def _pause_for_user(demo: Stage) -> None:
+def _pause_for_user(demo: DemoSession) -> None:
     """Wait for Enter before cleaning up, if the demo runs in a terminal."""
     if os.environ.get("CI") or not (sys.stdin.isatty() and sys.stdout.isatty()):
         return
-    status = json.loads(demo.ask("lab", "status", "--name", demo.name, "-o", "json"))
+    status = json.loads(demo.query("lab", "status", "--name", demo.name, "-o", "json"))
     _narrate(f"Open the dashboard: {status['dashboard']}")
     print("Try `edgectl` in another terminal with these variables:")
     for name in ("EDGE_HOME", "EDGE_LAB_HOME"):
@@ -174,7 +176,7 @@ def _pause_for_user(demo: Stage) -> None:
     input("Press Enter to remove everything. ")
 
 
-def _deploy(demo: Stage) -> None:
+def _deploy(demo: DemoSession) -> None:
     _narrate("2. Deploy: you sign it, the hub schedules it, each device verifies it.")
     demo.edgectl("plan", "web.toml")
     demo.edgectl("deploy", "web.toml", "--yes")
@@ -183,7 +185,7 @@ def _deploy(demo: Stage) -> None:
         print(f"{node} responds: {_await_response(address)}")
 
 
-def _secret(demo: Stage) -> None:
+def _secret(demo: DemoSession) -> None:
     _narrate("3. Set a secret: encrypted here, for only the devices that need it.")
     demo.edgectl("node", "label", "n1", "role=sensor")
     args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
@@ -192,14 +194,14 @@ def _secret(demo: Stage) -> None:
     read = f"podman exec {_container('sensor')} cat /run/secrets/token"
     inside = demo.lab("exec", "n1", "--", "sh", "-c", f"{read}; echo")
     if inside.strip() != SECRET:
-        raise DemoFailed("the container cannot read its secret")
+        raise DemoError("the container cannot read its secret")
     leaks = _files_containing(demo.folder, SECRET.encode())
     print(f"secret stored in plain text: {leaks or 'nowhere'}")
     if leaks:
-        raise DemoFailed("the secret is on a disk in plain text")
+        raise DemoError("the secret is on a disk in plain text")
 
 
-def _crash(demo: Stage) -> None:
+def _crash(demo: DemoSession) -> None:
     _narrate("4. Crash a container: n2 restarts its web server after a kill -9.")
     find = f"podman inspect -f '{{{{.State.Pid}}}}' {_container('web')}"
     kill = f"kill -9 $({find})"
@@ -209,18 +211,18 @@ def _crash(demo: Stage) -> None:
     print(f"n2 responds again after {time.monotonic() - start:.2f} s: {response}")
 
 
-def _deploy_shop(demo: Stage) -> str:
+def _deploy_shop(demo: DemoSession) -> str:
     """Deploy the till, wait until it can fail over, and return its device."""
     _narrate("5. Deploy a shop's till: one replica that may fail over.")
     demo.edgectl("plan", "shop.toml")
     demo.edgectl("deploy", "shop.toml", "--yes")
-    (row,) = json.loads(demo.ask("ps", "shop", "-o", "json"))
+    (row,) = json.loads(demo.query("ps", "shop", "-o", "json"))
     for node in demo.addresses:
         _wait(partial(_can_fail_over, demo, node), f"the plan to reach {node}")
     return str(row["node"])
 
 
-def _fail_over(demo: Stage, owner: str) -> str:
+def _fail_over(demo: DemoSession, owner: str) -> str:
     """Power off the till's device with no hub or broker; return the successor."""
     _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
     demo.lab("cut", "hub")
@@ -235,7 +237,7 @@ def _fail_over(demo: Stage, owner: str) -> str:
     return successor
 
 
-def _offline_reboot(demo: Stage, node: str) -> None:
+def _offline_reboot(demo: DemoSession, node: str) -> None:
     _narrate(f"7. Reboot: {node} powers on while hub and broker are still offline.")
     demo.lab("boot", node)
     start = time.monotonic()
@@ -245,48 +247,48 @@ def _offline_reboot(demo: Stage, node: str) -> None:
     demo.lab("exec", node, "--", "edge-node", "status")
 
 
-def _reconnect_hub(demo: Stage, successor: str) -> None:
+def _reconnect_hub(demo: DemoSession, successor: str) -> None:
     _narrate("8. Reconnect: the hub learns of the failover and moves nothing back.")
     demo.lab("heal", "hub")
     demo.lab("heal", "broker")
     _wait(lambda: _till_device(demo) == successor, "the hub to see the failover")
     demo.edgectl("ps", "shop")
     if not _fetch(demo.addresses[successor], SHOP_PORT):
-        raise DemoFailed(f"the till no longer responds on {successor}")
+        raise DemoError(f"the till no longer responds on {successor}")
 
 
-def _can_fail_over(demo: Stage, node: str) -> bool:
+def _can_fail_over(demo: DemoSession, node: str) -> bool:
     """Return whether a device sees its peers and knows the till's owner."""
     args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "status")
-    view = json.loads(demo.ask(*args, "-o", "json") or "{}").get("site_view", {})
+    view = json.loads(demo.query(*args, "-o", "json") or "{}").get("site_view", {})
     alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
     slots = [each["slot"] for each in view.get("slots", ()) if each["holder"]]
     return len(alive) == len(demo.addresses) - 1 and "shop/till.1" in slots
 
 
-def _till_device(demo: Stage) -> str:
+def _till_device(demo: DemoSession) -> str:
     """Return the till's device according to the hub, or "" unless exactly one."""
-    rows = json.loads(demo.ask("ps", "shop", "-o", "json") or "[]")
+    rows = json.loads(demo.query("ps", "shop", "-o", "json") or "[]")
     nodes = [str(row["node"]) for row in rows if row["healthy"]]
     return nodes[0] if len(rows) == 1 and nodes else ""
 
 
-def _first_to_respond(demo: Stage, nodes: list[str]) -> str:
-    deadline = time.monotonic() + ANSWER_WITHIN
+def _first_to_respond(demo: DemoSession, nodes: list[str]) -> str:
+    deadline = time.monotonic() + STEP_TIMEOUT
     while time.monotonic() < deadline:
         for node in nodes:
             if _fetch(demo.addresses[node], SHOP_PORT):
                 return node
         time.sleep(0.02)
-    raise DemoFailed(f"no device took over within {ANSWER_WITHIN:.0f} s")
+    raise DemoError(f"no device took over within {STEP_TIMEOUT:.0f} s")
 
 
 def _wait(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + ANSWER_WITHIN
+    deadline = time.monotonic() + STEP_TIMEOUT
     while not condition():
         if time.monotonic() > deadline:
-            raise DemoFailed(f"waited {ANSWER_WITHIN:.0f} s for {what}")
-        time.sleep(LOOK_EVERY)
+            raise DemoError(f"waited {STEP_TIMEOUT:.0f} s for {what}")
+        time.sleep(POLL_INTERVAL)
 
 
 def _container(deployment: str) -> str:
@@ -307,13 +309,13 @@ def _fetch(address: str, port: int = WEB_PORT) -> str:
 
 def _await_response(address: str) -> str:
     """Wait for a device's web server and return its response."""
-    deadline = time.monotonic() + ANSWER_WITHIN
+    deadline = time.monotonic() + STEP_TIMEOUT
     while time.monotonic() < deadline:
         response = _fetch(address)
         if response:
             return response
         time.sleep(0.02)
-    raise DemoFailed(f"no response within {ANSWER_WITHIN:.0f} s")
+    raise DemoError(f"no response within {STEP_TIMEOUT:.0f} s")
 
 
 def _files_containing(folder: Path, needle: bytes) -> list[str]:
@@ -325,11 +327,11 @@ def _files_containing(folder: Path, needle: bytes) -> list[str]:
     ]
 
 
-def _clean_up(demo: Stage) -> None:
+def _clean_up(demo: DemoSession) -> None:
     _narrate("Cleaning up.")
     try:
         demo.lab("down")
-    except DemoFailed as error:
+    except DemoError as error:
         print(f"demo: {error}", file=sys.stderr)
     shutil.rmtree(demo.folder, ignore_errors=True)
 

@@ -11,13 +11,13 @@ from collections.abc import Iterable, Sequence
 
 from edge.errors import LabError
 from edge.lab import processes
-from edge.lab.layout import LabLayout, Machine
+from edge.lab.controller import LabController
+from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay, filters
 from edge.lab.network.filters import Direction
-from edge.lab.substrate import Substrate
 
-HOG = "hog"
-HOG_FOR = 30.0
+HOG_TITLE = "hog"
+HOG_SECONDS = 30.0
 # Runs $1 busy loops for $2 seconds. SIGTERM ends all of them.
 HOG_SCRIPT = """
 trap 'trap - TERM; kill 0' TERM
@@ -27,13 +27,13 @@ while [ "$1" -gt "${count:=0}" ]; do
 done
 wait
 """
-STOPPED = "T"  # proc(5), /proc/PID/stat
+STOPPED_STATE = "T"  # proc(5), /proc/PID/stat
 
 
-class Faults:
+class FaultInjector:
     """Injects faults into one lab. Every method raises `LabError` on failure."""
 
-    def __init__(self, controller: Substrate) -> None:
+    def __init__(self, controller: LabController) -> None:
         self._controller = controller
         self._lab: LabLayout = controller.lab
 
@@ -43,12 +43,12 @@ class Faults:
 
     def delay(self, name: str, least: float, most: float) -> None:
         """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
-        self._controller.enter(name)
+        self._controller.command_prefix(name)
         machine = self._lab.machine(name)
         if most > 0:
-            delay.put(self._lab, machine, least, most)
+            delay.set_delay(self._lab, machine, least, most)
         else:
-            delay.take_away(self._lab, machine)
+            delay.remove_delay(self._lab, machine)
 
     def partition(self, groups: Sequence[Iterable[str]]) -> None:
         """Block traffic between the groups, replacing any earlier partition.
@@ -69,19 +69,19 @@ class Faults:
         """Resume a frozen program. A running one is not affected."""
         os.kill(self._pid(name, title), signal.SIGCONT)
 
-    def hog(self, name: str, loops: int, seconds: float = HOG_FOR) -> None:
+    def hog(self, name: str, loops: int, seconds: float = HOG_SECONDS) -> None:
         """Load the CPUs from a machine with busy loops at normal priority."""
-        self._controller.end(name, HOG)
+        self._controller.stop_process(name, HOG_TITLE)
         argv = ("sh", "-c", HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
-        self._controller.start(name, HOG, argv, {})
+        self._controller.start(name, HOG_TITLE, argv, {})
 
     def heal(self, name: str, title: str) -> None:
         """End all faults of a machine, except a power loss."""
         machine = self._lab.machine(name)
         filters.end_one_way(self._lab, machine)
-        filters.release(self._lab, machine)
-        delay.take_away(self._lab, machine)
-        self._controller.end(name, HOG)
+        filters.remove_from_partition(self._lab, machine)
+        delay.remove_delay(self._lab, machine)
+        self._controller.stop_process(name, HOG_TITLE)
         self._controller.heal(name)
         if self._controller.pid_of(name, title) is not None:
             self.thaw(name, title)
@@ -92,7 +92,7 @@ class Faults:
         ``titles`` maps each machine to the name of its program.
         """
         filters.end_partition(self._lab)
-        for condition in self._controller.conditions():
+        for condition in self._controller.statuses():
             name = condition.machine.name
             if condition.powered:
                 self.heal(name, titles.get(name, ""))
@@ -100,24 +100,27 @@ class Faults:
                 filters.end_one_way(self._lab, condition.machine)
                 filters.set_loss(self._lab, condition.machine, 0)
 
-    def shown(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
+    def describe(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
         """Describe each machine's faults, except packet loss and power loss."""
-        one_ways, groups = filters.one_ways(self._lab), filters.groups(self._lab)
+        one_ways, groups = (
+            filters.blocked_directions(self._lab),
+            filters.partition_groups(self._lab),
+        )
         return {
             machine.name: (
                 *_one_way(one_ways.get(machine.port)),
-                *_delay(delay.of(self._lab, machine)),
+                *_delay(delay.current_delay(self._lab, machine)),
                 *_partition(machine, groups),
                 *self._process_faults(machine, titles.get(machine.name, "")),
             )
             for machine in self._lab.machines
         }
 
-    def _process_faults(self, machine: Machine, title: str) -> Iterable[str]:
+    def _process_faults(self, machine: LabMachine, title: str) -> Iterable[str]:
         pid = self._controller.pid_of(machine.name, title) if title else None
-        if pid is not None and processes.state(pid) == STOPPED:
+        if pid is not None and processes.state(pid) == STOPPED_STATE:
             yield f"{title} is frozen"
-        if self._controller.pid_of(machine.name, HOG) is not None:
+        if self._controller.pid_of(machine.name, HOG_TITLE) is not None:
             yield "CPU hog is running"
 
     def _pid(self, name: str, title: str) -> int:
@@ -138,7 +141,7 @@ def _delay(span: tuple[float, float] | None) -> Iterable[str]:
         yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms delay"
 
 
-def _partition(machine: Machine, groups: Sequence[Sequence[str]]) -> Iterable[str]:
+def _partition(machine: LabMachine, groups: Sequence[Sequence[str]]) -> Iterable[str]:
     for group in groups:
         if machine.port in group:
             rest = [port for port in group if port != machine.port]

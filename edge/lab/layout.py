@@ -26,7 +26,7 @@ from edge.errors import LabError, LabMissing
 
 DEFAULT_NAME = "lab"
 DEFAULT_SUBNET = "10.90.0.0/24"
-POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
+SUBNET_POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
 """Where to look for a free subnet.
 
 The last range is reserved for network benchmarks, so it is free even in companies that
@@ -39,32 +39,32 @@ BROKER = "broker"
 DATABASE = "db"
 LAN = "lan"
 REGISTRY_PORT = 5000
-RUN = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
+RUN_DIR = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
 
 PREFIX_LENGTH = 24
 HOST_OCTET = 1
 HUB_OCTET = 2
 BROKER_OCTET = 3
 SWITCH_OCTET = 4  # used only with guests, as the DHCP server's address
-SERVERS = {"hub2": 5, "hub3": 6, DATABASE: 7, "broker2": 8}
+OPTIONAL_SERVERS = {"hub2": 5, "hub3": 6, DATABASE: 7, "broker2": 8}
 """Machines that a lab has only on request, with their last address octet."""
-MOST_HUBS = 3
+MAX_HUBS = 3
 FIRST_NODE_OCTET = 11
 FIRST_GUEST_OCTET = 231
 LAST_OCTET = 254  # .255 is the broadcast address
-MOST_NODES = FIRST_GUEST_OCTET - FIRST_NODE_OCTET
-MOST_GUESTS = LAST_OCTET - FIRST_GUEST_OCTET + 1
+MAX_NODES = FIRST_GUEST_OCTET - FIRST_NODE_OCTET
+MAX_GUESTS = LAST_OCTET - FIRST_GUEST_OCTET + 1
 # Interface names have at most 15 characters, and the host's is called <lab>-lan.
-NAME = re.compile(r"[a-z][a-z0-9]{0,10}")
+NAME_PATTERN = re.compile(r"[a-z][a-z0-9]{0,10}")
 RESERVED_NAMES = frozenset({"netns", "cni"})  # Podman's own namespaces: netns-<uuid>
-DELAY = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
-LONGEST_DELAY = 60.0  # seconds
-MILLISECONDS = 1000
-NODE_NAME = re.compile(r"n[1-9][0-9]{0,2}")
+DELAY_PATTERN = re.compile(r"(?P<least>\d{1,6})(ms)?(-(?P<most>\d{1,6})ms)?")
+MAX_DELAY = 60.0  # seconds
+MS_PER_SECOND = 1000
+NODE_NAME_PATTERN = re.compile(r"n[1-9][0-9]{0,2}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class NodeSpec:
     """The name and site of a lab node, before it has an address."""
 
     name: str
@@ -72,7 +72,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Machine:
+class LabMachine:
     """One machine of a lab, with its addresses and paths.
 
     ``site`` is empty for servers such as the hub. Inside the machine's namespace, its
@@ -95,7 +95,7 @@ class Machine:
     @property
     def has_podman(self) -> bool:
         """Whether the machine runs containers: nodes do, hub and broker do not."""
-        return self.name not in (HUB, BROKER, *SERVERS)
+        return self.name not in (HUB, BROKER, *OPTIONAL_SERVERS)
 
     @property
     def namespace_path(self) -> Path:
@@ -149,7 +149,7 @@ class LabLayout:
 
     name: str
     subnet: IPv4Network
-    places: tuple[Place, ...]
+    node_specs: tuple[NodeSpec, ...]
     home: Path
     servers: tuple[str, ...] = ()
     """The `OPTIONAL_SERVERS` that this lab has."""
@@ -162,15 +162,15 @@ class LabLayout:
     @property
     def run(self) -> Path:
         """The volatile folder: sockets and each machine's tmpfs."""
-        return RUN / self.name
+        return RUN_DIR / self.name
 
     @property
-    def record(self) -> Path:
+    def record_file(self) -> Path:
         """The file that stores the lab's definition."""
         return self.folder / "lab.json"
 
     @property
-    def processes(self) -> Path:
+    def process_dir(self) -> Path:
         """The folder with one PID record for each process that the lab started."""
         return self.folder / "processes"
 
@@ -197,7 +197,7 @@ class LabLayout:
     @property
     def host_mac(self) -> str:
         """The MAC of the host's interface into the lab."""
-        return mac_of(self.subnet[HOST_OCTET])
+        return mac_address(self.subnet[HOST_OCTET])
 
     @property
     def registry(self) -> str:
@@ -205,41 +205,42 @@ class LabLayout:
         return f"{self.host_address}:{REGISTRY_PORT}"
 
     @property
-    def hub(self) -> Machine:
+    def hub(self) -> LabMachine:
         """The machine that runs ``edge-hub``."""
-        return self._machine(Place(name=HUB, site=""), HUB_OCTET)
+        return self._machine(NodeSpec(name=HUB, site=""), HUB_OCTET)
 
     @property
-    def broker(self) -> Machine:
+    def broker(self) -> LabMachine:
         """The machine that runs a separate MQTT broker."""
-        return self._machine(Place(name=BROKER, site=""), BROKER_OCTET)
+        return self._machine(NodeSpec(name=BROKER, site=""), BROKER_OCTET)
 
     @property
-    def nodes(self) -> tuple[Machine, ...]:
+    def nodes(self) -> tuple[LabMachine, ...]:
         """The machines that run containers, in the order of their numbers."""
         return tuple(
             self._machine(place, FIRST_NODE_OCTET + int(place.name[1:]) - 1)
-            for place in self.places
+            for place in self.node_specs
         )
 
     @property
-    def machines(self) -> tuple[Machine, ...]:
+    def machines(self) -> tuple[LabMachine, ...]:
         """All machines: hub, broker, further servers, nodes."""
         servers = (
-            self._machine(Place(name=e, site=""), SERVERS[e]) for e in self.servers
+            self._machine(NodeSpec(name=e, site=""), OPTIONAL_SERVERS[e])
+            for e in self.servers
         )
         return (self.hub, self.broker, *servers, *self.nodes)
 
-    def all_of(self, kind: str) -> tuple[Machine, ...]:
+    def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
         """Return the hubs, the brokers, or the database if there is one."""
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
-    def host_of(self, kind: str) -> str:
+    def server_host(self, kind: str) -> str:
         """Return the hub's or broker's address, or a host name if there are several."""
-        first, *others = self.all_of(kind)
+        first, *others = self.machines_of_kind(kind)
         return f"{kind}.{self.name}.tutti.test" if others else first.address
 
-    def machine(self, name: str) -> Machine:
+    def machine(self, name: str) -> LabMachine:
         """Return the machine called ``name``; raise `LabMissing` if there is none."""
         for machine in self.machines:
             if machine.name == name:
@@ -247,20 +248,20 @@ class LabLayout:
         known = ", ".join(machine.name for machine in self.machines)
         raise LabMissing(f"cannot find {name} in lab {self.name}: it has {known}")
 
-    def _machine(self, spec: Place, octet: int) -> Machine:
+    def _machine(self, spec: NodeSpec, octet: int) -> LabMachine:
         address = self.subnet[octet]
-        return Machine(
+        return LabMachine(
             name=spec.name,
             site=spec.site,
             address=str(address),
-            mac=mac_of(address),
+            mac=mac_address(address),
             namespace=f"{self.name}-{spec.name}",
             folder=self.folder / "machines" / spec.name,
             run=self.run / spec.name,
         )
 
 
-def mac_of(address: IPv4Address) -> str:
+def mac_address(address: IPv4Address) -> str:
     """Derive a stable MAC address from an IP address.
 
     02 marks a locally administered unicast address; the second byte stands for Tutti.
@@ -268,10 +269,10 @@ def mac_of(address: IPv4Address) -> str:
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x54, *address.packed))
 
 
-def plan(
+def plan_lab(
     name: str,
     subnet: str,
-    nodes: tuple[Place, ...],
+    nodes: tuple[NodeSpec, ...],
     home: Path,
     servers: tuple[str, ...] = (),
 ) -> LabLayout:
@@ -280,20 +281,20 @@ def plan(
     if not nodes:
         raise LabError(f"cannot plan lab {name} without nodes: ask for at least one")
     return LabLayout(
-        name=name, subnet=_network(subnet), places=nodes, home=home, servers=servers
+        name=name, subnet=_network(subnet), node_specs=nodes, home=home, servers=servers
     )
 
 
 def check_name(name: str) -> None:
     """Raise `LabError` unless ``name`` is a valid lab name."""
-    if not NAME.fullmatch(name) or name in RESERVED_NAMES:
+    if not NAME_PATTERN.fullmatch(name) or name in RESERVED_NAMES:
         rule = "a letter, then at most 10 letters or digits, all lower-case"
         raise LabError(f"cannot name a lab {name!r}: use {rule}")
 
 
 def free_subnet(taken: Collection[IPv4Network]) -> str:
     """Return the first unused subnet, preferring the default one."""
-    for pool in POOLS:
+    for pool in SUBNET_POOLS:
         for subnet in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
@@ -301,7 +302,7 @@ def free_subnet(taken: Collection[IPv4Network]) -> str:
     raise LabError(problem)
 
 
-def homes(environ: Mapping[str, str]) -> Path:
+def labs_dir(environ: Mapping[str, str]) -> Path:
     """Return the folder that holds the labs of this host, one folder each.
 
     ``EDGE_LAB_HOME``, or ``tutti/labs`` in ``XDG_STATE_HOME``, or in ``/var/lib``.
@@ -315,7 +316,7 @@ def homes(environ: Mapping[str, str]) -> Path:
     return home
 
 
-def parse_places(count: int | None, sites: str | None) -> tuple[Place, ...]:
+def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
     """Parse ``--nodes`` and ``--site a:3,b:2``. If both are given, they must agree.
 
     Nodes are numbered across all sites: ``n1`` … ``n5``.
@@ -326,11 +327,11 @@ def parse_places(count: int | None, sites: str | None) -> tuple[Place, ...]:
     if count is not None and count != total:
         problem = f"cannot create {count} nodes: --site {sites} adds up to {total}"
         raise LabError(f"{problem}; pass only --nodes or only --site")
-    if not 1 <= total <= MOST_NODES:
-        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MOST_NODES}")
+    if not 1 <= total <= MAX_NODES:
+        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES}")
     node_sites = [site for site, size in sizes.items() for _ in range(size)]
     return tuple(
-        Place(name=f"n{number}", site=site)
+        NodeSpec(name=f"n{number}", site=site)
         for number, site in enumerate(node_sites, start=1)
     )
 
@@ -339,8 +340,8 @@ def parse_servers(
     hubs: int, database: str | None, broker: str | None
 ) -> tuple[str, ...]:
     """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
-    if not 1 <= hubs <= MOST_HUBS:
-        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MOST_HUBS}")
+    if not 1 <= hubs <= MAX_HUBS:
+        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS}")
     if hubs > 1 and database == "sqlite":
         raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (
@@ -363,13 +364,13 @@ def parse_percent(text: str) -> float:
 
 def parse_delay(text: str) -> tuple[float, float]:
     """Parse ``50ms-250ms`` or ``100ms`` into minimum and maximum seconds."""
-    parts = DELAY.fullmatch(text)
+    parts = DELAY_PATTERN.fullmatch(text)
     if parts is None:
         raise LabError(f"cannot delay by {text!r}: use 100ms, 50ms-250ms, or 0")
-    least = float(parts["least"]) / MILLISECONDS
-    most = float(parts["most"] or parts["least"]) / MILLISECONDS
-    if most < least or most > LONGEST_DELAY:
-        span = f"at most {LONGEST_DELAY:g} s, with the smaller value first"
+    least = float(parts["least"]) / MS_PER_SECOND
+    most = float(parts["most"] or parts["least"]) / MS_PER_SECOND
+    if most < least or most > MAX_DELAY:
+        span = f"at most {MAX_DELAY:g} s, with the smaller value first"
         raise LabError(f"cannot delay by {text!r}: use {span}")
     return least, most
 

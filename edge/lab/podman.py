@@ -17,41 +17,41 @@ from pathlib import Path
 
 from edge import files
 from edge.errors import LabError
-from edge.install import hook
+from edge.install import oci_hook
 from edge.lab import programs
-from edge.lab.layout import LabLayout, Machine
+from edge.lab.layout import LabLayout, LabMachine
 
-SCRIPT = 0o755
-CGROUPS = Path("/sys/fs/cgroup")
+SCRIPT_MODE = 0o755
+CGROUP_ROOT = Path("/sys/fs/cgroup")
 # Where the host's own hard limits are low, Podman's default of a million is refused.
 ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
 ACCEPT_ANY_IMAGE = {"default": [{"type": "insecureAcceptAnything"}]}
-SERVICE_FOR = 5  # seconds, as in Podman's systemd unit
+API_IDLE_TIMEOUT = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
 OVERLAY = "overlay"
 VFS = "vfs"
 
 
-def prepare(lab: LabLayout, machine: Machine) -> None:
+def write_config(lab: LabLayout, machine: LabMachine) -> None:
     """Write a machine's Podman configuration. Podman creates its store on first use."""
-    runtime = runtime_program()
+    runtime = find_oci_runtime()
     driver = _storage_driver(lab)
     script = f'#!/bin/sh\nexec {runtime} --root {machine.run / "oci"} "$@"\n'
-    files.write(machine.runtime, script.encode(), mode=SCRIPT)
+    files.write(machine.runtime, script.encode(), mode=SCRIPT_MODE)
     files.write(_config(machine), _containers_conf(machine, runtime.name).encode())
     files.write(_storage(machine), _storage_conf(machine, driver).encode())
     files.write(_registries(machine), _registries_conf(lab).encode())
     policy = machine.etc / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE).encode())
-    files.write(hooks(machine) / hook.NAME, hook.definition().encode())
+    files.write(hooks_dir(machine) / oci_hook.FILE_NAME, oci_hook.render().encode())
 
 
-def hooks(machine: Machine) -> Path:
+def hooks_dir(machine: LabMachine) -> Path:
     """Return the machine's OCI hooks directory."""
     return machine.etc / "hooks.d"
 
 
-def command(machine: Machine) -> tuple[str, ...]:
+def command(machine: LabMachine) -> tuple[str, ...]:
     """Return the command line for Podman on ``machine``, without a subcommand.
 
     It works from anywhere on the host, as root, with any environment.
@@ -63,11 +63,11 @@ def command(machine: Machine) -> tuple[str, ...]:
         "env",
         "--ignore-environment",
         *(f"{key}={value}" for key, value in environment(machine).items()),
-        *program(machine),
+        *base_args(machine),
     )
 
 
-def program(machine: Machine) -> tuple[str, ...]:
+def base_args(machine: LabMachine) -> tuple[str, ...]:
     """Return Podman's own arguments, which still need `environment` and nsenter."""
     return (
         "podman",
@@ -77,10 +77,10 @@ def program(machine: Machine) -> tuple[str, ...]:
     )
 
 
-def environment(machine: Machine) -> dict[str, str]:
+def environment(machine: LabMachine) -> dict[str, str]:
     """Return the environment that points Podman at the machine's configuration."""
     return {
-        "PATH": programs.PATH,
+        "PATH": programs.SEARCH_PATH,
         "HOME": str(machine.etc),
         "CONTAINERS_CONF": str(_config(machine)),
         "CONTAINERS_STORAGE_CONF": str(_storage(machine)),
@@ -88,7 +88,7 @@ def environment(machine: Machine) -> dict[str, str]:
     }
 
 
-def containers(machine: Machine) -> frozenset[str]:
+def container_ids(machine: LabMachine) -> frozenset[str]:
     """Return the full ids of all containers in the store, running or not."""
     # Use the folder names, not Podman's index, so that this works on a broken store.
     return frozenset(
@@ -98,14 +98,14 @@ def containers(machine: Machine) -> frozenset[str]:
     )
 
 
-def runtime_program() -> Path:
+def find_oci_runtime() -> Path:
     """Return the path of crun on a pure cgroup v2 host, and of runc otherwise.
 
     crun refuses to run if v1 controllers are mounted next to an empty v2 hierarchy.
     """
-    unified = (CGROUPS / "cgroup.controllers").exists()
+    unified = (CGROUP_ROOT / "cgroup.controllers").exists()
     for name in ("crun", "runc") if unified else ("runc",):
-        if path := programs.find(name):
+        if path := programs.find_program(name):
             return Path(path)
     raise LabError("cannot run containers here: install runc (apt-get install runc)")
 
@@ -120,26 +120,26 @@ def _storage_driver(lab: LabLayout) -> str:
         options = f"{layers},workdir={folder}/work"
         merged = f"{folder}/merged"
         try:
-            programs.call("mount", "-t", OVERLAY, OVERLAY, "-o", options, merged)
+            programs.run_command("mount", "-t", OVERLAY, OVERLAY, "-o", options, merged)
         except LabError:
             return VFS
-        programs.call("umount", merged)
+        programs.run_command("umount", merged)
         return OVERLAY
 
 
-def _config(machine: Machine) -> Path:
+def _config(machine: LabMachine) -> Path:
     return machine.etc / "containers.conf"
 
 
-def _storage(machine: Machine) -> Path:
+def _storage(machine: LabMachine) -> Path:
     return machine.etc / "storage.conf"
 
 
-def _registries(machine: Machine) -> Path:
+def _registries(machine: LabMachine) -> Path:
     return machine.etc / "registries.conf"
 
 
-def _containers_conf(machine: Machine, runtime: str) -> str:
+def _containers_conf(machine: LabMachine, runtime: str) -> str:
     # JSON strings and arrays of strings are also valid TOML.
     return f"""\
 [containers]
@@ -150,7 +150,7 @@ log_driver = "k8s-file"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
 exit_command_delay = 1
-hooks_dir = [{json.dumps(str(hooks(machine)))}]
+hooks_dir = [{json.dumps(str(hooks_dir(machine)))}]
 image_copy_tmp_dir = "storage"
 lock_type = "file"
 runtime = "{runtime}"
@@ -164,7 +164,7 @@ network_config_dir = {json.dumps(str(machine.networks))}
 """
 
 
-def _storage_conf(machine: Machine, driver: str) -> str:
+def _storage_conf(machine: LabMachine, driver: str) -> str:
     return f"""\
 [storage]
 driver = "{driver}"

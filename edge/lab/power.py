@@ -19,42 +19,46 @@ from pathlib import Path
 
 from edge.errors import LabError
 from edge.lab import podman, processes, programs
-from edge.lab.layout import LabLayout, Machine
-from edge.lab.network import cables
-from edge.lab.processes import Network
+from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.network import switch
+from edge.lab.processes import NetnsId
 
-MEMORY = "size=64m,mode=0700"  # a device's /run: runroot, sockets, opened secrets
-MOUNTS = Path("/proc/self/mountinfo")
-MOUNT_POINT = 4  # proc(5): the fifth field, with spaces and such as \\ooo
-OCTAL = re.compile(rb"\\([0-7]{3})")
-CGROUP_FREE_WITHIN = 2.0  # a cgroup stays busy briefly after its last task exits
-CGROUP_LOOK_EVERY = 0.01
+TMPFS_OPTIONS = (
+    "size=64m,mode=0700"  # a device's /run: runroot, sockets, opened secrets
+)
+MOUNTINFO = Path("/proc/self/mountinfo")
+MOUNT_POINT_FIELD = 4  # proc(5): the fifth field, with spaces and such as \\ooo
+OCTAL_ESCAPE = re.compile(rb"\\([0-7]{3})")
+CGROUP_TIMEOUT = 2.0  # a cgroup stays busy briefly after its last task exits
+CGROUP_POLL_INTERVAL = 0.01
 
 
-def turn_on(lab: LabLayout, machine: Machine) -> None:
+def power_on(lab: LabLayout, machine: LabMachine) -> None:
     """Create a machine's tmpfs, network namespace and link."""
     machine.run.mkdir(mode=0o700, parents=True, exist_ok=True)
     machine.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     target = str(machine.run)
-    programs.call("mount", "-t", "tmpfs", "-o", MEMORY, machine.namespace, target)
+    programs.run_command(
+        "mount", "-t", "tmpfs", "-o", TMPFS_OPTIONS, machine.namespace, target
+    )
     if machine.has_podman:
-        podman.prepare(lab, machine)
-    cables.plug(lab, machine)
+        podman.write_config(lab, machine)
+    switch.attach(lab, machine)
 
 
-def cut_off(lab: LabLayout, machine: Machine) -> None:
+def power_off(lab: LabLayout, machine: LabMachine) -> None:
     """Cut a machine's power, or clean up after one that is already off."""
     path = machine.namespace_path
     with _pin_namespace(path) as network:
         _clear(lab, machine)
         if network is not None:  # processes that were entering during the first kill
-            enters = processes.is_entering(path, network)
-            inside = processes.is_inside(network)
-            processes.kill_every(lambda pid: enters(pid) or inside(pid))
+            enters = processes.entering_namespace(path, network)
+            inside = processes.in_namespace(network)
+            processes.kill_matching(lambda pid: enters(pid) or inside(pid))
 
 
 @contextmanager
-def _pin_namespace(path: Path) -> Iterator[Network | None]:
+def _pin_namespace(path: Path) -> Iterator[NetnsId | None]:
     """Yield a namespace's ID, or None, and keep the ID from being reused."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -68,58 +72,58 @@ def _pin_namespace(path: Path) -> Iterator[Network | None]:
         os.close(descriptor)
 
 
-def _clear(lab: LabLayout, machine: Machine) -> None:
-    if machine.port in cables.ports(lab):
-        cables.set_link(lab, machine, up=False)
-    containers = podman.containers(machine)
+def _clear(lab: LabLayout, machine: LabMachine) -> None:
+    if machine.port in switch.port_states(lab):
+        switch.set_link(lab, machine, up=False)
+    containers = podman.container_ids(machine)
     namespaces = _kill(machine, containers)
     for name in namespaces:
-        cables.remove_namespace(name)
+        switch.remove_namespace(name)
     unmount(machine.run, machine.folder)
     shutil.rmtree(machine.run, ignore_errors=True)
     _remove_cgroups(containers)
-    cables.unplug(lab, machine)
+    switch.detach(lab, machine)
 
 
 def unmount(*below: Path) -> None:
     """Unmount everything at or under these folders."""
     # Unmount lazily, so that a stuck mount cannot block the power loss.
-    while points := mounts(*below):
-        programs.call("umount", "--lazy", *points)
+    while points := list_mounts(*below):
+        programs.run_command("umount", "--lazy", *points)
 
 
-def mounts(*below: Path) -> list[str]:
+def list_mounts(*below: Path) -> list[str]:
     """Return the mount points at or under these folders, newest first."""
-    points = [line.split(b" ")[MOUNT_POINT] for line in _mount_lines()]
-    paths = [os.fsdecode(OCTAL.sub(_byte, point)) for point in points]
+    points = [line.split(b" ")[MOUNT_POINT_FIELD] for line in _mount_lines()]
+    paths = [os.fsdecode(OCTAL_ESCAPE.sub(_byte, point)) for point in points]
     return [path for path in reversed(paths) if _is_below(path, below)]
 
 
-def _kill(machine: Machine, containers: frozenset[str]) -> frozenset[str]:
+def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
     """Kill the machine's processes; return the names of its containers' namespaces.
 
     The machine's own processes are killed first. Otherwise conmon would record its
     container's exit, which cannot happen in a real power loss.
     """
     namespaces = frozenset[str]()
-    network = processes.network_at(machine.namespace_path)
+    network = processes.namespace_id(machine.namespace_path)
     if network is not None:
-        if network == processes.network_at(cables.HOST_NETWORK):
+        if network == processes.namespace_id(switch.HOST_NETNS):
             path = machine.namespace_path
             raise LabError(f"cannot kill {machine.name}: {path} is the host's network")
-        in_machine = processes.is_inside(network)
+        in_machine = processes.in_namespace(network)
         processes.freeze(in_machine)
-        networks = processes.networks_of(in_machine)
-        namespaces = cables.named_after_containers(networks)
-        namespaces |= cables.container_namespaces(machine)
-        processes.kill_every(in_machine)
+        networks = processes.namespaces_in_use(in_machine)
+        namespaces = switch.podman_namespace_names(networks)
+        namespaces |= switch.container_namespaces(machine)
+        processes.kill_matching(in_machine)
     if containers:
-        processes.kill_every(processes.is_of(containers))
+        processes.kill_matching(processes.in_containers(containers))
     return namespaces
 
 
 def _mount_lines() -> list[bytes]:
-    return MOUNTS.read_bytes().splitlines()
+    return MOUNTINFO.read_bytes().splitlines()
 
 
 def _byte(match: re.Match[bytes]) -> bytes:
@@ -132,20 +136,20 @@ def _is_below(path: str, folders: tuple[Path, ...]) -> bool:
 
 def _remove_cgroups(containers: frozenset[str]) -> None:
     """Remove the cgroups named after these containers in every hierarchy."""
-    deadline = time.monotonic() + CGROUP_FREE_WITHIN
+    deadline = time.monotonic() + CGROUP_TIMEOUT
     while remaining := [path for path in _cgroups(containers) if not _try_remove(path)]:
         if time.monotonic() > deadline:
             raise LabError(
                 f"cannot remove cgroup {remaining[0]}: a process is still in it"
             )
-        time.sleep(CGROUP_LOOK_EVERY)
+        time.sleep(CGROUP_POLL_INTERVAL)
 
 
 def _cgroups(containers: frozenset[str]) -> list[Path]:
     """Return the containers' cgroups and their descendants, children first."""
     if not containers:
         return []
-    walk = os.walk(podman.CGROUPS, topdown=False)
+    walk = os.walk(podman.CGROUP_ROOT, topdown=False)
     folders = (path for path, _, _ in walk)
     return [Path(path) for path in folders if _belongs_to(path, containers)]
 

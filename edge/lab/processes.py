@@ -27,20 +27,22 @@ PROC = Path("/proc")
 # mistaken for the program. setsid --fork reparents it to init, so no command has to
 # wait for it. --default-signal undoes the shell's ignoring of Ctrl-C in background
 # jobs, which containers would inherit.
-LAUNCHER = (
+LAUNCH_SCRIPT = (
     'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
 )
-NETWORK_HANDLES = ("task/*/ns/net", "fd/*")
+NETNS_GLOBS = ("task/*/ns/net", "fd/*")
 CONTAINER_CGROUP = re.compile(r"libpod-([0-9a-f]{64})")
-KILL_WITHIN = 5.0  # a killed process is gone in milliseconds unless a disk hangs
-GONE_WITHIN = 1.0
+KILL_TIMEOUT = 5.0  # a killed process is gone in milliseconds unless a disk hangs
+EXIT_TIMEOUT = 1.0
 
 # Identifies a network namespace by the device and inode of its file (namespaces(7)).
-Network = tuple[int, int]
-Belongs = Callable[[int], bool]
+NetnsId = tuple[int, int]
+ProcessFilter = Callable[[int], bool]
 
 
-class Process(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ProcessRecord(
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
+):
     """Identifies a process. ``started`` is in clock ticks since the boot ``boot``."""
 
     pid: int
@@ -54,7 +56,7 @@ def start(
     environ: Mapping[str, str],
     log: Path,
     namespace: Path | None = None,
-) -> Process:
+) -> ProcessRecord:
     """Start a detached process, in a network namespace if one is given.
 
     ``environ`` is its complete environment, apart from PATH. Its output is appended to
@@ -64,16 +66,16 @@ def start(
         LabError: it could not be started, or exited immediately.
     """
     inside = ("nsenter", f"--net={namespace}") if namespace else ()
-    launch = ("setsid", "--fork", "sh", "-c", LAUNCHER, str(log), *inside, *argv)
+    launch = ("setsid", "--fork", "sh", "-c", LAUNCH_SCRIPT, str(log), *inside, *argv)
     log.parent.mkdir(parents=True, exist_ok=True)
-    output = _launch(launch, {"PATH": programs.PATH, **environ})
+    output = _launch(launch, {"PATH": programs.SEARCH_PATH, **environ})
     process = identify(int(output)) if output.strip().isdigit() else None
     if process is None:
         raise LabError(f"cannot start {' '.join(argv)}: see {log}")
     return process
 
 
-def identify(pid: int) -> Process | None:
+def identify(pid: int) -> ProcessRecord | None:
     """Return the record for a PID, or None if the process has exited."""
     try:
         stat = (PROC / str(pid) / "stat").read_text()
@@ -84,7 +86,7 @@ def identify(pid: int) -> Process | None:
     if state == "Z":
         return None
     boot = (PROC / "sys/kernel/random/boot_id").read_text().strip()
-    return Process(pid=pid, started=int(fields[18]), boot=boot)
+    return ProcessRecord(pid=pid, started=int(fields[18]), boot=boot)
 
 
 def state(pid: int) -> str:
@@ -96,30 +98,30 @@ def state(pid: int) -> str:
     return stat.rpartition(")")[2].split()[0]
 
 
-def is_alive(process: Process) -> bool:
+def is_alive(process: ProcessRecord) -> bool:
     """Return whether exactly this process still runs."""
     return identify(process.pid) == process
 
 
-def record(path: Path, process: Process) -> None:
+def save_record(path: Path, process: ProcessRecord) -> None:
     """Save a process record, so that a later command can find the process."""
     files.write(path, msgspec.json.encode(process))
 
 
-def recall(path: Path) -> Process | None:
+def load_record(path: Path) -> ProcessRecord | None:
     """Return the process recorded in ``path`` if it is still running, else None.
 
     A damaged record counts as none; such a process is found by its namespace instead.
     """
     try:
         content = files.read(path, at_most=RECORD_MAX)
-        process = msgspec.json.decode(content, type=Process) if content else None
+        process = msgspec.json.decode(content, type=ProcessRecord) if content else None
     except (StoreError, msgspec.MsgspecError):
         return None
     return process if process and is_alive(process) else None
 
 
-def end(process: Process, *, within: float) -> None:
+def terminate(process: ProcessRecord, *, within: float) -> None:
     """Send SIGTERM, and SIGKILL if the process still runs after ``within`` seconds."""
     try:
         descriptor = os.pidfd_open(process.pid)
@@ -127,12 +129,12 @@ def end(process: Process, *, within: float) -> None:
         return
     try:
         if is_alive(process) and not _stop_with(descriptor, signal.SIGTERM, within):
-            _stop_with(descriptor, signal.SIGKILL, KILL_WITHIN)
+            _stop_with(descriptor, signal.SIGKILL, KILL_TIMEOUT)
     finally:
         os.close(descriptor)
 
 
-def kill_every(matches: Belongs, *, within: float = KILL_WITHIN) -> None:
+def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> None:
     """SIGKILL all matching processes, including those they start meanwhile.
 
     Returns when only zombies are left, which init may take seconds to reap and which
@@ -157,7 +159,7 @@ def kill_every(matches: Belongs, *, within: float = KILL_WITHIN) -> None:
         _kill(pids, matches)
 
 
-def freeze(matches: Belongs) -> None:
+def freeze(matches: ProcessFilter) -> None:
     """SIGSTOP all matching processes, so that they can be inspected."""
     for pid in _all_pids():
         descriptor = _open(pid) if matches(pid) else None
@@ -167,35 +169,35 @@ def freeze(matches: Belongs) -> None:
             os.close(descriptor)
 
 
-def networks_of(matches: Belongs) -> frozenset[Network]:
+def namespaces_in_use(matches: ProcessFilter) -> frozenset[NetnsId]:
     """Return the network namespaces that the matching processes use or hold open.
 
     A thread or an open file can hold a namespace long before it is visible elsewhere.
     """
     per_process = (_networks(pid) for pid in _all_pids() if matches(pid))
-    return frozenset[Network]().union(*per_process)
+    return frozenset[NetnsId]().union(*per_process)
 
 
-def is_inside(network: Network) -> Belongs:
+def in_namespace(network: NetnsId) -> ProcessFilter:
     """Return a filter for the processes in this network namespace."""
-    return lambda pid: network_at(PROC / str(pid) / "ns" / "net") == network
+    return lambda pid: namespace_id(PROC / str(pid) / "ns" / "net") == network
 
 
-def is_entering(path: Path, network: Network) -> Belongs:
+def entering_namespace(path: Path, network: NetnsId) -> ProcessFilter:
     """Return a filter for each `nsenter` that has opened this network namespace.
 
     Apply it before `in_namespace`, which then finds any that entered in between.
     """
-    named = mentions(f"--net={path}")
+    named = with_arguments(f"--net={path}")
     return lambda pid: named(pid) and network in _networks(pid)
 
 
-def is_of(containers: frozenset[str]) -> Belongs:
+def in_containers(containers: frozenset[str]) -> ProcessFilter:
     """Return a filter for the processes in these containers' cgroups (full IDs)."""
     return lambda pid: not containers.isdisjoint(_containers_of(pid))
 
 
-def mentions(*args: str) -> Belongs:
+def with_arguments(*args: str) -> ProcessFilter:
     """Return a filter for the processes that have all of these arguments.
 
     It finds the lab's registry and socket service, whose arguments name the lab.
@@ -213,7 +215,7 @@ def command_line(pid: int) -> list[str]:
     return [os.fsdecode(arg) for arg in line.rstrip(b"\0").split(b"\0")]
 
 
-def network_at(path: Path) -> Network | None:
+def namespace_id(path: Path) -> NetnsId | None:
     """Return the ID of the network namespace at ``path``, or None if it is gone.
 
     For any other file, the result equals no namespace's ID.
@@ -244,7 +246,7 @@ def _all_pids() -> list[int]:
     return [int(entry.name) for entry in PROC.iterdir() if entry.name.isdigit()]
 
 
-def _kill(pids: Iterable[int], matches: Belongs) -> None:
+def _kill(pids: Iterable[int], matches: ProcessFilter) -> None:
     with ExitStack() as opened:
         descriptors = []
         for pid in pids:
@@ -257,14 +259,14 @@ def _kill(pids: Iterable[int], matches: Belongs) -> None:
             if matches(pid):
                 _send(descriptor, signal.SIGKILL)
         for _, descriptor in descriptors:
-            _wait(descriptor, GONE_WITHIN)
+            _wait(descriptor, EXIT_TIMEOUT)
 
 
-def _networks(pid: int) -> frozenset[Network]:
+def _networks(pid: int) -> frozenset[NetnsId]:
     handles = (
-        path for pattern in NETWORK_HANDLES for path in (PROC / str(pid)).glob(pattern)
+        path for pattern in NETNS_GLOBS for path in (PROC / str(pid)).glob(pattern)
     )
-    return frozenset(netns for path in handles if (netns := network_at(path)))
+    return frozenset(netns for path in handles if (netns := namespace_id(path)))
 
 
 def _containers_of(pid: int) -> set[str]:

@@ -5,15 +5,15 @@ import shutil
 import subprocess
 
 from edge.errors import LabError
-from edge.install import machine, packages, programs
+from edge.install import extras, packages, system
 
 # Seconds. These commands are quick, so one that takes longer is hung.
-TIMEOUT = 30.0
+COMMAND_TIMEOUT = 30.0
 # A device's PATH, independent of the user who started the lab.
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PACKAGES = {
-    **packages.DEVICE,
-    **packages.HUB,
+SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+REQUIRED_PACKAGES = {
+    **packages.DEVICE_PACKAGES,
+    **packages.HUB_PACKAGES,
     "busybox-static": ("busybox",),
     "conmon": ("conmon",),
     "docker-registry": ("docker-registry",),
@@ -26,7 +26,9 @@ PACKAGES = {
 """The Debian packages of devices and hubs, plus those of the lab itself."""
 
 
-def call(*argv: str, text: str | None = None, within: float = TIMEOUT) -> str:
+def run_command(
+    *argv: str, text: str | None = None, within: float = COMMAND_TIMEOUT
+) -> str:
     """Run a program with ``text`` as its input, and return its output.
 
     Raises:
@@ -50,17 +52,17 @@ def call(*argv: str, text: str | None = None, within: float = TIMEOUT) -> str:
     return result.stdout
 
 
-def find(name: str) -> str | None:
+def find_program(name: str) -> str | None:
     """Return the full path of a program, or None if it is not installed."""
-    return shutil.which(name, path=PATH)
+    return shutil.which(name, path=SEARCH_PATH)
 
 
-def check() -> None:
+def check_requirements() -> None:
     """Raise `LabError` unless this runs as root and all tools are installed."""
     if os.geteuid() != 0:
         raise LabError("cannot build a lab: it needs root; run the command with sudo")
-    if advice := programs.lacking(*programs.EXTRAS):
+    if advice := extras.explain_missing(*extras.EXTRA_MODULES):
         raise LabError(f"cannot build a lab, which needs all extras: {advice}")
-    if missing := machine.missing(PACKAGES):
+    if missing := system.missing_packages(REQUIRED_PACKAGES):
         install = f"apt-get install --no-install-recommends {' '.join(missing)}"
         raise LabError(f"cannot build a lab: programs are missing; run {install}")

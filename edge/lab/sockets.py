@@ -22,54 +22,54 @@ from pathlib import Path
 from edge import files
 from edge.errors import LabError
 from edge.lab import podman, processes, state
-from edge.lab.layout import LabLayout, Machine
+from edge.lab.layout import LabLayout, LabMachine
 
 MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
 BACKLOG = 128
 # Seconds before a failed service may start again, so that it cannot hog a core.
-RETRY_AFTER = 1.0
-READY_WITHIN = 10.0
-LOOK_EVERY = 0.005
-ENDS_WITHIN = 3.0
+RESTART_DELAY = 1.0
+START_TIMEOUT = 10.0
+POLL_INTERVAL = 0.005
+STOP_TIMEOUT = 3.0
 # The shell exports its PID, then execs nsenter, which execs Podman with that PID.
-LAUNCHER = 'export LISTEN_PID=$$; exec "$@"'
+LAUNCH_SCRIPT = 'export LISTEN_PID=$$; exec "$@"'
 
 
-def ensure(lab: LabLayout) -> None:
+def ensure_listening(lab: LabLayout) -> None:
     """Make sure that a socket is listening for every powered node.
 
     Raises:
         LabError: a socket did not appear; the message names the log.
     """
-    process = processes.recall(_record(lab))
+    process = processes.load_record(_record(lab))
     if process is not None:
         os.kill(process.pid, signal.SIGHUP)
     else:
         _start(lab)
-    deadline = time.monotonic() + READY_WITHIN
+    deadline = time.monotonic() + START_TIMEOUT
     for machine in _powered(lab):
         while not machine.socket.exists():
             if time.monotonic() > deadline:
                 problem = f"cannot listen on {machine.socket}"
                 raise LabError(f"{problem}: see {_log(lab)}")
-            time.sleep(LOOK_EVERY)
+            time.sleep(POLL_INTERVAL)
 
 
 def stop(lab: LabLayout) -> None:
     """Stop the socket service, even if its process record was lost."""
-    process = processes.recall(_record(lab))
+    process = processes.load_record(_record(lab))
     if process is not None:
-        processes.end(process, within=ENDS_WITHIN)
-    processes.kill_every(processes.mentions(MODULE, lab.name, str(lab.home)))
+        processes.terminate(process, within=STOP_TIMEOUT)
+    processes.kill_matching(processes.with_arguments(MODULE, lab.name, str(lab.home)))
     files.remove(_record(lab))
 
 
 @dataclass(slots=True, kw_only=True)
-class Listener:
+class PodmanListener:
     """One machine's socket. ``service`` is Podman's PID, or 0 if it is not running."""
 
-    machine: Machine
+    machine: LabMachine
     socket: socket.socket
     identity: tuple[int, int]
     service: int = 0
@@ -77,12 +77,12 @@ class Listener:
     resume_at: float | None = None
 
 
-class Switchboard:
+class SocketActivator:
     """Listens on the sockets of all machines and starts Podman on demand."""
 
     def __init__(self, lab: LabLayout) -> None:
         self._lab = lab
-        self._listeners: dict[str, Listener] = {}
+        self._listeners: dict[str, PodmanListener] = {}
         self._selector = selectors.DefaultSelector()
 
     def run(self, wakeup: socket.socket) -> None:
@@ -118,7 +118,7 @@ class Switchboard:
                 self._listeners[machine.name] = listener
                 self._watch(listener)
 
-    def _serve(self, listener: Listener) -> None:
+    def _serve(self, listener: PodmanListener) -> None:
         self._pause(listener)
         if _identity(listener.machine.socket) != listener.identity:
             return  # the machine lost power, and a SIGHUP will follow
@@ -130,7 +130,7 @@ class Switchboard:
             for listener in self._listeners.values():
                 if listener.service == ended:
                     listener.service = 0
-                    listener.resume_at = listener.started + RETRY_AFTER
+                    listener.resume_at = listener.started + RESTART_DELAY
 
     def _resume(self) -> None:
         now = time.monotonic()
@@ -148,10 +148,10 @@ class Switchboard:
         ]
         return max(0.0, min(waiting) - time.monotonic()) if waiting else None
 
-    def _watch(self, listener: Listener) -> None:
+    def _watch(self, listener: PodmanListener) -> None:
         self._selector.register(listener.socket, selectors.EVENT_READ, listener)
 
-    def _pause(self, listener: Listener) -> None:
+    def _pause(self, listener: PodmanListener) -> None:
         with contextlib.suppress(KeyError):
             self._selector.unregister(listener.socket)
 
@@ -167,7 +167,7 @@ def main(name: str, home: str) -> None:
     signal.set_wakeup_fd(signal_writer.fileno())
     for number in (signal.SIGCHLD, signal.SIGHUP, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
-    Switchboard(lab).run(wakeup)
+    SocketActivator(lab).run(wakeup)
 
 
 def _start(lab: LabLayout) -> None:
@@ -179,14 +179,14 @@ def _start(lab: LabLayout) -> None:
         environ={"PYTHONPATH": str(source_root), "LANG": "C.UTF-8"},
         log=_log(lab),
     )
-    processes.record(_record(lab), process)
+    processes.save_record(_record(lab), process)
 
 
-def _powered(lab: LabLayout) -> list[Machine]:
+def _powered(lab: LabLayout) -> list[LabMachine]:
     return [node for node in lab.nodes if node.namespace_path.exists()]
 
 
-def _listen(machine: Machine) -> Listener:
+def _listen(machine: LabMachine) -> PodmanListener:
     """Bind the machine's socket; one left by an earlier process is replaced."""
     machine.socket.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -196,18 +196,18 @@ def _listen(machine: Machine) -> Listener:
     listening.listen(BACKLOG)
     stat = machine.socket.stat()
     identity = (stat.st_dev, stat.st_ino)
-    return Listener(machine=machine, socket=listening, identity=identity)
+    return PodmanListener(machine=machine, socket=listening, identity=identity)
 
 
-def _launch(lab: LabLayout, listener: Listener) -> int:
+def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     machine = listener.machine
     enter = ("nsenter", f"--net={machine.namespace_path}")
-    service = ("system", "service", f"--time={podman.SERVICE_FOR}")
+    service = ("system", "service", f"--time={podman.API_IDLE_TIMEOUT}")
     log = str(lab.logs / f"{machine.name}.podman.log")
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     return os.posix_spawn(
         "/bin/sh",
-        ("sh", "-c", LAUNCHER, "sh", *enter, *podman.program(machine), *service),
+        ("sh", "-c", LAUNCH_SCRIPT, "sh", *enter, *podman.base_args(machine), *service),
         {**podman.environment(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),
@@ -238,7 +238,7 @@ def _identity(path: Path) -> tuple[int, int] | None:
 
 
 def _record(lab: LabLayout) -> Path:
-    return lab.processes / "sockets"
+    return lab.process_dir / "sockets"
 
 
 def _log(lab: LabLayout) -> Path:

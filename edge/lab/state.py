@@ -14,15 +14,15 @@ import msgspec
 from edge import files
 from edge.errors import LabError, StoreError
 from edge.lab import layout
-from edge.lab.layout import LabLayout, Place
+from edge.lab.layout import LabLayout, NodeSpec
 
 RECORD_MAX = 64 * 1024  # 220 nodes with the longest site names fit three times
-NAMESPACES = Path("/run/netns")
+NETNS_DIR = Path("/run/netns")
 # Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
 CLAIM_MAX = 4096
 
 
-class Record(
+class LabRecord(
     msgspec.Struct,
     frozen=True,
     kw_only=True,
@@ -43,14 +43,14 @@ RECORD_VERSION = 1
 
 def save(lab: LabLayout) -> None:
     """Write the record of ``lab`` durably."""
-    record = Record(
+    record = LabRecord(
         version=RECORD_VERSION,
         name=lab.name,
         subnet=str(lab.subnet),
-        nodes=tuple((node.name, node.site) for node in lab.places),
+        nodes=tuple((node.name, node.site) for node in lab.node_specs),
         servers=lab.servers,
     )
-    files.write(lab.record, msgspec.json.encode(record))
+    files.write(lab.record_file, msgspec.json.encode(record))
 
 
 def load(name: str, home: Path) -> LabLayout | None:
@@ -69,22 +69,22 @@ def load(name: str, home: Path) -> LabLayout | None:
         raise LabError(f"cannot read {path}: {error}; {advice}") from error
 
 
-def known(home: Path) -> tuple[str, ...]:
+def list_labs(home: Path) -> tuple[str, ...]:
     """Return the names of the labs that have a record, damaged or not."""
     return tuple(sorted(path.parent.name for path in home.glob("*/lab.json")))
 
 
-def subnets(home: Path) -> tuple[IPv4Network, ...]:
+def used_subnets(home: Path) -> tuple[IPv4Network, ...]:
     """Return the networks of all labs whose record can be read."""
     networks = []
-    for name in known(home):
+    for name in list_labs(home):
         with suppress(LabError):
             lab = load(name, home)
             networks += [lab.subnet] if lab else []
     return tuple(networks)
 
 
-def meant(current: str, home: Path) -> str:
+def default_lab(current: str, home: Path) -> str:
     """Return the lab that a command without ``--name`` refers to.
 
     That is the lab named like the current context, else the one with the default name,
@@ -93,7 +93,7 @@ def meant(current: str, home: Path) -> str:
     Raises:
         LabError: there are several, and none of these rules applies.
     """
-    labs = known(home)
+    labs = list_labs(home)
     for candidate in (current, layout.DEFAULT_NAME):
         if candidate in labs:
             return candidate
@@ -113,18 +113,18 @@ def recover(name: str, home: Path) -> LabLayout:
         recorded = load(name, home)
     except LabError:
         recorded = None
-    nodes = {node.name: node for node in recorded.places} if recorded else {}
+    nodes = {node.name: node for node in recorded.node_specs} if recorded else {}
     traces = _leftover_machines(name, home) | set(recorded.servers if recorded else ())
-    servers = tuple(each for each in layout.SERVERS if each in traces)
-    for node_name in sorted(filter(layout.NODE_NAME.fullmatch, traces)):
-        nodes.setdefault(node_name, Place(name=node_name, site=layout.DEFAULT_SITE))
+    servers = tuple(each for each in layout.OPTIONAL_SERVERS if each in traces)
+    for node_name in sorted(filter(layout.NODE_NAME_PATTERN.fullmatch, traces)):
+        nodes.setdefault(node_name, NodeSpec(name=node_name, site=layout.DEFAULT_SITE))
     if not nodes:
-        nodes["n1"] = Place(name="n1", site=layout.DEFAULT_SITE)
+        nodes["n1"] = NodeSpec(name="n1", site=layout.DEFAULT_SITE)
     subnet = str(recorded.subnet) if recorded else layout.DEFAULT_SUBNET
-    return layout.plan(name, subnet, tuple(nodes.values()), home, servers)
+    return layout.plan_lab(name, subnet, tuple(nodes.values()), home, servers)
 
 
-def claim(lab: LabLayout) -> None:
+def claim_name(lab: LabLayout) -> None:
     """Reserve the lab's name on this host for its state folder.
 
     Namespaces and sockets are host-wide, but state folders are configurable. Two labs
@@ -148,33 +148,33 @@ def check_claim(lab: LabLayout) -> None:
         raise LabError(f"{problem}; use --name, or EDGE_LAB_HOME={folder.parent}")
 
 
-def release(lab: LabLayout) -> None:
+def release_name(lab: LabLayout) -> None:
     files.remove(_claim_path(lab))
 
 
 def _claim_path(lab: LabLayout) -> Path:
-    return layout.RUN / f"{lab.name}.home"
+    return layout.RUN_DIR / f"{lab.name}.home"
 
 
 def _decode(content: bytes, name: str, home: Path) -> LabLayout:
-    record = msgspec.json.decode(content, type=Record)
+    record = msgspec.json.decode(content, type=LabRecord)
     if record.version != RECORD_VERSION or record.name != name:
         raise StoreError(f"it is version {record.version} of lab {record.name}")
-    nodes = tuple(Place(name=node, site=site) for node, site in record.nodes)
-    if not all(layout.NODE_NAME.fullmatch(spec.name) for spec in nodes):
+    nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
+    if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
         raise StoreError("a node's name is not n1, n2, …")
-    if not set(record.servers) <= layout.SERVERS.keys():
+    if not set(record.servers) <= layout.OPTIONAL_SERVERS.keys():
         raise StoreError("it names an unknown server")
-    return layout.plan(name, record.subnet, nodes, home, record.servers)
+    return layout.plan_lab(name, record.subnet, nodes, home, record.servers)
 
 
 def _leftover_machines(name: str, home: Path) -> set[str]:
     """Return the names of machines that have a namespace or a folder."""
-    folders = (home / name / "machines", layout.RUN / name)
+    folders = (home / name / "machines", layout.RUN_DIR / name)
     names = {entry.name for folder in folders for entry in _entries(folder)}
     names |= {
         entry.name.removeprefix(f"{name}-")
-        for entry in _entries(NAMESPACES)
+        for entry in _entries(NETNS_DIR)
         if entry.name.startswith(f"{name}-")
     }
     return names

@@ -5,6 +5,7 @@ Nothing is guessed: an unknown key, a missing unit or a contradiction raises
 of `parse` and `resolve` can always be signed. The caller looks up image digests.
 """
 
+from edge.manifest.config_files import with_files
 from edge.manifest.drafts import (
     Draft,
     Manifest,
@@ -15,10 +16,9 @@ from edge.manifest.drafts import (
     port_error,
     resolve,
 )
-from edge.manifest.reading import bound, parse
+from edge.manifest.parser import bound, parse
+from edge.manifest.plan_notes import notes, weakenings
 from edge.manifest.references import Reference, reference
-from edge.manifest.remarks import notes, weakenings
-from edge.manifest.texts import with_files
 
 __all__ = [
     "Draft",

@@ -18,7 +18,7 @@ from edge.model import Image, Workload
 from edge.names import DeploymentName
 from edge.rollout.shapes import WHOLE, Rollout
 
-UNRESOLVED = Image(reference="", digest=f"sha256:{'0' * 64}", platforms=())
+UNRESOLVED_IMAGE = Image(reference="", digest=f"sha256:{'0' * 64}", platforms=())
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,13 +13,13 @@ from typing import TypeVar
 import msgspec
 
 from edge.errors import ManifestError
-from edge.legible import nearest
-from edge.manifest import positions
-from edge.manifest.positions import Path
-from edge.manifest.scalars import shown
+from edge.manifest import line_numbers
+from edge.manifest.line_numbers import KeyPath
+from edge.manifest.scalars import quote_value
+from edge.text_utils import closest_match
 
 T = TypeVar("T")
-Convert = Callable[[object], T]
+Converter = Callable[[object], T]
 
 ENTRIES_MAX = 256  # the longest list or table of `edge.model.Workload`
 
@@ -33,16 +33,16 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     file: str = ""
 
     @cached_property
-    def lines(self) -> Mapping[Path, int]:
+    def lines(self) -> Mapping[KeyPath, int]:
         """Return the line of each key."""
-        return positions.lines(self.text)
+        return line_numbers.find_key_lines(self.text)
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
     """The position of a value in a manifest: the source text and the key path."""
 
     source: Source
-    path: Path = ()
+    path: KeyPath = ()
 
     def at(self, *steps: str | int) -> "Place":
         """Return the position of a nested key or list item."""
@@ -58,23 +58,23 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
 
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this position."""
-        path, file = dotted(self.path), self.source.file
+        path, file = format_path(self.path), self.source.file
         return ManifestError(problem, path=path, file=file, line=self.line)
 
 
-def dotted(path: Path) -> str:
+def format_path(path: KeyPath) -> str:
     """Return a key path in dotted form: ``workload.web.ports[1]``."""
     text = ""
     for step in path:
         if isinstance(step, int):
             text += f"[{step}]"
         else:
-            key = step if _BARE_KEY.fullmatch(step) else shown(step)
+            key = step if _BARE_KEY.fullmatch(step) else quote_value(step)
             text += f".{key}" if text else key
     return text
 
 
-class Table(msgspec.Struct, frozen=True, kw_only=True):
+class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
     """A TOML table with its position, and methods to read and validate its keys."""
 
     content: Mapping[str, object]
@@ -87,44 +87,44 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
         """Return a `ManifestError` located at ``key`` of this table."""
         return self.place.at(key).error(problem)
 
-    def read(self, key: str, convert: Convert[T], default: T) -> T:
+    def read(self, key: str, convert: Converter[T], default: T) -> T:
         """Return the converted value of ``key``, or ``default`` if it is absent."""
         if key not in self.content:
             return default
-        return converted(self.content[key], convert, self.place.at(key))
+        return convert_at(self.content[key], convert, self.place.at(key))
 
-    def items(self, key: str, convert: Convert[T]) -> tuple[T, ...]:
+    def read_list(self, key: str, convert: Converter[T]) -> tuple[T, ...]:
         """Return the converted items of a list, () if absent; reject duplicates."""
         value = self.content.get(key, [])
         place = self.place.at(key)
         items: list[T] = []
-        for index, item in enumerate(list_of(value, place)):
-            converted_item = converted(item, convert, place.at(index))
+        for index, item in enumerate(expect_list(value, place)):
+            converted_item = convert_at(item, convert, place.at(index))
             if converted_item in items:
-                raise place.at(index).error(f"cannot list {shown(item)} twice")
+                raise place.at(index).error(f"cannot list {quote_value(item)} twice")
             items.append(converted_item)
         return tuple(items)
 
-    def pairs(
+    def read_entries(
         self, key: str, max_entries: int = ENTRIES_MAX
     ) -> Iterator[tuple[str, object, Place]]:
         """Yield key, value and position of each entry of a free-form table."""
         value = self.content.get(key, {})
         place = self.place.at(key)
-        entries = content_of(value, place)
+        entries = expect_table(value, place)
         _check_length(len(entries), max_entries, place)
         for name, item in entries.items():
             yield name, item, place.at(name)
 
-    def table(self, key: str, known: Mapping[str, str]) -> "Table":
+    def subtable(self, key: str, known: Mapping[str, str]) -> "TomlTable":
         """Return the nested table at ``key``, empty if it is absent."""
         value = self.content.get(key, {})
         place = self.place.at(key)
-        table = Table(content=content_of(value, place), place=place)
-        table.allow(known)
+        table = TomlTable(content=expect_table(value, place), place=place)
+        table.check_keys(known)
         return table
 
-    def allow(self, known: Mapping[str, str]) -> None:
+    def check_keys(self, known: Mapping[str, str]) -> None:
         """Raise `ManifestError` for a key that is not in ``known``.
 
         ``known`` maps each valid key to "". A key that maps to a hint is rejected with
@@ -135,10 +135,12 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
             if advice is None:
                 advice = _key_hint(key, [name for name in known if not known[name]])
             if advice:
-                raise self.error(key, f"cannot use the key {shown(key)}: {advice}")
+                raise self.error(
+                    key, f"cannot use the key {quote_value(key)}: {advice}"
+                )
 
 
-def converted(value: object, convert: Convert[T], place: Place) -> T:
+def convert_at(value: object, convert: Converter[T], place: Place) -> T:
     """Convert ``value``; on failure raise `ManifestError` located at ``place``."""
     try:
         return convert(value)
@@ -146,17 +148,19 @@ def converted(value: object, convert: Convert[T], place: Place) -> T:
         raise place.error(str(error)) from None
 
 
-def content_of(value: object, place: Place) -> dict[str, object]:
+def expect_table(value: object, place: Place) -> dict[str, object]:
     """Return ``value`` if it is a table, else raise `ManifestError`."""
     if not isinstance(value, dict):
-        raise place.error(f"cannot use {shown(value)}: write a table, {{ key = … }}")
+        raise place.error(
+            f"cannot use {quote_value(value)}: write a table, {{ key = … }}"
+        )
     return value
 
 
-def list_of(value: object, place: Place) -> list[object]:
+def expect_list(value: object, place: Place) -> list[object]:
     """Return ``value`` if it is a list of allowed length, else raise."""
     if not isinstance(value, list):
-        raise place.error(f"cannot use {shown(value)}: write a list, [ … ]")
+        raise place.error(f"cannot use {quote_value(value)}: write a list, [ … ]")
     _check_length(len(value), ENTRIES_MAX, place)
     return value
 
@@ -167,6 +171,6 @@ def _check_length(count: int, limit: int, place: Place) -> None:
 
 
 def _key_hint(key: str, known: list[str]) -> str:
-    if near := nearest(key, known):
+    if near := closest_match(key, known):
         return f"did you mean {near}?"
     return f"known here are {', '.join(known)}"

@@ -7,9 +7,9 @@ device. Sources: capabilities(7) up to Linux 6.12, setrlimit(2).
 import re
 
 from edge import model
-from edge.legible import nearest
 from edge.manifest import scalars
-from edge.manifest.scalars import shown, wrong
+from edge.manifest.scalars import invalid_value, quote_value
+from edge.text_utils import closest_match
 
 _CAPABILITIES = """
 AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN
@@ -34,49 +34,49 @@ UNLIMITED = -1
 ULIMIT_MAX = 2**53 - 1
 
 
-def capability(value: object) -> str:
+def parse_capability(value: object) -> str:
     """Return a capability in upper case without ``CAP_``."""
-    word = scalars.text(value).upper().removeprefix("CAP_")
+    word = scalars.parse_text(value).upper().removeprefix("CAP_")
     if word == "ALL":
-        raise wrong(value, "list each capability that the workload needs")
+        raise invalid_value(value, "list each capability that the workload needs")
     return _require(word, CAPABILITIES, value, "a Linux capability such as NET_ADMIN")
 
 
-def stop_signal(value: object) -> str:
+def parse_signal(value: object) -> str:
     """Return a signal's name in upper case with ``SIG``."""
-    word = "SIG" + scalars.text(value).upper().removeprefix("SIG")
+    word = "SIG" + scalars.parse_text(value).upper().removeprefix("SIG")
     return _require(word, SIGNALS, value, "a signal such as SIGTERM")
 
 
-def ulimit_name(value: object) -> str:
+def parse_ulimit_name(value: object) -> str:
     """Return a ulimit name, spelled as in Docker."""
-    word = scalars.text(value)
+    word = scalars.parse_text(value)
     return _require(word, ULIMITS, value, f"one of {', '.join(sorted(ULIMITS))}")
 
 
-def ulimit(value: object) -> int:
+def parse_ulimit(value: object) -> int:
     """Return a ulimit value; -1 means unlimited."""
-    return scalars.whole(UNLIMITED, ULIMIT_MAX)(value)
+    return scalars.int_parser(UNLIMITED, ULIMIT_MAX)(value)
 
 
-def sysctl(value: object) -> str:
+def parse_sysctl_name(value: object) -> str:
     """Return the name of a sysctl; only namespaced (per-container) ones are valid."""
-    text = scalars.text(value, scalars.SHORT_MAX)
+    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if not re.fullmatch(_SYSCTL, text):
         advice = "containers can set only net.…, fs.mqueue.…, kernel.shm…, msg…, sem"
-        raise wrong(text, f"{advice}; set other sysctls on the device")
+        raise invalid_value(text, f"{advice}; set other sysctls on the device")
     return text
 
 
-def setting(value: object) -> str:
+def parse_sysctl_value(value: object) -> str:
     """Return a sysctl value: one or more numbers or words, separated by spaces."""
-    text = str(value) if type(value) is int else scalars.text(value, 64)
+    text = str(value) if type(value) is int else scalars.parse_text(value, 64)
     if not re.fullmatch(r"(?a)[\w.-]+(?:[ \t][\w.-]+)*", text):
-        raise wrong(text, 'write a value such as 1 or "1024 65535"')
+        raise invalid_value(text, 'write a value such as 1 or "1024 65535"')
     return text
 
 
-def is_above(limit: int, other: int) -> bool:
+def ulimit_exceeds(limit: int, other: int) -> bool:
     """Return whether ``limit`` is higher than ``other``; -1 is the highest."""
     return other != UNLIMITED and (limit == UNLIMITED or limit > other)
 
@@ -84,6 +84,6 @@ def is_above(limit: int, other: int) -> bool:
 def _require(word: str, words: frozenset[str], value: object, kind: str) -> str:
     if word in words:
         return word
-    near = nearest(word, sorted(words))
-    hint = f"did you mean {shown(near)}?" if near else f"write {kind}"
-    raise wrong(value, hint)
+    near = closest_match(word, sorted(words))
+    hint = f"did you mean {quote_value(near)}?" if near else f"write {kind}"
+    raise invalid_value(value, hint)

@@ -7,26 +7,26 @@ folders, so system folders and nested folders or disks are rejected there.
 
 from collections.abc import Mapping
 
-from edge.manifest import parts
-from edge.manifest.fields import Place, Table, converted
+from edge.manifest import converters
+from edge.manifest.fields import Place, TomlTable, convert_at
 from edge.model import Tmpfs, Volume
 from edge.secret_files import SYSTEM_FOLDERS
 
-PODMANS = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
+PODMAN_MANAGED_FILES = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
 """Files that Podman generates for each container."""
-SHARED_MEMORY = "/dev/shm"  # noqa: S108 - a path inside a container
-VARIABLE = "$"
+SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
+VARIABLE_PREFIX = "$"
 """Marks a secret's target as an environment variable instead of a file."""
 KERNEL_FOLDERS = ("/proc", "/sys", "/dev")
 
 
-def volumes(table: Table) -> tuple[Volume, ...]:
+def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
     """Return a workload's volumes; reject duplicate and reserved mount points."""
     if "disk" in table:
-        from edge.manifest import guests  # noqa: PLC0415 - rarely needed
+        from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
-        return guests.disks(table)
-    mounts = table.items("volumes", parts.volume)
+        return virtual_machines.read_disks(table)
+    mounts = table.read_list("volumes", converters.parse_volume)
     targets = [volume.target for volume in mounts]
     for index, target in enumerate(targets):
         place = table.place.at("volumes", index)
@@ -37,14 +37,14 @@ def volumes(table: Table) -> tuple[Volume, ...]:
     return mounts
 
 
-def tmpfs(table: Table) -> tuple[Tmpfs, ...]:
+def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
     """Return a workload's tmpfs mounts; reject mount points that are in use."""
-    mounts = table.items("tmpfs", parts.tmpfs)
-    taken = [volume.target for volume in volumes(table)]
+    mounts = table.read_list("tmpfs", converters.parse_tmpfs)
+    taken = [volume.target for volume in read_volumes(table)]
     for index, mount in enumerate(mounts):
         place = table.place.at("tmpfs", index)
-        if mount.target == SHARED_MEMORY:
-            raise place.error(f"cannot mount over {SHARED_MEMORY}: write `shm_size`")
+        if mount.target == SHM_PATH:
+            raise place.error(f"cannot mount over {SHM_PATH}: write `shm_size`")
         if _is_kernel_path(mount.target):
             problem = f"cannot mount over {mount.target}: reserved by the kernel"
             raise place.error(problem)
@@ -54,19 +54,19 @@ def tmpfs(table: Table) -> tuple[Tmpfs, ...]:
     return mounts
 
 
-def secrets(table: Table) -> dict[str, str]:
+def read_secrets(table: TomlTable) -> dict[str, str]:
     """Return each secret's file or variable: ``{"token": "/run/secrets/token"}``."""
     by_name: dict[str, str] = {}
-    targets = [volume.target for volume in volumes(table)]
-    targets += [folder.target for folder in tmpfs(table)]
-    for name, value, place in table.pairs("secrets"):
-        converted(name, parts.name, place)
-        if isinstance(value, str) and value.startswith(VARIABLE):
-            by_name[name] = converted(value, parts.secret_variable, place)
+    targets = [volume.target for volume in read_volumes(table)]
+    targets += [folder.target for folder in read_tmpfs(table)]
+    for name, value, place in table.read_entries("secrets"):
+        convert_at(name, converters.parse_name, place)
+        if isinstance(value, str) and value.startswith(VARIABLE_PREFIX):
+            by_name[name] = convert_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
                 raise place.error(f"cannot keep two secrets in {value}")
             continue
-        file = converted(value, parts.path, place)
+        file = convert_at(value, converters.parse_path, place)
         if "disk" in table:
             _check_folder(file, place)
             _check_neighbours(file, _file_targets(by_name), targets, place)
@@ -75,20 +75,20 @@ def secrets(table: Table) -> dict[str, str]:
     return by_name
 
 
-def secret_folders(table: Table) -> set[str]:
+def secret_folders(table: TomlTable) -> set[str]:
     """Return the folders that secret mounts replace; empty except for a VM."""
-    files = _file_targets(secrets(table)) if "disk" in table else ()
+    files = _file_targets(read_secrets(table)) if "disk" in table else ()
     return {_folder(each) for each in files}
 
 
 def _file_targets(targets: Mapping[str, str]) -> list[str]:
-    return [each for each in targets.values() if not each.startswith(VARIABLE)]
+    return [each for each in targets.values() if not each.startswith(VARIABLE_PREFIX)]
 
 
 def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:
     """Raise if the container or another mount needs the secret file's path."""
     problem = f"cannot keep a secret in {file}"
-    if is_systems(file) or file in PODMANS:
+    if is_system_path(file) or file in PODMAN_MANAGED_FILES:
         advice = "write a path such as /run/secrets/token"
         raise place.error(f"{problem}: it is a system path; {advice}")
     if file in files:
@@ -132,7 +132,7 @@ def _is_inside(path: str, folder: str) -> bool:
     return path.startswith(f"{folder}/")
 
 
-def is_systems(path: str) -> bool:
+def is_system_path(path: str) -> bool:
     """Return whether mounting over ``path`` would break a container."""
     return path in SYSTEM_FOLDERS or _is_kernel_path(path)
 

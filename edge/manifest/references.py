@@ -11,7 +11,7 @@ import re
 import msgspec
 
 from edge.manifest import scalars
-from edge.manifest.scalars import wrong
+from edge.manifest.scalars import invalid_value
 
 LATEST = "latest"
 
@@ -41,13 +41,13 @@ class Reference(msgspec.Struct, frozen=True, kw_only=True):
 
 def reference(value: object) -> Reference:
     """Parse an image reference; raise ValueError if it is invalid."""
-    text = scalars.text(value, scalars.SHORT_MAX)
+    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     first = text.partition("/")[0]
     match = _REFERENCE.fullmatch(text)
     if "/" not in text or not (match is None or _is_registry(first)):
-        raise wrong(text, f"the registry is missing; {_docker_hub_hint(text)}")
+        raise invalid_value(text, f"the registry is missing; {_docker_hub_hint(text)}")
     if match is None:
-        raise wrong(text, _ADVICE)
+        raise invalid_value(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""
     return Reference(
         registry=match["registry"],

@@ -12,10 +12,10 @@ from typing import get_args
 
 import msgspec
 
-from edge.manifest import parts, scalars
+from edge.manifest import converters, scalars
 from edge.manifest.drafts import RolloutDraft, WaveDraft
-from edge.manifest.fields import Table
-from edge.manifest.scalars import wrong
+from edge.manifest.fields import TomlTable
+from edge.manifest.scalars import invalid_value
 from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
 from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
@@ -23,10 +23,10 @@ from edge.rollout.strategies import Strategy, StrategyName
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
 COUNT_MAX = 10_000
-HEALTHY_FOR = (0.0, 86_400.0)
-PROGRESS_DEADLINE = (1.0, 7 * 86_400.0)
-LASTS = (windows.LASTS_MIN, windows.LASTS_MAX)
-KEYS = {
+HEALTHY_FOR_RANGE = (0.0, 86_400.0)
+PROGRESS_DEADLINE_RANGE = (1.0, 7 * 86_400.0)
+LASTS_RANGE = (windows.LASTS_MIN, windows.LASTS_MAX)
+ROLLOUT_KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Rollout)},
     "auto_promote": "waves advance automatically; on_failure sets what stops them",
     "batch_size": "write max_unavailable",
@@ -36,7 +36,7 @@ KEYS = {
     "min_healthy_time": "write healthy_for",
     "parallelism": "write max_unavailable",
 }
-OWN_ZONES = frozenset({"localtime", "posixrules"})
+MACHINE_LOCAL_ZONES = frozenset({"localtime", "posixrules"})
 """Entries of the time zone database that differ from machine to machine."""
 WINDOW_KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Window)},
@@ -47,13 +47,13 @@ WINDOW_KEYS = {
     "timezone": "write zone",
 }
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
-ON_FAILURES: tuple[OnFailure, ...] = ("rollback", "pause")
-ORDERS: tuple[Order, ...] = ("auto", "start-first", "stop-first")
-KEEP_FOR = (0.0, 7 * 86_400.0)
-KEPT_FOR = 600.0
+ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
+ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
+KEEP_FOR_RANGE = (0.0, 7 * 86_400.0)
+DEFAULT_KEEP_FOR = 600.0
 """Seconds for which the old (blue) replicas are kept by default."""
 
-DEFAULT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
+DEFAULT_ROLLOUT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
 
 _COUNT = re.compile(r"\d{1,5}", re.ASCII)
 _SHARE = re.compile(r"(\d{1,3})(?:\.(\d{1,2}))?%", re.ASCII)
@@ -61,28 +61,34 @@ _WAVE_ADVICE = 'write a count "1", a share "10%" or a label "site=lab"'
 _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 
 
-def draft(root: Table, workloads: Sequence[Workload]) -> RolloutDraft | None:
+def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft | None:
     """Return the ``[rollout]`` table, None if absent; raise `ManifestError`."""
     if "rollout" not in root:
         return None
-    table = root.table("rollout", KEYS)
-    name = table.read("strategy", scalars.choice(STRATEGIES), DEFAULT.strategy)
-    strategy = strategies.of(name)
+    table = root.subtable("rollout", ROLLOUT_KEYS)
+    name = table.read(
+        "strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy
+    )
+    strategy = strategies.get_strategy(name)
     template = Rollout(
         strategy=name,
-        waves=DEFAULT.waves,
+        waves=DEFAULT_ROLLOUT.waves,
         max_unavailable=_limit(table, strategy),
         group_by="site" if table.read("group_by", _SITE, "") else "",
         healthy_for=table.read(
-            "healthy_for", scalars.duration(*HEALTHY_FOR), DEFAULT.healthy_for
+            "healthy_for",
+            scalars.duration_parser(*HEALTHY_FOR_RANGE),
+            DEFAULT_ROLLOUT.healthy_for,
         ),
         progress_deadline=table.read(
             "progress_deadline",
-            scalars.duration(*PROGRESS_DEADLINE),
-            DEFAULT.progress_deadline,
+            scalars.duration_parser(*PROGRESS_DEADLINE_RANGE),
+            DEFAULT_ROLLOUT.progress_deadline,
         ),
-        on_failure=table.read("on_failure", scalars.choice(ON_FAILURES), "rollback"),
-        order=table.read("order", scalars.choice(ORDERS), "auto"),
+        on_failure=table.read(
+            "on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"
+        ),
+        order=table.read("order", scalars.choice_parser(ORDER_CHOICES), "auto"),
         window=_window(table),
         keep_for=_keep_for(table, strategy),
     )
@@ -93,21 +99,25 @@ def draft(root: Table, workloads: Sequence[Workload]) -> RolloutDraft | None:
     )
 
 
-_SITE = scalars.choice(("site",))
+_SITE = scalars.choice_parser(("site",))
 
 
-def _keep_for(table: Table, strategy: Strategy) -> float:
+def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
-        return table.read("keep_for", scalars.duration(*KEEP_FOR), KEPT_FOR)
+        return table.read(
+            "keep_for", scalars.duration_parser(*KEEP_FOR_RANGE), DEFAULT_KEEP_FOR
+        )
     if "keep_for" in table:
         problem = "cannot keep old replicas: only a blue-green rollout does that"
         raise table.error("keep_for", f"{problem}; remove it")
-    return DEFAULT.keep_for
+    return DEFAULT_ROLLOUT.keep_for
 
 
-def _limit(table: Table, strategy: Strategy) -> Limit:
+def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
-        return table.read("max_unavailable", limit, DEFAULT.max_unavailable)
+        return table.read(
+            "max_unavailable", parse_limit, DEFAULT_ROLLOUT.max_unavailable
+        )
     subject = "an all-at-once rollout"
     if strategy.has_two_sets:
         subject = "a blue-green rollout, whose old replicas serve until promotion"
@@ -118,19 +128,19 @@ def _limit(table: Table, strategy: Strategy) -> Limit:
     return Limit(share=WHOLE)
 
 
-def limit(value: object) -> Limit:
+def parse_limit(value: object) -> Limit:
     """Parse ``max_unavailable``: a replica count, or a share such as ``"25%"``."""
     if isinstance(value, str) and _SHARE.fullmatch(value):
         return Limit(share=_share(value))
     if isinstance(value, str):
-        raise wrong(value, _LIMIT_ADVICE)
-    return Limit(count=scalars.whole(0, COUNT_MAX)(value))
+        raise invalid_value(value, _LIMIT_ADVICE)
+    return Limit(count=scalars.int_parser(0, COUNT_MAX)(value))
 
 
-def _waves(table: Table, strategy: Strategy) -> tuple[WaveDraft, ...]:
+def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
     if "waves" not in table:
-        return tuple(wave(each) for each in strategy.waves)
-    waves = table.items("waves", wave)
+        return tuple(parse_wave(each) for each in strategy.waves)
+    waves = table.read_list("waves", parse_wave)
     if len(waves) > WAVES_MAX:
         raise table.error("waves", f"cannot have {len(waves)} waves: at most 32")
     if not waves or not waves[-1].is_whole:
@@ -156,18 +166,18 @@ def _waves_unsupported(strategy: Strategy) -> str:
     return f'{problem}, or write strategy = "rolling"'
 
 
-def wave(value: object) -> WaveDraft:
+def parse_wave(value: object) -> WaveDraft:
     """Parse one wave; a bare number is a device count."""
     if isinstance(value, int) and not isinstance(value, bool):
-        return WaveDraft(count=scalars.whole(1, COUNT_MAX)(value))
-    text = scalars.text(value, scalars.SHORT_MAX)
+        return WaveDraft(count=scalars.int_parser(1, COUNT_MAX)(value))
+    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if _COUNT.fullmatch(text) and int(text):
-        return WaveDraft(count=scalars.whole(1, COUNT_MAX)(int(text)))
+        return WaveDraft(count=scalars.int_parser(1, COUNT_MAX)(int(text)))
     if _SHARE.fullmatch(text):
         return WaveDraft(share=_share(text))
     if "=" not in text:
-        raise wrong(text, _WAVE_ADVICE)
-    return WaveDraft(label=parts.label(text))
+        raise invalid_value(text, _WAVE_ADVICE)
+    return WaveDraft(label=converters.parse_label(text))
 
 
 def _share(text: str) -> int:
@@ -175,11 +185,11 @@ def _share(text: str) -> int:
     assert match is not None  # noqa: S101 - checked by the callers
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise wrong(text, "a share must be from 0.01% to 100%")
+        raise invalid_value(text, "a share must be from 0.01% to 100%")
     return share
 
 
-def _check_waves_grow(table: Table, waves: tuple[WaveDraft, ...]) -> None:
+def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
     """Raise for a wave that is not larger than an earlier one."""
     count = share = 0
     for index, step in enumerate(waves):
@@ -193,19 +203,21 @@ def _check_waves_grow(table: Table, waves: tuple[WaveDraft, ...]) -> None:
         count, share = step.count or count, step.share or share
 
 
-def _window(table: Table) -> Window | None:
+def _window(table: TomlTable) -> Window | None:
     if "window" not in table:
         return None
-    inner = table.table("window", WINDOW_KEYS)
+    inner = table.subtable("window", WINDOW_KEYS)
     for key, example in (("opens", '"0 2 * * *"'), ("lasts", '"2h"')):
         if key not in inner:
             problem = f"cannot use a window without `{key}`"
             raise inner.place.error(f"{problem}: write {key} = {example}")
     window = Window(
         opens=inner.read("opens", _opens, ""),
-        lasts=inner.read("lasts", scalars.duration(*LASTS), 0.0),
-        zone=inner.read("zone", zone, "UTC"),
-        spread=inner.read("spread", scalars.duration(0.0, windows.LASTS_MAX), 0.0),
+        lasts=inner.read("lasts", scalars.duration_parser(*LASTS_RANGE), 0.0),
+        zone=inner.read("zone", parse_time_zone, "UTC"),
+        spread=inner.read(
+            "spread", scalars.duration_parser(0.0, windows.LASTS_MAX), 0.0
+        ),
     )
     if reason := windows.problem(window):
         raise inner.error("spread", f"cannot use this window: {reason}")
@@ -214,24 +226,28 @@ def _window(table: Table) -> Window | None:
 
 def _opens(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
-    text = " ".join(scalars.text(value, scalars.SHORT_MAX).split())
+    text = " ".join(scalars.parse_text(value, scalars.SHORT_TEXT_MAX).split())
     if crontab.read(text).is_never:
-        raise wrong(text, "the window never opens, no year has such a day")
+        raise invalid_value(text, "the window never opens, no year has such a day")
     return text
 
 
-def zone(value: object) -> str:
+def parse_time_zone(value: object) -> str:
     """Return the name of a time zone that this machine knows."""
-    text = scalars.text(value, scalars.SHORT_MAX)
-    if text.rpartition("/")[2] in OWN_ZONES:
+    text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
+    if text.rpartition("/")[2] in MACHINE_LOCAL_ZONES:
         problem = "it differs from device to device"
-        raise wrong(text, f'{problem}, write a time zone such as "Europe/Berlin"')
+        raise invalid_value(
+            text, f'{problem}, write a time zone such as "Europe/Berlin"'
+        )
     if not windows.is_zone(text):
-        raise wrong(text, 'no such time zone, write one such as "Europe/Berlin"')
+        raise invalid_value(
+            text, 'no such time zone, write one such as "Europe/Berlin"'
+        )
     return text
 
 
-def _check_consistency(table: Table, template: Rollout) -> None:
+def _check_consistency(table: TomlTable, template: Rollout) -> None:
     if template.healthy_for >= template.progress_deadline:
         key = "healthy_for" if "healthy_for" in table else "progress_deadline"
         problem = f"cannot be healthy for {template.healthy_for:g} s within"
@@ -244,11 +260,11 @@ def _check_consistency(table: Table, template: Rollout) -> None:
 
 
 def _check_side_by_side(
-    table: Table, template: Rollout, workloads: Iterable[Workload]
+    table: TomlTable, template: Rollout, workloads: Iterable[Workload]
 ) -> None:
     """Raise if old and new replicas must run side by side but would conflict."""
     for workload in workloads:
-        if workload.reload and strategies.of(template.strategy).has_two_sets:
+        if workload.reload and strategies.get_strategy(template.strategy).has_two_sets:
             problem = f"cannot reload files of {workload.name} with blue-green: the old"
             advice = 'replicas would get them too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
@@ -257,7 +273,7 @@ def _check_side_by_side(
             why = f"both would use disk {workload.volumes[0].source}"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         why = order.clash(workload, template)
-        if why and strategies.of(template.strategy).has_two_sets:
+        if why and strategies.get_strategy(template.strategy).has_two_sets:
             raise table.error(*_blue_green_error(workload, template, why))
         if why and template.order == "start-first":
             problem = (

@@ -11,14 +11,14 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import TypeVar
 
-from edge.legible import nearest
+from edge.text_utils import closest_match
 
 L = TypeVar("L", bound=str)
 
-SHOWN_MAX = 60  # keeps an error message on one line
-SHORT_MAX = 256  # `edge.names.Short`
+MAX_QUOTED_CHARS = 60  # keeps an error message on one line
+SHORT_TEXT_MAX = 256  # `edge.names.Short`
 TEXT_MAX = 4096  # `edge.names.Text`
-WHOLE_MAX = 2**53 - 1  # the largest integer that every JSON parser can hold
+MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
@@ -34,11 +34,11 @@ _BYTES = {
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 
 
-def shown(value: object) -> str:
+def quote_value(value: object) -> str:
     """Format a value for an error message: shortened, and in TOML syntax."""
     if isinstance(value, int) and not isinstance(value, bool):
         # str() of an int of more than 4,300 digits raises.
-        return str(value) if abs(value) <= WHOLE_MAX else "a number this large"
+        return str(value) if abs(value) <= MAX_SAFE_INT else "a number this large"
     if isinstance(value, dict):
         return "a table"
     if isinstance(value, list):
@@ -49,46 +49,46 @@ def shown(value: object) -> str:
         import json  # noqa: PLC0415 - only errors show values
 
         text = json.dumps(value, ensure_ascii=not is_plain)
-        return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}…"
+        return text if len(text) <= MAX_QUOTED_CHARS else f"{text[:MAX_QUOTED_CHARS]}…"
     return "a date or time"
 
 
-def wrong(value: object, advice: str) -> ValueError:
+def invalid_value(value: object, advice: str) -> ValueError:
     """Return the error for an invalid value, with advice on how to fix it."""
-    return ValueError(f"cannot use {shown(value)}: {advice}")
+    return ValueError(f"cannot use {quote_value(value)}: {advice}")
 
 
-def text(value: object, max_length: int = TEXT_MAX) -> str:
+def parse_text(value: object, max_length: int = TEXT_MAX) -> str:
     """Return a string that is short enough and has no NUL, which would truncate it."""
     if not isinstance(value, str):
-        raise wrong(value, "write a string in quotes")
+        raise invalid_value(value, "write a string in quotes")
     if len(value) > max_length:
-        raise wrong(value, f"the limit is {max_length} characters")
+        raise invalid_value(value, f"the limit is {max_length} characters")
     if "\0" in value:
-        raise wrong(value, "a NUL character cannot be passed to a program")
+        raise invalid_value(value, "a NUL character cannot be passed to a program")
     return value
 
 
-def flag(value: object) -> bool:
+def parse_bool(value: object) -> bool:
     if not isinstance(value, bool):
-        raise wrong(value, "write true or false, without quotes")
+        raise invalid_value(value, "write true or false, without quotes")
     return value
 
 
-def whole(low: int, high: int) -> Callable[[object], int]:
+def int_parser(low: int, high: int) -> Callable[[object], int]:
     """Return a converter for integers from ``low`` to ``high``."""
 
     def convert(value: object) -> int:
         if not isinstance(value, int) or isinstance(value, bool):
-            raise wrong(value, f"write a whole number from {low} to {high}")
+            raise invalid_value(value, f"write a whole number from {low} to {high}")
         if not low <= value <= high:
-            raise wrong(value, f"must be from {low} to {high}")
+            raise invalid_value(value, f"must be from {low} to {high}")
         return value
 
     return convert
 
 
-def number(low: float, high: float) -> Callable[[object], float]:
+def number_parser(low: float, high: float) -> Callable[[object], float]:
     """Return a converter for numbers from ``low`` to ``high``."""
 
     def convert(value: object) -> float:
@@ -97,28 +97,32 @@ def number(low: float, high: float) -> Callable[[object], float]:
     return convert
 
 
-def choice(options: Sequence[L]) -> Callable[[object], L]:
+def choice_parser(options: Sequence[L]) -> Callable[[object], L]:
     """Return a converter that accepts one of ``options``."""
 
     def convert(value: object) -> L:
-        word = text(value)
+        word = parse_text(value)
         for option in options:
             if option == word:
                 return option
-        near = nearest(word, options)
-        hint = f"did you mean {shown(near)}?" if near else ""
-        raise wrong(value, hint or f"write one of {', '.join(map(shown, options))}")
+        near = closest_match(word, options)
+        hint = f"did you mean {quote_value(near)}?" if near else ""
+        raise invalid_value(
+            value, hint or f"write one of {', '.join(map(quote_value, options))}"
+        )
 
     return convert
 
 
-def size(low: int) -> Callable[[object], int]:
+def size_parser(low: int) -> Callable[[object], int]:
     """Return a converter for sizes in bytes: ``"32MiB"``, or a bare integer."""
 
     def convert(value: object) -> int:
         count = _size(value)
-        if not low <= count <= WHOLE_MAX:
-            raise wrong(value, f"must be at least {low} bytes; is a unit missing?")
+        if not low <= count <= MAX_SAFE_INT:
+            raise invalid_value(
+                value, f"must be at least {low} bytes; is a unit missing?"
+            )
         return count
 
     return convert
@@ -129,11 +133,13 @@ def _size(value: object) -> int:
         return value
     match = _SIZE.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise wrong(value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)')
+        raise invalid_value(
+            value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)'
+        )
     return int(Decimal(match[1]) * _BYTES[match[2]])
 
 
-def duration(low: float, high: float) -> Callable[[object], float]:
+def duration_parser(low: float, high: float) -> Callable[[object], float]:
     """Return a converter for durations in seconds: ``"500ms"``, or a bare number."""
 
     def convert(value: object) -> float:
@@ -148,17 +154,17 @@ def _duration(value: object) -> float:
         return _number(value, advice)
     match = _DURATION.fullmatch(value)
     if match is None:
-        raise wrong(value, advice)
+        raise invalid_value(value, advice)
     return float(Decimal(match[1]) * _MILLISECONDS[match[2]] / 1000)
 
 
 def _number(value: object, advice: str) -> float:
     if not isinstance(value, (int, float)) or isinstance(value, bool):
-        raise wrong(value, advice)
-    if isinstance(value, int) and abs(value) > WHOLE_MAX:
-        raise wrong(value, advice)  # float() of it may overflow
+        raise invalid_value(value, advice)
+    if isinstance(value, int) and abs(value) > MAX_SAFE_INT:
+        raise invalid_value(value, advice)  # float() of it may overflow
     if not math.isfinite(value):
-        raise wrong(value, advice)
+        raise invalid_value(value, advice)
     return float(value)
 
 
@@ -166,5 +172,5 @@ def _check_range(
     value: float, low: float, high: float, given: object, unit: str = ""
 ) -> float:
     if not low <= value <= high:
-        raise wrong(given, f"must be from {low:g} to {high:g}{unit}")
+        raise invalid_value(given, f"must be from {low:g} to {high:g}{unit}")
     return value

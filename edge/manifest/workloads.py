@@ -9,33 +9,46 @@ import re
 
 import msgspec
 
-from edge import machines
-from edge.manifest import kernel, mounts, parts, references, scalars, sections, texts
-from edge.manifest.drafts import UNRESOLVED, Draft
-from edge.manifest.fields import Place, Table, converted
-from edge.manifest.scalars import shown
+from edge import virtual_machines
+from edge.manifest import (
+    config_files,
+    converters,
+    kernel,
+    mounts,
+    references,
+    scalars,
+    sections,
+)
+from edge.manifest.drafts import UNRESOLVED_IMAGE, Draft
+from edge.manifest.fields import Place, TomlTable, convert_at
+from edge.manifest.scalars import quote_value
 from edge.model import Failover, Network, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import FACT_PREFIX
 from edge.placement import ports, slot_kinds
 
 REPLICAS_MAX = 10_000
-RANGE = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
-CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
-TAKERS_MAX = 100
+AUTOSCALE_KEYS = {
+    "min": "",
+    "max": "",
+    "cpu": "",
+    "memory": "autoscaling uses only `cpu`",
+}
+DEFAULT_CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
+STANDBYS_MAX = 100
 SHM_MIN = 1024 * 1024  # bytes; less means a missing unit
-STOP_AFTER = (0.0, 3600.0)
-LEASE = (3.0, 3600.0)
+STOP_AFTER_RANGE = (0.0, 3600.0)
+LEASE_RANGE = (3.0, 3600.0)
 """Below 3 s one late packet loses the lease, as the guard expires it a bit early."""
-FAILOVERS: tuple[Failover, ...] = ("available", "strict", "none")
-REJOINS: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
-NETWORKS: tuple[Network, ...] = ("bridge", "host", "none")
-GIVEN = frozenset(
+FAILOVER_CHOICES: tuple[Failover, ...] = ("available", "strict", "none")
+REJOIN_CHOICES: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
+NETWORK_CHOICES: tuple[Network, ...] = ("bridge", "host", "none")
+RESERVED_ENV = frozenset(
     {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "EDGE_SLOT"}
 )
 """Environment variables that the device sets in every container."""
-GIVEN_TO_RUNS = GIVEN | {"EDGE_ATTEMPT", "EDGE_RUN"}
+RESERVED_JOB_ENV = RESERVED_ENV | {"EDGE_ATTEMPT", "EDGE_RUN"}
 # A valid key maps to "". A key known from other tools maps to a hint.
-KEYS = {
+WORKLOAD_KEYS = {
     **{field.name: "" for field in msgspec.structs.fields(Workload)},
     "qemu": "",
     "name": "the workload's name is in its header, [workload.NAME]",
@@ -72,56 +85,56 @@ KEYS = {
 }
 
 
-DEFAULT = Workload(name="default", image=UNRESOLVED)
+DEFAULT_WORKLOAD = Workload(name="default", image=UNRESOLVED_IMAGE)
 
 
-def draft(name: str, table: Table, deployment: str) -> Draft:
+def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
     """Parse the table of workload ``name``; raise `ManifestError` if it is invalid."""
-    table.allow(KEYS)
+    table.check_keys(WORKLOAD_KEYS)
     image, disk = _images(table)
     template = Workload(
         name=name,
-        image=UNRESOLVED,
+        image=UNRESOLVED_IMAGE,
         replicas=_replicas(table),
         scale=_scale(table),
-        every=table.read("every", parts.every, ""),
+        every=table.read("every", converters.parse_every, ""),
         failover=_failover(table),
         rejoin=_rejoin(table),
         lease=_lease(table),
         require=_require(table),
         prefer=_labels(table, "prefer"),
-        sites=table.items("sites", parts.name),
-        command=sections.command(table, "command"),
-        entrypoint=sections.command(table, "entrypoint"),
+        sites=table.read_list("sites", converters.parse_name),
+        command=sections.read_command(table, "command"),
+        entrypoint=sections.read_command(table, "entrypoint"),
         env=(env := _environment(table)),
-        values=texts.labels(env, table.place.at("env")),
-        reload=texts.reload(table),
-        user=table.read("user", parts.user, ""),
-        working_folder=table.read("working_folder", parts.path, ""),
-        network=table.read("network", scalars.choice(NETWORKS), "bridge"),
+        values=config_files.placeholder_labels(env, table.place.at("env")),
+        reload=config_files.read_reload_signal(table),
+        user=table.read("user", converters.parse_user, ""),
+        working_folder=table.read("working_folder", converters.parse_path, ""),
+        network=table.read("network", scalars.choice_parser(NETWORK_CHOICES), "bridge"),
         ports=_ports(table),
-        volumes=mounts.volumes(table),
-        devices=table.items("devices", parts.device),
-        secrets=mounts.secrets(table),
-        resources=sections.resources(table),
-        security=sections.security(table),
-        health=sections.health(table),
-        run=sections.run(table),
-        needs=sections.needs(table, name),
-        hours=sections.hours(table),
-        init=table.read("init", scalars.flag, default=True),
-        stop_signal=table.read("stop_signal", kernel.stop_signal, ""),
+        volumes=mounts.read_volumes(table),
+        devices=table.read_list("devices", converters.parse_device),
+        secrets=mounts.read_secrets(table),
+        resources=sections.read_resources(table),
+        security=sections.read_security(table),
+        health=sections.read_health(table),
+        run=sections.read_run(table),
+        needs=sections.read_needs(table, name),
+        hours=sections.read_hours(table),
+        init=table.read("init", scalars.parse_bool, default=True),
+        stop_signal=table.read("stop_signal", kernel.parse_signal, ""),
         stop_after=_stop_after(table),
-        takers=table.read("takers", scalars.whole(0, TAKERS_MAX), 2),
-        tmpfs=mounts.tmpfs(table),
-        shm_size=table.read("shm_size", scalars.size(SHM_MIN), 0),
+        takers=table.read("takers", scalars.int_parser(0, STANDBYS_MAX), 2),
+        tmpfs=mounts.read_tmpfs(table),
+        shm_size=table.read("shm_size", scalars.size_parser(SHM_MIN), 0),
         ulimits=_ulimits(table),
         sysctls=_sysctls(table),
-        groups=table.items("groups", parts.group),
-        hostname=table.read("hostname", parts.hostname, ""),
-        hosts=sections.hosts(table),
-        log=sections.log(table),
-        telemetry=table.read("telemetry", scalars.flag, default=False),
+        groups=table.read_list("groups", converters.parse_group),
+        hostname=table.read("hostname", converters.parse_hostname, ""),
+        hosts=sections.read_hosts(table),
+        log=sections.read_log(table),
+        telemetry=table.read("telemetry", scalars.parse_bool, default=False),
     )
     template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
     _check_secret_selectors(table, template)
@@ -129,27 +142,28 @@ def draft(name: str, table: Table, deployment: str) -> Draft:
     return _make_draft(table, template, image, disk)
 
 
-def _make_draft(table: Table, template: Workload, image: str, disk: str) -> Draft:
+def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> Draft:
     """Wrap a validated workload with its image names, files and line numbers."""
     return Draft(
         image=image,
         disk=disk,
         template=_round_trip(table, template),
-        files=texts.files(table),
+        files=config_files.read_files(table),
         line=table.place.at("qemu" if disk else "image").line,
         has_default_failover="failover" not in table,
         disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
-        is_exposed=sections.EXPOSED in table.items("serves", lambda each: each),
+        is_exposed=sections.SERVES_EXPOSED
+        in table.read_list("serves", lambda each: each),
     )
 
 
-def _images(table: Table) -> tuple[str, str]:
+def _images(table: TomlTable) -> tuple[str, str]:
     """Return the image name, and the disk image name or ""."""
     if "disk" in table:
-        from edge.manifest import guests  # noqa: PLC0415 - rarely needed
+        from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
-        return guests.images(table)
+        return virtual_machines.images(table)
     if "qemu" in table:
         problem = "cannot use `qemu` without `disk`: it is only for virtual machines"
         raise table.error("qemu", f'{problem}; remove it, or write disk = "…"')
@@ -159,201 +173,229 @@ def _images(table: Table) -> tuple[str, str]:
     return str(table.content["image"]), ""
 
 
-def _stop_after(table: Table) -> float:
-    default = machines.STOP_AFTER if "disk" in table else DEFAULT.stop_after
-    return table.read("stop_after", scalars.duration(*STOP_AFTER), default)
+def _stop_after(table: TomlTable) -> float:
+    default = (
+        virtual_machines.STOP_TIMEOUT
+        if "disk" in table
+        else DEFAULT_WORKLOAD.stop_after
+    )
+    return table.read("stop_after", scalars.duration_parser(*STOP_AFTER_RANGE), default)
 
 
-def _with_boot_disk(table: Table, template: Workload) -> Workload:
+def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
     """Validate the workload as a virtual machine and mark it, if it has ``disk``."""
     if "disk" not in table:
         return template
-    from edge.manifest import guests  # noqa: PLC0415 - rarely needed
+    from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
-    guests.check(table, template)
-    return msgspec.structs.replace(template, disk=UNRESOLVED)
+    virtual_machines.check_guest(table, template)
+    return msgspec.structs.replace(template, disk=UNRESOLVED_IMAGE)
 
 
-def _with_service_fields(table: Table, template: Workload, deployment: str) -> Workload:
+def _with_service_fields(
+    table: TomlTable, template: Workload, deployment: str
+) -> Workload:
     """Add the service discovery and network policy fields to a workload."""
     return msgspec.structs.replace(
         template,
-        serves=sections.serves(table, template.name),
-        aliases=sections.aliases(table, template.name),
-        calls=sections.calls(table, deployment),
-        accepts=sections.accepts(table, deployment),
-        publish=sections.publish(table),
-        reach=sections.reach(table),
+        serves=sections.read_serves(table, template.name),
+        aliases=sections.read_aliases(table, template.name),
+        calls=sections.read_calls(table, deployment),
+        accepts=sections.read_accepts(table, deployment),
+        publish=sections.read_publish(table),
+        reach=sections.read_reach(table),
     )
 
 
-def _replicas(table: Table) -> int:
+def _replicas(table: TomlTable) -> int:
     if "every" not in table and isinstance(table.content.get("replicas"), dict):
-        parse_min = scalars.whole(1, REPLICAS_MAX)
-        return table.table("replicas", RANGE).read("min", parse_min, 1)
+        parse_min = scalars.int_parser(1, REPLICAS_MAX)
+        return table.subtable("replicas", AUTOSCALE_KEYS).read("min", parse_min, 1)
     if "every" not in table:
-        return table.read("replicas", scalars.whole(0, REPLICAS_MAX), 1)
+        return table.read("replicas", scalars.int_parser(0, REPLICAS_MAX), 1)
     if "replicas" in table:
         problem = "cannot have both `every` and `replicas`: choose one replica per"
         raise table.error("every", f"{problem} device or site, or a total number")
     return 0
 
 
-def _scale(table: Table) -> Scale | None:
+def _scale(table: TomlTable) -> Scale | None:
     """Return the autoscaling settings, None for a fixed number of replicas."""
     if not isinstance(table.content.get("replicas"), dict):
         return None
-    inner, minimum = table.table("replicas", RANGE), _replicas(table)
+    inner, minimum = table.subtable("replicas", AUTOSCALE_KEYS), _replicas(table)
     if "max" not in inner:
         raise inner.place.error("cannot autoscale without a maximum: write max = 4")
-    maximum = inner.read("max", scalars.whole(1, REPLICAS_MAX), minimum)
+    maximum = inner.read("max", scalars.int_parser(1, REPLICAS_MAX), minimum)
     if minimum > maximum:
         raise inner.error("min", f"cannot be above `max`: write {maximum} or less")
     for is_refused, why in (
         ("run" in table, "for a job: write a number"),
         (_failover(table) == "strict", 'with failover = "strict": write a number'),
         (
-            not sections.resources(table).cpus,
+            not sections.read_resources(table).cpus,
             "without a CPU limit: write resources = { cpus = 0.5 }",
         ),
     ):
         if is_refused:
             raise inner.place.error(f"cannot autoscale {why}")
-    return Scale(max=maximum, cpu=inner.read("cpu", _percent, CPU_TARGET))
+    return Scale(max=maximum, cpu=inner.read("cpu", _percent, DEFAULT_CPU_TARGET))
 
 
 def _percent(value: object) -> int:
     match = re.fullmatch(r"([1-9][0-9]?) ?%", str(value))
     if match is None:
-        raise scalars.wrong(value, 'write a percentage from "1%" to "99%"')
+        raise scalars.invalid_value(value, 'write a percentage from "1%" to "99%"')
     return int(match[1])
 
 
-def _failover(table: Table) -> Failover:
-    if table.read("every", parts.every, "") in {"", slot_kinds.SITE}:
-        return table.read("failover", scalars.choice(FAILOVERS), "available")
-    if table.read("failover", scalars.choice(FAILOVERS), "none") != "none":
+def _failover(table: TomlTable) -> Failover:
+    if table.read("every", converters.parse_every, "") in {"", slot_kinds.EVERY_SITE}:
+        return table.read(
+            "failover", scalars.choice_parser(FAILOVER_CHOICES), "available"
+        )
+    if (
+        table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none")
+        != "none"
+    ):
         problem = "cannot fail over a workload that runs on `every` matching device"
         raise table.error("failover", f'{problem}: write failover = "none"')
     return "none"
 
 
-def _rejoin(table: Table) -> Rejoin:
+def _rejoin(table: TomlTable) -> Rejoin:
     if "rejoin" in table and _failover(table) == "none":
         problem = "cannot use `rejoin` for a workload that never fails over"
         advice = 'remove it, or write failover = "available" or "strict"'
         raise table.error("rejoin", f"{problem}: {advice}")
-    return table.read("rejoin", scalars.choice(REJOINS), DEFAULT.rejoin)
+    return table.read(
+        "rejoin", scalars.choice_parser(REJOIN_CHOICES), DEFAULT_WORKLOAD.rejoin
+    )
 
 
-def _lease(table: Table) -> float:
+def _lease(table: TomlTable) -> float:
     if "lease" in table and _failover(table) != "strict":
         problem = 'cannot hold a lease unless failover = "strict"'
         raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
-    return table.read("lease", scalars.duration(*LEASE), DEFAULT.lease)
+    return table.read(
+        "lease", scalars.duration_parser(*LEASE_RANGE), DEFAULT_WORKLOAD.lease
+    )
 
 
-def _require(table: Table) -> dict[str, str]:
+def _require(table: TomlTable) -> dict[str, str]:
     """Return the required labels; reject one that contradicts ``every``."""
     labels = _labels(table, "require")
-    every = table.read("every", parts.every, "")
+    every = table.read("every", converters.parse_every, "")
     key, has_label, word = every.partition("=")
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = f"cannot require {key}={labels[key]} with every = {shown(every)}"
+        problem = (
+            f"cannot require {key}={labels[key]} with every = {quote_value(every)}"
+        )
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
 
-def _labels(table: Table, key: str) -> dict[str, str]:
+def _labels(table: TomlTable, key: str) -> dict[str, str]:
     """Return labels, written as a table or as a list of ``"key=value"``."""
     if isinstance(table.content.get(key), list):
-        pairs = table.items(key, parts.label)
+        pairs = table.read_list(key, converters.parse_label)
         labels = dict(pairs)
         if len(labels) < len(pairs):
             raise table.error(key, "cannot use two values of one label")
         return labels
-    return dict(_label(name, value, place) for name, value, place in table.pairs(key))
+    return dict(
+        _label(name, value, place) for name, value, place in table.read_entries(key)
+    )
 
 
 def _label(name: str, value: object, place: Place) -> tuple[str, str]:
     if isinstance(value, dict):
         raise place.error('cannot read dots in a label\'s key: quote it, "fact.arch"')
-    text = f"{name}={converted(value, scalars.text, place)}"
-    return converted(text, parts.label, place)
+    text = f"{name}={convert_at(value, scalars.parse_text, place)}"
+    return convert_at(text, converters.parse_label, place)
 
 
-def _environment(table: Table) -> dict[str, str]:
+def _environment(table: TomlTable) -> dict[str, str]:
     env: dict[str, str] = {}
-    reserved = GIVEN_TO_RUNS if "run" in table else GIVEN
-    for name, value, place in table.pairs("env"):
-        converted(name, parts.variable, place)
+    reserved = RESERVED_JOB_ENV if "run" in table else RESERVED_ENV
+    for name, value, place in table.read_entries("env"):
+        convert_at(name, converters.parse_env_name, place)
         if name in reserved:
             raise place.error(f"cannot set {name}: the device sets it for each replica")
-        env[name] = converted(value, parts.setting, place)
+        env[name] = convert_at(value, converters.parse_env_value, place)
     return env
 
 
-def _ulimits(table: Table) -> dict[str, Ulimit]:
+def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
     """Return the ulimits, each written as a number or as ``soft`` and ``hard``."""
     limits: dict[str, Ulimit] = {}
-    for name, value, place in table.pairs("ulimits"):
-        converted(name, kernel.ulimit_name, place)
+    for name, value, place in table.read_entries("ulimits"):
+        convert_at(name, kernel.parse_ulimit_name, place)
         if isinstance(value, dict):
-            pair = Table(content=value, place=place)
-            pair.allow({"soft": "", "hard": ""})
-            hard = pair.read("hard", kernel.ulimit, kernel.UNLIMITED)
-            soft = pair.read("soft", kernel.ulimit, hard)
+            pair = TomlTable(content=value, place=place)
+            pair.check_keys({"soft": "", "hard": ""})
+            hard = pair.read("hard", kernel.parse_ulimit, kernel.UNLIMITED)
+            soft = pair.read("soft", kernel.parse_ulimit, hard)
         else:
-            soft = hard = converted(value, kernel.ulimit, place)
-        if kernel.is_above(soft, hard):
+            soft = hard = convert_at(value, kernel.parse_ulimit, place)
+        if kernel.ulimit_exceeds(soft, hard):
             raise place.error(f"cannot set soft limit {soft} above hard limit {hard}")
         limits[name] = Ulimit(soft=soft, hard=hard)
     return limits
 
 
-def _sysctls(table: Table) -> dict[str, str]:
+def _sysctls(table: TomlTable) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
         problem = "cannot set sysctls for a container on the host network"
         raise table.error("sysctls", f'{problem}: remove network = "host"')
     return {
-        converted(name, kernel.sysctl, place): converted(value, kernel.setting, place)
-        for name, value, place in table.pairs("sysctls", 32)
+        convert_at(name, kernel.parse_sysctl_name, place): convert_at(
+            value, kernel.parse_sysctl_value, place
+        )
+        for name, value, place in table.read_entries("sysctls", 32)
     }
 
 
-def _ports(table: Table) -> tuple[Port, ...]:
-    items = table.items("ports", parts.published)
+def _ports(table: TomlTable) -> tuple[Port, ...]:
+    items = table.read_list("ports", converters.parse_port_range)
     published = tuple(port for each in items for port in each)
-    if len(published) > parts.PORTS_MAX:
-        problem = f"cannot publish {len(published)} ports: at most {parts.PORTS_MAX}"
+    if len(published) > converters.PORTS_MAX:
+        problem = (
+            f"cannot publish {len(published)} ports: at most {converters.PORTS_MAX}"
+        )
         raise table.error("ports", f'{problem}; with network = "host" all are open')
     network = table.content.get("network", "bridge")
-    http = sections.http(table) if published else 0
+    http = sections.read_http_port(table) if published else 0
     if network != "bridge" and not all(
-        ports.leads_to(each, http) for each in published
+        ports.is_function_port(each, http) for each in published
     ):
         why = "all ports are already open" if network == "host" else "there is none"
-        advice = f"cannot publish ports with network = {scalars.shown(network)}: {why}"
+        advice = (
+            f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
+        )
         raise table.error("ports", f"{advice}; remove `ports`")
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
-            if any(ports.clash(port, other) for other in earlier):
-                twice = f"port {ports.spelled(port)} of the device twice"
+            if any(ports.conflicts(port, other) for other in earlier):
+                twice = f"port {ports.format_port(port)} of the device twice"
                 problem = f"cannot publish {twice}"
                 raise table.place.at("ports", index).error(problem)
-            if ports.leads_to(port, http) and port.host < ports.FUNCTIONS_FROM:
+            if (
+                ports.is_function_port(port, http)
+                and port.host < ports.FUNCTION_PORT_MIN
+            ):
                 problem = f"cannot open port {port.host} of a device for a function"
-                usual = f'"{ports.FUNCTION_USUAL}:{http}"'
-                advice = f"use {ports.FUNCTIONS_FROM} or higher, such as {usual}"
+                usual = f'"{ports.SUGGESTED_PORT}:{http}"'
+                advice = f"use {ports.FUNCTION_PORT_MIN} or higher, such as {usual}"
                 raise table.place.at("ports", index).error(f"{problem}: {advice}")
         earlier += item
     return published
 
 
-def _check_secret_selectors(table: Table, workload: Workload) -> None:
+def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
     """Raise if a device could obtain a secret through a fact that it reports itself."""
     if not workload.secrets:
         return
@@ -365,11 +407,11 @@ def _check_secret_selectors(table: Table, workload: Workload) -> None:
                 raise table.error(key, f"{problem} {advice}")
 
 
-def _check_secret_variables(table: Table, workload: Workload) -> None:
+def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     """Raise if a secret's variable is also set in ``env`` or by the device."""
     for name, target in workload.secrets.items():
-        variable = target.removeprefix(mounts.VARIABLE)
-        if variable != target and variable in GIVEN | workload.env.keys():
+        variable = target.removeprefix(mounts.VARIABLE_PREFIX)
+        if variable != target and variable in RESERVED_ENV | workload.env.keys():
             problem = (
                 f"cannot keep a secret in {variable}: that variable is already set"
             )
@@ -377,7 +419,7 @@ def _check_secret_variables(table: Table, workload: Workload) -> None:
             raise place.error(f"{problem}; remove it from `env`, or rename it")
 
 
-def _round_trip(table: Table, template: Workload) -> Workload:
+def _round_trip(table: TomlTable, template: Workload) -> Workload:
     """Encode and decode the workload, as hub and devices will; raise if invalid.
 
     This catches values that the checks above accept and the document schema does not.

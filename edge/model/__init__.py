@@ -284,7 +284,7 @@ class Workload(Value, frozen=True):
     ports: Annotated[tuple[Port, ...], Meta(max_length=128)] = ()
     volumes: Annotated[tuple[Volume, ...], Meta(max_length=64)] = ()
     devices: Annotated[Words, Since(3, text=":/")] = ()
-    """Devices such as ``/dev/video0``, passed through (`edge.placement.devices`)."""
+    """Devices such as ``/dev/video0``, passed through (`edge.placement.device_files`)."""
     secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
     """Secret name → the file (``/run/secrets/token``) or environment variable
     (``$TOKEN``) that provides it in the container."""
@@ -334,7 +334,7 @@ class Workload(Value, frozen=True):
     run: Annotated[Run | None, Since(8)] = None
     """Set for a job; None for a long-running workload."""
     needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()
-    """Workloads of this deployment that it depends on (`edge.runs.needs`)."""
+    """Workloads of this deployment that it depends on (`edge.runs.dependencies`)."""
     hours: Annotated[Hours | None, Since(8)] = None
     """When the workload runs; None means always."""
     scale: Annotated[Scale | None, Since(9)] = None
@@ -452,7 +452,7 @@ class Facts(Value, frozen=True):
     ports: Annotated[tuple[Port, ...], Meta(max_length=1024)] = ()
     """Host ports that something other than Tutti already listens on."""
     device_marks: Annotated[Text, Since(3)] = ""
-    """Short hashes of the names of all other device files (`edge.placement.devices`).
+    """Short hashes of the names of all other device files (`edge.placement.device_files`).
     """
     unlimited: Annotated[Words, Since(3)] = ()
     """Resources that the kernel cannot limit: ``memory``, ``cpu``, ``pids``."""

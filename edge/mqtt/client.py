@@ -25,32 +25,38 @@ from typing import Self
 
 from edge.errors import EdgeError, TrustError
 from edge.mqtt import dial
-from edge.mqtt.connection import Connection, Received, Settings, Will
-from edge.mqtt.dial import Way
-from edge.mqtt.events import Connected, Delivery, Disconnected, Event, Message
+from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
+from edge.mqtt.dial import DialTarget
+from edge.mqtt.events import (
+    Connected,
+    Disconnected,
+    MqttEvent,
+    MqttMessage,
+    PublishResult,
+)
 
 __all__ = [
-    "Broker",
     "Connected",
-    "Delivery",
     "Disconnected",
-    "Event",
-    "Message",
-    "Settings",
-    "Will",
+    "LastWill",
+    "MqttClient",
+    "MqttEvent",
+    "MqttMessage",
+    "MqttSettings",
+    "PublishResult",
 ]
 
 EVENTS_MAX = 64  # connection events queued for a slow consumer
 # Mosquitto 2.0 exceeds the receive maximum by one each time the client publishes, so
 # the count does not prove abuse; the byte count (see `_receive`) is the hard limit.
-WAITING_MAX = 1024
+QUEUED_MESSAGES_MAX = 1024
 
-Check = Callable[[], Awaitable[None]]
+PreConnectCheck = Callable[[], Awaitable[None]]
 """Runs before each connection attempt; an exception from it stops the client."""
-_Delivered = tuple[Connection, Received]
+_Delivered = tuple[MqttConnection, ReceivedPacket]
 
 
-class Broker:
+class MqttClient:
     """A client of one MQTT broker, which stays connected while the context is open.
 
     ``counters`` has ``connected``, ``failed`` (attempts), ``refused`` (publishes),
@@ -59,7 +65,11 @@ class Broker:
     """
 
     def __init__(
-        self, settings: Settings, *, rng: Random, check: Check | None = None
+        self,
+        settings: MqttSettings,
+        *,
+        rng: Random,
+        check: PreConnectCheck | None = None,
     ) -> None:
         self._check = check
         self.counters: Counter[str] = Counter()
@@ -74,7 +84,7 @@ class Broker:
         self._drained = asyncio.Event()
         self._drained.set()
         self._awake = asyncio.Event()
-        self._connection: Connection | None = None
+        self._connection: MqttConnection | None = None
         self._connected_at = math.inf  # by the loop's clock
         self._task: asyncio.Task[None] | None = None
 
@@ -92,7 +102,7 @@ class Broker:
         trace: TracebackType | None,
     ) -> None:
         if self._connection is not None:
-            await self._connection.leave(with_will=True)
+            await self._connection.disconnect(with_will=True)
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
@@ -100,7 +110,7 @@ class Broker:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Event:
+    async def __anext__(self) -> MqttEvent:
         """Return the next event, and acknowledge the message returned before."""
         if self._unacknowledged is not None:
             connection, received = self._unacknowledged
@@ -124,22 +134,22 @@ class Broker:
         return self._connection is not None
 
     @property
-    def own_address(self) -> str:
+    def local_address(self) -> str:
         """Return the local IP address of the connection, or "" while offline."""
-        return self._connection.own_address if self._connection else ""
+        return self._connection.local_address if self._connection else ""
 
     async def publish(
         self, topic: str, payload: bytes, *, qos: int = 1, retain: bool = False
-    ) -> Delivery:
+    ) -> PublishResult:
         """Publish a message and return the outcome; nothing is queued for later.
 
         QoS 1 waits for the broker's acknowledgement; with ``in_flight`` unacknowledged
         messages, the next caller waits. Raises `WireError` for an invalid topic or QoS.
         """
         if self._connection is None:
-            return Delivery.OFFLINE
+            return PublishResult.OFFLINE
         delivery = await self._connection.publish(topic, payload, qos, retain=retain)
-        if delivery is Delivery.REFUSED:
+        if delivery is PublishResult.REFUSED:
             self.counters["refused"] += 1
         return delivery
 
@@ -155,7 +165,7 @@ class Broker:
         if self._connection is not None:
             await self._subscribe(self._connection, fresh)
 
-    async def reload(self, settings: Settings) -> None:
+    async def reload(self, settings: MqttSettings) -> None:
         """Reconnect with new settings, for example after a certificate renewal.
 
         The last will is not published.
@@ -163,7 +173,7 @@ class Broker:
         self._settings = settings
         self._awake.set()
         if self._connection is not None:
-            await self._connection.leave(with_will=False)
+            await self._connection.disconnect(with_will=False)
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -190,34 +200,36 @@ class Broker:
         try:
             opened = await dial.open_socket(
                 settings.host,
-                Way(*(settings.through or (settings.host, settings.port))),
+                DialTarget(*(settings.through or (settings.host, settings.port))),
                 tls=settings.tls,
-                judge=settings.judge,
-                within=settings.answer_within,
+                check_certificate=settings.check_certificate,
+                within=settings.response_timeout,
             )
         except EdgeError as error:
             self.counters["failed"] += 1
             is_refusal = isinstance(error, TrustError)
             return Disconnected(reason=str(error), is_refusal=is_refusal)
-        connection = Connection(settings, opened, self._receive)
+        connection = MqttConnection(settings, opened, self._receive)
         try:
             return await self._serve(connection, settings)
         finally:
             self._connection = None
             connection.end("cannot stay connected: closed by this client")
 
-    async def _serve(self, connection: Connection, settings: Settings) -> Disconnected:
-        if await connection.greet() is None:
+    async def _serve(
+        self, connection: MqttConnection, settings: MqttSettings
+    ) -> Disconnected:
+        if await connection.connect() is None:
             self.counters["failed"] += 1
         elif settings is self._settings:
             self._mark_connected(connection)
             await self._subscribe(connection, self._topics)
             await asyncio.wait({connection.ended})
         else:  # reloaded meanwhile: this connection uses the old certificate
-            await connection.leave(with_will=False)
+            await connection.disconnect(with_will=False)
         return connection.ended.result()
 
-    def _mark_connected(self, connection: Connection) -> None:
+    def _mark_connected(self, connection: MqttConnection) -> None:
         """Emit `Connected` once per connection, before its first message."""
         if self._connection is not connection:
             self.counters["connected"] += 1
@@ -226,7 +238,9 @@ class Broker:
             self._last_failure = ""
             self._emit(Connected(session_present=connection.session_present))
 
-    async def _subscribe(self, connection: Connection, topics: dict[str, int]) -> None:
+    async def _subscribe(
+        self, connection: MqttConnection, topics: dict[str, int]
+    ) -> None:
         before = connection.refused_subscriptions
         for qos in sorted(set(topics.values()), reverse=True):
             await connection.subscribe([t for t in topics if topics[t] == qos], qos)
@@ -252,13 +266,13 @@ class Broker:
         else:
             self.counters["forgotten"] += 1
 
-    def _receive(self, connection: Connection, received: Received) -> bool:
+    def _receive(self, connection: MqttConnection, received: ReceivedPacket) -> bool:
         """Queue a message; return False if the broker exceeds its receive quota."""
         self._mark_connected(connection)
         settings, size = self._settings, len(received.message.payload)
         full = self._queued_bytes + size > settings.packet_max * settings.queue_max
         if full or self._queued >= (
-            WAITING_MAX if received.qos else settings.queue_max
+            QUEUED_MESSAGES_MAX if received.qos else settings.queue_max
         ):
             self.counters["overflow"] += 1
             return received.qos == 0

@@ -28,23 +28,28 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from edge.errors import WireError
 from edge.mqtt import dial
-from edge.mqtt.dial import Judge, LimitedSocket, Way
-from edge.mqtt.events import TOO_OLD, Delivery, Disconnected, Message
+from edge.mqtt.dial import CertificateCheck, DialTarget, LimitedSocket
+from edge.mqtt.events import (
+    MQTT5_REQUIRED_MESSAGE,
+    Disconnected,
+    MqttMessage,
+    PublishResult,
+)
 
-READS_AT_ONCE = 32  # packets read before yielding to other tasks
-GOODBYE_WITHIN = 1.0  # seconds to send the DISCONNECT packet
+READS_PER_TURN = 32  # packets read before yielding to other tasks
+DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
 BACKLOG_MAX = 1024  # packets paho may hold for a broker that does not read
 PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
-FAILURE, TAKEN_OVER, LEFT_WITH_WILL = 0x80, 0x8E, 0x04
-OTHER_VERSION = 0x84
-REFUSALS = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
+FAILURE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
+UNSUPPORTED_VERSION = 0x84
+ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
 
-Answer = TypeVar("Answer")
+ResultT = TypeVar("ResultT")
 
 
-class Will(Struct, frozen=True, kw_only=True):
+class LastWill(Struct, frozen=True, kw_only=True):
     """The message that the broker publishes when this client disconnects."""
 
     topic: str
@@ -52,7 +57,7 @@ class Will(Struct, frozen=True, kw_only=True):
     retain: bool = True
 
 
-class Settings(Struct, frozen=True, kw_only=True):
+class MqttSettings(Struct, frozen=True, kw_only=True):
     """The broker address, credentials, limits and timeouts of an MQTT client.
 
     A hostile broker can make one client hold ``packet_max`` × ``queue_max`` bytes.
@@ -62,15 +67,15 @@ class Settings(Struct, frozen=True, kw_only=True):
     """The broker's name or address, which its certificate must match."""
     port: int
     client_id: str
-    through: tuple[str, int] | Way | None = None
+    through: tuple[str, int] | DialTarget | None = None
     """Address and port of a proxy to connect through; None for a direct connection."""
     tls: ssl.SSLContext | None = None
     """From `edge.tls.client_context`; None is plain TCP, for tests."""
-    judge: Judge | None = None
+    check_certificate: CertificateCheck | None = None
     """Inspects the broker's certificate (`ssl.SSLSocket.getpeercert`) before any data
     is sent, and may raise `edge.errors.TrustError`. Use `edge.tls.check_validity` here,
     with this machine's clock and time floor."""
-    will: Will | None = None
+    will: LastWill | None = None
     keepalive: int = 60
     """Idle seconds before a ping (204 bytes with TLS).
 
@@ -95,20 +100,20 @@ class Settings(Struct, frozen=True, kw_only=True):
     retry_refused: float = 60.0
     """Replaces ``retry_last`` after a refusal: retrying rarely helps, and each
     handshake costs 3 KB. `reload` on the client retries at once."""
-    answer_within: float = 15.0
+    response_timeout: float = 15.0
     """Seconds without progress after which the broker counts as unreachable, while
     connecting or waiting for an acknowledgement."""
 
 
-class Received(Struct, frozen=True, kw_only=True):
+class ReceivedPacket(Struct, frozen=True, kw_only=True):
     """A received message, with the packet id and QoS needed to acknowledge it."""
 
-    message: Message
+    message: MqttMessage
     packet: int
     qos: int
 
 
-class Connection:
+class MqttConnection:
     """An MQTT connection on a connected socket, which it takes ownership of.
 
     ``receive`` gets every message, and returns False if the broker exceeded its quota.
@@ -117,15 +122,15 @@ class Connection:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: MqttSettings,
         sock: socket.socket,
-        receive: "Callable[[Connection, Received], bool]",
+        receive: "Callable[[MqttConnection, ReceivedPacket], bool]",
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self.ended: asyncio.Future[Disconnected] = self._loop.create_future()
         self.refused_subscriptions = 0
         self.session_present = False
-        self.own_address = dial.own_address(sock)
+        self.local_address = dial.local_address(sock)
         self._settings = settings
         self._receive = receive
         self._messages = 0
@@ -139,7 +144,7 @@ class Connection:
         self._client = _Client(settings, self._socket)
         self._listen()
 
-    async def greet(self) -> bool | None:
+    async def connect(self) -> bool | None:
         """Send CONNECT; return whether the broker kept the session, None on failure."""
         settings = self._settings
         properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
@@ -157,24 +162,24 @@ class Connection:
 
     async def publish(
         self, topic: str, payload: bytes, qos: int, *, retain: bool
-    ) -> Delivery:
+    ) -> PublishResult:
         """Publish and wait for the acknowledgement, within the in-flight limit."""
         size = len(topic.encode()) + len(payload) + PACKET_OVERHEAD
         if size > self._packet_max:
-            return Delivery.REFUSED
+            return PublishResult.REFUSED
         async with self._slots:
             if self.ended.done():
-                return Delivery.OFFLINE
+                return PublishResult.OFFLINE
             try:
                 sent = self._client.publish(topic, payload, qos, retain)
             except ValueError as error:
                 raise WireError(f"cannot publish to {topic!r}: {error}") from error
             code = await self._wait_for_ack(sent.rc, sent.mid)
         if code is None:
-            return Delivery.OFFLINE
+            return PublishResult.OFFLINE
         if qos:  # at QoS 0 the acknowledgement is generated locally
             self._postpone_ping()
-        return Delivery.REFUSED if code >= FAILURE else Delivery.ACCEPTED
+        return PublishResult.REFUSED if code >= FAILURE else PublishResult.ACCEPTED
 
     async def subscribe(self, topics: list[str], qos: int = 1) -> None:
         """Subscribe, and wait for the broker's acknowledgement."""
@@ -186,27 +191,27 @@ class Connection:
                 raise WireError(f"cannot subscribe to {topics}: {error}") from error
             await self._wait_for_ack(code, packet or 0)
 
-    def acknowledge(self, received: Received) -> None:
+    def acknowledge(self, received: ReceivedPacket) -> None:
         """Acknowledge a message that the consumer has processed."""
         if received.qos and not self.ended.done():
             self._perform(lambda: self._client.ack(received.packet, received.qos))
 
-    async def leave(self, *, with_will: bool) -> None:
+    async def disconnect(self, *, with_will: bool) -> None:
         """Send DISCONNECT, with or without triggering the last will, and close."""
         if self.ended.done():
             return
-        code = LEFT_WITH_WILL if with_will and self._settings.will else 0
+        code = DISCONNECT_WITH_WILL if with_will and self._settings.will else 0
         reason_code = ReasonCode(PacketTypes.DISCONNECT, identifier=code)
         self._perform(lambda: self._client.disconnect(reason_code))
-        await asyncio.wait({self.ended}, timeout=GOODBYE_WITHIN)
+        await asyncio.wait({self.ended}, timeout=DISCONNECT_TIMEOUT)
         self.end("cannot stay connected: closed by this client")
 
     def end(self, reason: str, code: int = 0) -> None:
         """Close the socket and wake all waiters; only the first call has an effect."""
         if self.ended.done():
             return
-        is_refusal = code in REFUSALS or TLS_ALERT in reason
-        is_takeover = code == TAKEN_OVER
+        is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT in reason
+        is_takeover = code == SESSION_TAKEN_OVER
         self.ended.set_result(
             Disconnected(reason=reason, is_refusal=is_refusal, is_takeover=is_takeover)
         )
@@ -243,13 +248,13 @@ class Connection:
         finally:
             self._pending_acks.pop(packet, None)
 
-    async def _wait(self, future: "asyncio.Future[Answer | None]") -> Answer | None:
+    async def _wait(self, future: "asyncio.Future[ResultT | None]") -> ResultT | None:
         """Wait while data is moving; a large packet on a slow link takes minutes."""
         while not future.done():
-            moved = self._socket.moved
-            await asyncio.wait({future}, timeout=self._settings.answer_within)
-            if not future.done() and moved == self._socket.moved:
-                seconds = f"{self._settings.answer_within:g} s"
+            moved = self._socket.bytes_moved
+            await asyncio.wait({future}, timeout=self._settings.response_timeout)
+            if not future.done() and moved == self._socket.bytes_moved:
+                seconds = f"{self._settings.response_timeout:g} s"
                 self.end(f"cannot reach the broker: no response in {seconds}")
         return future.result()
 
@@ -267,14 +272,16 @@ class Connection:
         # With a large queue, keep reading: a hub that takes reports one at a time wakes
         # all its loops for each. Count messages, not reads, because in one read paho
         # takes as many packets as there are unacknowledged publishes.
-        has_room = self._settings.queue_max > 2 * READS_AT_ONCE
-        enough = self._messages + (READS_AT_ONCE if has_room else 0)
-        for remaining in reversed(range(READS_AT_ONCE)):
-            moved = self._socket.moved
+        has_room = self._settings.queue_max > 2 * READS_PER_TURN
+        enough = self._messages + (READS_PER_TURN if has_room else 0)
+        for remaining in reversed(range(READS_PER_TURN)):
+            moved = self._socket.bytes_moved
             if not self._perform(self._client.loop_read):
                 return
             continues = (
-                remaining and self._messages < enough and moved != self._socket.moved
+                remaining
+                and self._messages < enough
+                and moved != self._socket.bytes_moved
             )
             if not (continues or self._socket.pending()):
                 return
@@ -302,7 +309,9 @@ class Connection:
         properties: object,
     ) -> None:
         if code.is_failure or self._connack.done():
-            reason = TOO_OLD if code.value == OTHER_VERSION else code
+            reason = (
+                MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION else code
+            )
             self.end(f"cannot log in to the broker: {reason}", code.value)
             return
         broker_max = getattr(properties, "MaximumPacketSize", self._packet_max)
@@ -337,8 +346,8 @@ class Connection:
     ) -> None:
         self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
-        received = Received(
-            message=Message(topic=message.topic, payload=payload, retain=retain),
+        received = ReceivedPacket(
+            message=MqttMessage(topic=message.topic, payload=payload, retain=retain),
             packet=message.mid,
             qos=message.qos,
         )
@@ -387,7 +396,7 @@ class Connection:
 class _Client(mqtt.Client):
     """A paho client on a socket that asyncio opened; paho's own connect would block."""
 
-    def __init__(self, settings: Settings, opened: LimitedSocket) -> None:
+    def __init__(self, settings: MqttSettings, opened: LimitedSocket) -> None:
         super().__init__(
             CallbackAPIVersion.VERSION2,
             client_id=settings.client_id,

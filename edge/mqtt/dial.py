@@ -18,16 +18,16 @@ from edge.errors import EdgeError, TrustError, Unreachable
 
 # Data that stays unacknowledged this long means that the path is dead; even at 20 %
 # loss, TCP gets through in well under ten seconds.
-UNCONFIRMED_FOR = 30.0
+TCP_USER_TIMEOUT = 30.0
 MILLISECONDS = 1000
 
 # Takes the result of `ssl.SSLSocket.getpeercert`; may raise `TrustError`.
-Judge = Callable[[Mapping[str, object]], None]
+CertificateCheck = Callable[[Mapping[str, object]], None]
 _Address = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
 _Resolved = tuple[socket.AddressFamily, _Address]
 
 
-class Way(NamedTuple):
+class DialTarget(NamedTuple):
     """The host and port to connect to, with optional routing."""
 
     host: str
@@ -50,7 +50,7 @@ class LimitedSocket:
         self._inner = inner
         self._read_max = read_max
         self.failure = ""
-        self.moved = 0
+        self.bytes_moved = 0
 
     def recv(self, size: int, /) -> bytes:
         """Receive up to ``size`` bytes; raise `ConnectionError` if that is too many."""
@@ -64,13 +64,13 @@ class LimitedSocket:
         except OSError as error:
             self.failure = str(error)
             raise
-        self.moved += len(content)
+        self.bytes_moved += len(content)
         return content
 
     def send(self, content: bytes | bytearray, /) -> int:
         """Send as much as fits; raises the same errors as a socket."""
         sent = self._inner.send(content)
-        self.moved += sent
+        self.bytes_moved += sent
         return sent
 
     def pending(self) -> int:
@@ -91,10 +91,10 @@ class LimitedSocket:
 
 async def open_socket(
     host: str,
-    target: "Way",
+    target: "DialTarget",
     *,
     tls: ssl.SSLContext | None,
-    judge: Judge | None,
+    check_certificate: CertificateCheck | None,
     within: float,
 ) -> socket.socket:
     """Return a connected, non-blocking socket with Nagle's algorithm off.
@@ -110,7 +110,7 @@ async def open_socket(
         try:
             async with asyncio.timeout(within):
                 plain = _marked(socket.socket(family, socket.SOCK_STREAM), target.mark)
-                return await _open(plain, address, host, tls, judge)
+                return await _open(plain, address, host, tls, check_certificate)
         except TimeoutError:
             problem = f"cannot connect to {endpoint}: no response in {within:g} s"
             last_error = Unreachable(problem)
@@ -122,13 +122,13 @@ async def open_socket(
     raise last_error
 
 
-def own_address(sock: socket.socket) -> str:
+def local_address(sock: socket.socket) -> str:
     """Return a socket's local IP address, or "" if it is not an IP socket."""
     name = sock.getsockname()
     return str(name[0]) if isinstance(name, tuple) else ""
 
 
-async def resolve(at: Way, within: float) -> list[_Resolved]:
+async def resolve(at: DialTarget, within: float) -> list[_Resolved]:
     """Return the addresses to try; raise `TrustError` if ``at.route`` denies all."""
     resolved = await _resolve(at.host, at.port, within)
     if at.route is None:
@@ -207,13 +207,13 @@ async def _open(
     address: _Address,
     host: str,
     tls: ssl.SSLContext | None,
-    check_certificate: Judge | None,
+    check_certificate: CertificateCheck | None,
 ) -> socket.socket:
     opened: socket.socket = plain
     try:
         plain.settimeout(0)  # never block: asyncio waits
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        limit = int(UNCONFIRMED_FOR * MILLISECONDS)
+        limit = int(TCP_USER_TIMEOUT * MILLISECONDS)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limit)
         await asyncio.get_running_loop().sock_connect(plain, address)
         if tls is not None:
@@ -236,14 +236,14 @@ async def _handshake(secured: ssl.SSLSocket) -> None:
         try:
             secured.do_handshake()
         except ssl.SSLWantReadError:
-            await readable(secured)
+            await wait_readable(secured)
         except ssl.SSLWantWriteError:
             await _ready(secured, loop.add_writer, loop.remove_writer)
         else:
             return
 
 
-async def readable(sock: socket.socket) -> None:
+async def wait_readable(sock: socket.socket) -> None:
     """Wait until a socket is readable."""
     loop = asyncio.get_running_loop()
     await _ready(sock, loop.add_reader, loop.remove_reader)

@@ -8,7 +8,7 @@ from enum import Enum
 
 from msgspec import Struct
 
-TOO_OLD = (
+MQTT5_REQUIRED_MESSAGE = (
     "it speaks MQTT 3.1.1 only, and Tutti needs MQTT 5: "
     "use Mosquitto 2, ejabberd, EMQX, VerneMQ or HiveMQ"
 )
@@ -32,7 +32,7 @@ class Disconnected(Struct, frozen=True, kw_only=True):
     the hub is evicting this one."""
 
 
-class Message(Struct, frozen=True, kw_only=True):
+class MqttMessage(Struct, frozen=True, kw_only=True):
     """A received MQTT message; ``retain`` is set if it was a retained one."""
 
     topic: str
@@ -40,10 +40,10 @@ class Message(Struct, frozen=True, kw_only=True):
     retain: bool
 
 
-Event = Connected | Disconnected | Message
+MqttEvent = Connected | Disconnected | MqttMessage
 
 
-class Delivery(Enum):
+class PublishResult(Enum):
     """The outcome of a publish; only `ACCEPTED` is truthy."""
 
     ACCEPTED = "accepted"
@@ -54,4 +54,4 @@ class Delivery(Enum):
     """The broker will never accept it: it is too large, or not permitted."""
 
     def __bool__(self) -> bool:
-        return self is Delivery.ACCEPTED
+        return self is PublishResult.ACCEPTED

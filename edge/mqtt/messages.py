@@ -4,13 +4,13 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-State = Literal["online", "offline"]
+ConnectionState = Literal["online", "offline"]
 
 
 class NodeStatus(Struct, frozen=True):
     """Whether a device is connected: a hint from the device or its last will."""
 
-    state: State
+    state: ConnectionState
 
 
 class Question(Struct, frozen=True, omit_defaults=True):

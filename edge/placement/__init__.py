@@ -14,8 +14,8 @@ from edge.placement.assignment import (
     explain,
     held,
 )
+from edge.placement.colocation import Request, ask
 from edge.placement.filters import Ask, eligible, reason
-from edge.placement.together import Request, ask
 from edge.placement.views import Held, Load, NodeView, facts_labels
 
 __all__ = [

@@ -20,7 +20,6 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.documents import schemas
-from edge.legible import few
 from edge.model import Workload
 from edge.names import (
     NodeName,
@@ -31,12 +30,13 @@ from edge.names import (
     site_slot,
     workload_of,
 )
-from edge.placement import filters, locality, slot_kinds, together, volumes
+from edge.placement import colocation, filters, locality, slot_kinds, volumes
+from edge.placement.colocation import Request
 from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
-from edge.placement.spread import spread
-from edge.placement.together import Request
+from edge.placement.spread import spread_replicas
 from edge.placement.views import Held, Load, NodeView
+from edge.text_utils import join_some
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,7 +66,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     """Slots that wait until another device has stopped them; the hub adds these."""
 
 
-Nodes = Mapping[NodeName, NodeView]
+NodesByName = Mapping[NodeName, NodeView]
 
 
 class _Group(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,7 +76,7 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     ask: Ask
-    slots: Mapping[Slot, Nodes]
+    slots: Mapping[Slot, NodesByName]
     sharers: tuple[Workload, ...] = ()
     """Other workloads of its deployment that mount one of its named volumes."""
 
@@ -85,12 +85,12 @@ class _Group(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether it is a job that has to run beside a service."""
         job = self.ask.workload
         services = volumes.followed_services(self.sharers, job)
-        return bool(services) and not slot_kinds.is_bound(job)
+        return bool(services) and not slot_kinds.is_per_device(job)
 
     @property
     def order(self) -> int:
         """Return the placement priority: slots with the fewest candidates go first."""
-        return "@~.".index(slot_kinds.mark(self.ask.workload))
+        return "@~.".index(slot_kinds.slot_separator(self.ask.workload))
 
 
 class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
@@ -116,7 +116,7 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         self.loads[name].add(slot, request.workload)
         self.places[slot] = name
         for each in request.beside:  # rarely any, and there may be 100,000 slots
-            sibling = together.sibling(slot, each)
+            sibling = colocation.sibling_slot(slot, each)
             self.loads[name].add(sibling, each.workload)
             self.places[sibling] = name
 
@@ -124,14 +124,18 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         """Record placements that were already added to the loads."""
         self.places.update(places)
         for slot, name in places.items() if ask.beside else ():
-            self.places.update((each, name) for each, _ in together.slots(ask, slot))
+            self.places.update(
+                (each, name) for each, _ in colocation.colocated_slots(ask, slot)
+            )
 
-    def had(self, slot: Slot, ask: Ask) -> NodeName | None:
+    def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
         """Return the device that has this slot, or most of its co-located slots."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
-        previous = [self.current.get(each) for each, _ in together.slots(ask, slot)]
+        previous = [
+            self.current.get(each) for each, _ in colocation.colocated_slots(ask, slot)
+        ]
         nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
@@ -175,33 +179,33 @@ def assign(
 def _groups(
     requests: Iterable[Request], nodes: Mapping[NodeName, NodeView]
 ) -> Iterator[_Group]:
-    newest = schemas.newest()
+    newest = schemas.newest_schema()
     has_old = any(0 < node.schema < newest for node in nodes.values())
     for request in requests:
         # Most fleets run one release, and inspecting every workload is slow.
         parts: tuple[msgspec.Struct, ...] = request.workloads
         if isinstance(request, msgspec.Struct):
             parts = (request,)
-        required = map(schemas.needed, parts if has_old else ())
-        needs = max(required, default=(schemas.FIRST, ""))
+        required = map(schemas.required_schema, parts if has_old else ())
+        needs = max(required, default=(schemas.FIRST_SCHEMA, ""))
         for workload in sorted(request.workloads, key=lambda workload: workload.name):
-            if together.company(request, workload)[:1] == (workload,):
-                ask = together.ask(request, workload, needs)
+            if colocation.colocated_workloads(request, workload)[:1] == (workload,):
+                ask = colocation.ask(request, workload, needs)
                 sharers = _sharers(request, workload)
                 yield _Group(ask=ask, slots=_slots(ask, nodes), sharers=sharers)
 
 
 def _sharers(request: Request, workload: Workload) -> tuple[Workload, ...]:
-    mounted = volumes.named(workload)
+    mounted = volumes.named_volumes(workload)
     if request.together or not mounted:
         return ()
     others = (each for each in request.workloads if each is not workload)
-    return tuple(each for each in others if mounted & volumes.named(each))
+    return tuple(each for each in others if mounted & volumes.named_volumes(each))
 
 
-def _slots(ask: Ask, nodes: Nodes) -> Mapping[Slot, Nodes]:
+def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
     deployment, workload = ask.deployment, ask.workload
-    match slot_kinds.mark(workload):
+    match slot_kinds.slot_separator(workload):
         case "@":
             return {
                 node_slot(deployment, workload.name, name): {name: node}
@@ -233,7 +237,7 @@ def _ineligibility(ask: Ask, node: NodeView) -> str | None:
     return next(filter(None, (_ineligibility(each, node) for each in ask.beside)), None)
 
 
-def _sites(nodes: Nodes) -> dict[str, dict[NodeName, NodeView]]:
+def _sites(nodes: NodesByName) -> dict[str, dict[NodeName, NodeView]]:
     """Group devices by site, leaving out those that have none."""
     sites: dict[str, dict[NodeName, NodeView]] = {}
     for name, node in nodes.items():
@@ -269,10 +273,12 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         alone = {s: nodes for s, nodes in group.slots.items() if s not in beside}
         tied = _Group(ask=_tied(ask), slots=beside)
         _keep_in_place(fleet, [tied])
-        names = few(each.name for each in services)
+        names = join_some(each.name for each in services)
         for slot in [slot for slot in beside if slot not in fleet.places]:
             here = [fleet.places[each] for each in beside if each in fleet.places]
-            fleet.settle(ask, spread(tied.ask, [slot], beside[slot], fleet.loads, here))
+            fleet.settle(
+                ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here)
+            )
             if slot not in fleet.places:
                 reasons = {
                     name: f"it shares a volume with {names} there, but {why}"
@@ -288,7 +294,7 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
         (_is_changed(ask), slot, name, ask)
         for group in groups
         for slot, nodes in group.slots.items()
-        if (name := fleet.had(slot, group.ask)) and name in nodes
+        if (name := fleet.previous_node(slot, group.ask)) and name in nodes
         for ask in [_with_previous(fleet, group.ask, slot, name)]
     ]
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
@@ -309,13 +315,15 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
     """Return whether a drain would part a ``failover = "none"`` slot from its data."""
-    if ask.workload.failover != "none" or slot_kinds.is_bound(ask.workload):
+    if ask.workload.failover != "none" or slot_kinds.is_per_device(ask.workload):
         return False
-    name = fleet.had(slot, ask)
+    name = fleet.previous_node(slot, ask)
     if name is None or volumes.is_abandoned(fleet.nodes[name]):
         return False
-    members = together.slots(ask, slot)
-    return any(volumes.data_on(fleet.nodes[name], s, e.workload) for s, e in members)
+    members = colocation.colocated_slots(ask, slot)
+    return any(
+        volumes.data_on_node(fleet.nodes[name], s, e.workload) for s, e in members
+    )
 
 
 def _tied(ask: Ask) -> Ask:
@@ -337,7 +345,7 @@ def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
         replace(member, was=was.workload)
         if (was := fleet.current.get(each)) and was.node == name
         else member
-        for each, member in together.slots(ask, slot)
+        for each, member in colocation.colocated_slots(ask, slot)
     )
     return replace(first, beside=tuple(others))
 
@@ -348,7 +356,7 @@ def _fill(fleet: _Fleet, group: _Group) -> None:
     if not new:
         return
     shared = fleet.hosts(ask.deployment, group.sharers)
-    match slot_kinds.mark(ask.workload):
+    match slot_kinds.slot_separator(ask.workload):
         case ".":
             _fill_among(fleet, group, list(group.slots), fleet.nodes, shared)
         case "~":
@@ -365,7 +373,7 @@ def _fill_among(
     fleet: _Fleet,
     group: _Group,
     slots: list[Slot],
-    nodes: Nodes,
+    nodes: NodesByName,
     shared: Collection[NodeName],
 ) -> None:
     """Place slots with the same candidate devices: by their data, else spread out."""
@@ -380,7 +388,7 @@ def _fill_among(
         if new and candidates:
             here = [fleet.places[slot] for slot in slots if slot in fleet.places]
             here = [name for name in here if name in candidates]
-            fleet.settle(ask, spread(ask, new, candidates, fleet.loads, here))
+            fleet.settle(ask, spread_replicas(ask, new, candidates, fleet.loads, here))
 
 
 def _place_at_data(
@@ -395,7 +403,7 @@ def _place_at_data(
     elif is_fixed and location.is_required:
         ask = _with_previous(fleet, ask, slot, name)
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
-        is_away = not ask.stays and filters.unavailable(ask, fleet.nodes[name])
+        is_away = not ask.stays and filters.unavailable_reason(ask, fleet.nodes[name])
         fleet.blocked[slot] = Unplaced(
             slot=slot,
             reasons={name: why if is_away else f"its data is there, but {why}"},
@@ -403,7 +411,7 @@ def _place_at_data(
         )
 
 
-def _fit_for_jobs(group: _Group, nodes: Nodes) -> Nodes:
+def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
     """Return the devices allowed for the jobs that follow a service, if it has any."""
     jobs = [each for each in group.sharers if each.run and not group.ask.workload.run]
     return {
@@ -420,14 +428,14 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
     missing = [slot for slot in group.slots if slot not in fleet.places]
     if not missing:
         return
-    is_shared = slot_kinds.mark(group.ask.workload) == "."
+    is_shared = slot_kinds.slot_separator(group.ask.workload) == "."
     shared = _reasons(fleet, group.ask, fleet.nodes) if is_shared else {}
     for slot in missing:
         names, ask = group.slots[slot], group.ask
-        if slot_kinds.is_bound(ask.workload):
+        if slot_kinds.is_per_device(ask.workload):
             ask = _with_previous(fleet, ask, slot, *names)
         reasons = shared if is_shared else _reasons(fleet, ask, names)
-        for each, _ in together.slots(ask, slot):
+        for each, _ in colocation.colocated_slots(ask, slot):
             blocked = fleet.blocked.get(slot) or Unplaced(slot=slot, reasons=reasons)
             yield replace(blocked, slot=each)
 
@@ -494,5 +502,5 @@ def explain(failure: Unplaced | Unmatched) -> str:
         by_reason.setdefault(why, []).append(name)
     if not by_reason:
         return f"cannot place {subject}: the fleet has no devices yet"
-    parts = [f"{why} ({few(names)})" for why, names in by_reason.items()]
+    parts = [f"{why} ({join_some(names)})" for why, names in by_reason.items()]
     return f"cannot place {subject}: {'; '.join(parts)}"

@@ -21,10 +21,10 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import MIB, Image, Resources, Workload
 from edge.names import Slot
-from edge.placement import devices, platforms, ports, slot_kinds, values
+from edge.placement import device_files, platforms, ports, slot_kinds, substitution
 from edge.placement.views import GIB, Load, NodeView, free_memory
 
-CANNOT_LIMIT = {
+UNSUPPORTED_LIMIT_MESSAGES = {
     "memory": "cannot limit memory: add cgroup_enable=memory to its kernel's command "
     "line (Raspberry Pi: /boot/firmware/cmdline.txt) and reboot it",
     "cpu": "cannot limit cpus: its kernel lacks CONFIG_CFS_BANDWIDTH",
@@ -40,7 +40,7 @@ class Ask(msgspec.Struct, frozen=True, kw_only=True):
     workload: Workload
     was: Workload | None = None
     """The replica's current definition on this device; None if it is new there."""
-    needs: tuple[int, str] = (schemas.FIRST, "")
+    needs: tuple[int, str] = (schemas.FIRST_SCHEMA, "")
     """The schema version that the whole deployment needs (`schemas.required_schema`),
     since a device reads all of a document or none of it."""
     beside: tuple["Ask", ...] = ()
@@ -68,7 +68,7 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
         if labels.get(key) != value:
             has = f", has {key}={labels[key]}" if key in labels else ""
             return f"needs label {key}={value}{has}"
-    if missing := values.lacking(workload, labels):
+    if missing := substitution.missing_label(workload, labels):
         return f"has no label {missing}, whose value {workload.name} needs"
     return None
 
@@ -84,7 +84,7 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
     return None
 
 
-def unavailable(ask: Ask, node: NodeView) -> str | None:
+def unavailable_reason(ask: Ask, node: NodeView) -> str | None:
     """Return why a device currently accepts no new replicas at all, or None."""
     reasons = (
         test(ask, node, Load())
@@ -108,7 +108,7 @@ def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _required_labels(workload: Workload) -> Iterable[tuple[str, str]]:
-    if workload.every not in {"", slot_kinds.EVERYWHERE, slot_kinds.SITE}:
+    if workload.every not in {"", slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE}:
         key, _, value = workload.every.partition("=")
         yield key, value
     if workload.require:
@@ -124,9 +124,9 @@ def _approved(_ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _supports_schema(ask: Ask, node: NodeView, _load: Load) -> str | None:
-    if not node.schema or node.schema >= schemas.newest():
+    if not node.schema or node.schema >= schemas.newest_schema():
         return None
-    number, name = max(ask.needs, schemas.needed(ask.workload))
+    number, name = max(ask.needs, schemas.required_schema(ask.workload))
     if number <= node.schema:
         return None
     return f"its edge-node is too old for `{name}`: upgrade it"
@@ -144,7 +144,7 @@ def _scheduled(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 def _is_reporting(ask: Ask, node: NodeView, _load: Load) -> str | None:
     # A per-device replica cannot go elsewhere, so it waits for its device.
-    if node.reporting or ask.stays or slot_kinds.is_bound(ask.workload):
+    if node.reporting or ask.stays or slot_kinds.is_per_device(ask.workload):
         return None
     return "is not reporting"
 
@@ -164,13 +164,16 @@ def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
 
 
 def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
-    platform = platforms.chosen(image.platforms, node.architecture)
+    platform = platforms.select_platform(image.platforms, node.architecture)
     if platform is None:
         return f"{label} has no {node.architecture}" if node.is_known else None
-    if platforms.is_unread(platform) and 0 < node.schema < platforms.UNREAD_SINCE:
+    if (
+        platforms.is_unresolved(platform)
+        and 0 < node.schema < platforms.UNRESOLVED_ID_SCHEMA
+    ):
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"
-    is_old = 0 < node.schema < platforms.SINCE
+    is_old = 0 < node.schema < platforms.OLDER_VARIANTS_SCHEMA
     if platform.architecture == node.architecture or not is_old:
         return None
     return f"its edge-node is too old for images of {platform.architecture}: upgrade it"
@@ -192,14 +195,14 @@ def _has_limits(ask: Ask, node: NodeView, _load: Load) -> str | None:
         "pids": resources.pids != Resources().pids,
     }
     lacking = (each for each in node.unlimited if is_limited.get(each))
-    return next((CANNOT_LIMIT[each] for each in lacking), None)
+    return next((UNSUPPORTED_LIMIT_MESSAGES[each] for each in lacking), None)
 
 
 def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.is_known:
         return None
     reasons = (
-        devices.reason(each, node.devices, node.device_marks)
+        device_files.reason(each, node.devices, node.device_marks)
         for each in ask.workload.devices
     )
     return next(filter(None, reasons), None)
@@ -215,21 +218,21 @@ def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
 def _has_ports(ask: Ask, _node: NodeView, load: Load) -> str | None:
     for port in ask.workload.ports:
         if holder := load.holder(port):
-            return f"port {ports.spelled(port)} is taken by {holder}"
+            return f"port {ports.format_port(port)} is taken by {holder}"
     return None
 
 
 def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     own = ask.was.ports if ask.was else ()
     # A function that was signed without `ports` still uses one.
-    function_ports = ports.of_function(ask.was) if ask.was else ()
+    function_ports = ports.function_ports(ask.was) if ask.was else ()
     for port in ask.workload.ports:
-        is_busy = any(ports.clash(port, busy) for busy in node.ports)
-        is_own = port in own or any(ports.clash(port, each) for each in function_ports)
+        is_busy = any(ports.conflicts(port, busy) for busy in node.ports)
+        is_own = port in own or any(
+            ports.conflicts(port, each) for each in function_ports
+        )
         if is_busy and not is_own:
-            return (
-                f"port {ports.spelled(port)} is taken by another program on the device"
-            )
+            return f"port {ports.format_port(port)} is taken by another program on the device"
     return None
 
 

@@ -11,7 +11,7 @@ from edge.placement import volumes
 from edge.placement.views import NodeView
 
 
-class LeftBehind(Struct, frozen=True, kw_only=True):
+class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     """A volume on ``node`` whose replica ``slot`` now runs on ``runs_on``."""
 
     volume: str
@@ -35,11 +35,11 @@ class LeftBehind(Struct, frozen=True, kw_only=True):
         return f"edgectl volumes reattach {self.name}"
 
 
-def find(
+def find_left_behind(
     deployments: Mapping[str, Deployment],
     nodes: Iterable[NodeView],
     places: Mapping[Slot, NodeName],
-) -> tuple[LeftBehind, ...]:
+) -> tuple[LeftBehindVolume, ...]:
     """Return the left-behind volumes; ``places`` is where each replica is assigned."""
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
     slots: dict[tuple[str, str], list[Slot]] = {}
@@ -55,7 +55,8 @@ def find(
         if not volume.from_image:
             name = deployment.name
             owners = [
-                e.name for e in volumes.owners(deployment.workloads, volume.volume)
+                e.name
+                for e in volumes.volume_owners(deployment.workloads, volume.volume)
             ]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
@@ -65,14 +66,14 @@ def find(
         runs_on = places.get(slot)
         if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
             left.append(
-                LeftBehind(
+                LeftBehindVolume(
                     volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on
                 )
             )
     return tuple(sorted(left, key=lambda each: each.name))
 
 
-def detached(
+def detached_volumes(
     deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
 ) -> tuple[str, ...]:
     """Return the image volumes that a rename or a fresh volume put out of use."""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from edge.model import VolumeStatus, Workload
 from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
-from edge.placement import filters, together, volumes
+from edge.placement import colocation, filters, volumes
 from edge.placement.filters import Ask
 from edge.placement.views import Held, NodeView
 
@@ -25,7 +25,7 @@ MOVE_PREFIX = "tutti.move."
 """Keys of `Workload.prefer` that move one replica to a device, once. They are labels
 and not a field, because older devices refuse deployments with unknown fields."""
 
-Nodes = Mapping[NodeName, NodeView]
+NodesByName = Mapping[NodeName, NodeView]
 
 
 class DataLocation(Struct, frozen=True, kw_only=True):
@@ -56,7 +56,7 @@ def requested_move(ask: Ask, slot: Slot) -> NodeName | None:
     """Return where an operator moves a replica, unless that was carried out already."""
     if not ask.workload.prefer and not ask.beside:
         return None
-    for member_slot, member in together.slots(ask, slot):
+    for member_slot, member in colocation.colocated_slots(ask, slot):
         for key, node in member.workload.prefer.items():
             is_done = member.was is not None and key in member.was.prefer
             is_own = key.rpartition(".")[2] == parts_of(member_slot)[2]
@@ -70,7 +70,7 @@ class VolumeIndex:
 
     def __init__(
         self,
-        nodes: Nodes,
+        nodes: NodesByName,
         current: Mapping[Slot, Held],
         workloads: Mapping[str, Collection[str]],
     ) -> None:
@@ -95,7 +95,7 @@ class VolumeIndex:
         self,
         ask: Ask,
         slots: Sequence[Slot],
-        nodes: Nodes,
+        nodes: NodesByName,
         *,
         occupied: Collection[NodeName],
         shared: Collection[NodeName],
@@ -129,7 +129,7 @@ class VolumeIndex:
         if target := requested_move(ask, slot):
             yield DataLocation(node=target)
         yield from self._history(
-            [(s, e.workload) for s, e in together.slots(ask, slot)]
+            [(s, e.workload) for s, e in colocation.colocated_slots(ask, slot)]
         )
 
     def last_location(self, slot: Slot, workload: Workload) -> NodeName | None:
@@ -146,7 +146,7 @@ class VolumeIndex:
             held = self._current.get(member)
             name = held.node if held else self._last.get(member)
             node = self._nodes.get(name) if name else None
-            if node is not None and volumes.data_on(node, member, workload):
+            if node is not None and volumes.data_on_node(node, member, workload):
                 yield DataLocation(node=node.name)
         for member, workload in members:
             for name in self._used_by.get(member, ()):
@@ -157,20 +157,20 @@ class VolumeIndex:
     def _renamed(self, slot: Slot, workload: Workload) -> Iterator[DataLocation]:
         sources = {volume.source for volume in workload.volumes}
         for held in self._removed.get((deployment_of(slot), parts_of(slot)[2]), ()):
-            data = volumes.data_on(self._nodes[held.node], slot, held.workload)
+            data = volumes.data_on_node(self._nodes[held.node], slot, held.workload)
             if sources.intersection(data):
                 yield DataLocation(node=held.node, is_renamed=True)
 
     def _free(
         self,
         ask: Ask,
-        nodes: Nodes,
+        nodes: NodesByName,
         taken: Collection[NodeName],
         shared: Collection[NodeName],
     ) -> list[NodeName]:
         """Return the devices with a named volume that any replica may adopt."""
         workloads = [each.workload for each in (ask, *ask.beside)]
-        if not any(map(volumes.named, workloads)):
+        if not any(map(volumes.named_volumes, workloads)):
             return []
         names = [
             name
@@ -185,7 +185,7 @@ class VolumeIndex:
         self, name: NodeName, deployment: str, workloads: Iterable[Workload]
     ) -> bool:
         return any(
-            volume.volume in volumes.named(workload)
+            volume.volume in volumes.named_volumes(workload)
             and workload_of(volume.slot) != workload.name
             for workload in workloads
             for volume in self._named.get((name, deployment), ())

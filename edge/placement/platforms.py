@@ -12,28 +12,35 @@ import msgspec
 
 from edge.model import Image, PlatformImage, Workload
 
-SINCE = 3
+OLDER_VARIANTS_SCHEMA = 3
 """The schema version from which devices run images for older CPU variants."""
-UNREAD_SINCE = 4
+UNRESOLVED_ID_SCHEMA = 4
 """The schema version from which devices run images whose ID was not signed."""
 _ARM = ("arm/v7", "arm/v6", "arm/v5", "arm")
 _COMPATIBLE = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})
 
 
-def runs(architecture: str) -> tuple[str, ...]:
+def compatible_architectures(architecture: str) -> tuple[str, ...]:
     """Return the architectures that a machine can run, its own first."""
     return _COMPATIBLE.get(architecture, (architecture,))
 
 
-def chosen(
+def select_platform(
     platforms: Iterable[PlatformImage], architecture: str
 ) -> PlatformImage | None:
     """Return the best image for an architecture, or None if none is compatible."""
     known = {each.architecture: each for each in platforms}
-    return next((known[each] for each in runs(architecture) if each in known), None)
+    return next(
+        (
+            known[each]
+            for each in compatible_architectures(architecture)
+            if each in known
+        ),
+        None,
+    )
 
 
-def wanted(
+def images_to_pull(
     workload: Workload, architecture: str
 ) -> dict[str, tuple[Image, PlatformImage]]:
     """Return the images that a machine pulls for a workload, by image ID.
@@ -42,14 +49,14 @@ def wanted(
     """
     images = {}
     for image in workload.images:
-        platform = chosen(image.platforms, architecture)
+        platform = select_platform(image.platforms, architecture)
         if platform is None:
             return {}
         images[platform.image_id] = (image, platform)
     return images
 
 
-def unread(architecture: str, manifest: str) -> PlatformImage:
+def unresolved_platform(architecture: str, manifest: str) -> PlatformImage:
     """Return a platform entry without an image ID, for an architecture no device has.
 
     The manifest contains the ID, so signing its digest covers the ID too. The digest is
@@ -60,16 +67,16 @@ def unread(architecture: str, manifest: str) -> PlatformImage:
     )
 
 
-def is_unread(platform: PlatformImage) -> bool:
+def is_unresolved(platform: PlatformImage) -> bool:
     """Return whether a platform image was signed by manifest digest only."""
     return platform.image_id == platform.manifest
 
 
-def identified(image: Image, ids: Mapping[str, str]) -> Image:
+def with_image_ids(image: Image, ids: Mapping[str, str]) -> Image:
     """Fill in an image's unresolved IDs; ``ids`` maps manifest digests to image IDs."""
     platforms = tuple(
         msgspec.structs.replace(each, image_id=ids[each.manifest])
-        if is_unread(each) and each.manifest in ids
+        if is_unresolved(each) and each.manifest in ids
         else each
         for each in image.platforms
     )

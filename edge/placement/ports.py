@@ -6,20 +6,20 @@ either is a wildcard. The IPv6 wildcard also covers IPv4, because Linux binds bo
 
 from edge.model import Port, Workload
 
-EVERY_ADDRESS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
-FUNCTIONS_FROM, FUNCTION_USUAL = 1024, 8080
+WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
+FUNCTION_PORT_MIN, SUGGESTED_PORT = 1024, 8080
 """The lowest port that edge-node may listen on, and the one suggested instead."""
 
 
-def clash(first: Port, second: Port) -> bool:
+def conflicts(first: Port, second: Port) -> bool:
     """Return whether two published ports need the same port of a device."""
     if (first.host, first.protocol) != (second.host, second.protocol):
         return False
-    wildcards = EVERY_ADDRESS.intersection((first.address, second.address))
+    wildcards = WILDCARD_ADDRESSES.intersection((first.address, second.address))
     return bool(wildcards) or first.address == second.address
 
 
-def spelled(port: Port) -> str:
+def format_port(port: Port) -> str:
     """Format a host port as ``8080/tcp``."""
     return f"{port.host}/{port.protocol}"
 
@@ -30,19 +30,23 @@ def function_port(workload: Workload) -> int:
     return run.http if run and run.http_private else 0
 
 
-def of_function(workload: Workload) -> tuple[Port, ...]:
+def function_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports on which a POST triggers a function."""
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
-    return tuple(e for e in workload.ports if leads_to(e, function_port(workload)))
+    return tuple(
+        e for e in workload.ports if is_function_port(e, function_port(workload))
+    )
 
 
-def of_containers(workload: Workload) -> tuple[Port, ...]:
+def container_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports that are forwarded to a workload's containers."""
-    return tuple(e for e in workload.ports if not leads_to(e, function_port(workload)))
+    return tuple(
+        e for e in workload.ports if not is_function_port(e, function_port(workload))
+    )
 
 
-def leads_to(port: Port, http: int) -> bool:
+def is_function_port(port: Port, http: int) -> bool:
     """Return whether a published port maps to a function's ``run.http`` port."""
     return (port.container, port.protocol) == (http, "tcp")

@@ -7,22 +7,22 @@ moves. ``broker~shop-7`` belongs to a site and moves among its devices.
 from edge.model import Workload
 from edge.names import parts_of
 
-EVERYWHERE = "*"
+EVERY_DEVICE = "*"
 """The value of ``every`` for one replica on each device."""
-SITE = "site"
+EVERY_SITE = "site"
 """The value of ``every`` for one replica at each site."""
 
 
-def mark(workload: Workload) -> str:
+def slot_separator(workload: Workload) -> str:
     """Return the separator in a workload's slot names: ``.``, ``@`` or ``~``."""
     if not workload.every:
         return "."
-    return "~" if workload.every == SITE else "@"
+    return "~" if workload.every == EVERY_SITE else "@"
 
 
-def told(workload: Workload) -> str:
+def describe_replicas(workload: Workload) -> str:
     """Describe how many replicas a workload has, for messages."""
-    match mark(workload):
+    match slot_separator(workload):
         case "@":
             return "one for every device"
         case "~":
@@ -33,37 +33,39 @@ def told(workload: Workload) -> str:
             return f"{workload.replicas} replicas"
 
 
-def is_bound(workload: Workload) -> bool:
+def is_per_device(workload: Workload) -> bool:
     """Return whether each replica is bound to one device, like a DaemonSet's."""
-    return mark(workload) == "@"
+    return slot_separator(workload) == "@"
 
 
-def is_alike(workload: Workload, slot: str) -> bool:
+def has_slot_kind(workload: Workload, slot: str) -> bool:
     """Return whether a slot is of the kind that the workload has."""
-    return parts_of(slot)[1] == mark(workload)
+    return parts_of(slot)[1] == slot_separator(workload)
 
 
-def is_of(workload: Workload, slot: str) -> bool:
+def has_slot(workload: Workload, slot: str) -> bool:
     """Return whether a slot belongs to the workload, within its replica limit."""
     name, separator, suffix = parts_of(slot)
-    if name != workload.name or separator != mark(workload):
+    if name != workload.name or separator != slot_separator(workload):
         return False
-    return separator != "." or int(suffix) <= most(workload)
+    return separator != "." or int(suffix) <= max_replicas(workload)
 
 
-def most(workload: Workload) -> int:
+def max_replicas(workload: Workload) -> int:
     """Return the highest number of numbered replicas that a workload may have."""
     return workload.scale.max if workload.scale else workload.replicas
 
 
-def is_extra(workload: Workload, slot: str) -> bool:
+def is_autoscaled_slot(workload: Workload, slot: str) -> bool:
     """Return whether a slot is above the minimum, and so subject to autoscaling."""
-    if workload.scale is None or not is_of(workload, slot):
+    if workload.scale is None or not has_slot(workload, slot):
         return False
-    return mark(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
+    return (
+        slot_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
+    )
 
 
-def is_at(slot: str, site: str) -> bool:
+def is_allowed_at_site(slot: str, site: str) -> bool:
     """Return whether a slot may run at a site; a per-site slot only at its own."""
     _, separator, suffix = parts_of(slot)
     return separator != "~" or suffix == site

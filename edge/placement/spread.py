@@ -12,14 +12,14 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
 from edge.names import NodeName, SiteName, Slot
-from edge.placement import filters, together
+from edge.placement import colocation, filters
 from edge.placement.filters import Ask
 from edge.placement.views import Load, NodeView, free_memory
 
-Rank = tuple[int, int, int, int, NodeName]
+NodeRank = tuple[int, int, int, int, NodeName]
 
 
-def spread(
+def spread_replicas(
     ask: Ask,
     slots: Sequence[Slot],
     nodes: Mapping[NodeName, NodeView],
@@ -42,7 +42,7 @@ def spread(
         site_count, (*_, name), site = heapq.heappop(queue)
         heapq.heappop(sites[site])
         places[slot] = name
-        for member_slot, member in together.slots(ask, slot):
+        for member_slot, member in colocation.colocated_slots(ask, slot):
             loads[name].add(member_slot, member.workload)
         counts[name] += 1
         if filters.reason(ask, nodes[name], loads[name]) is None:
@@ -58,9 +58,9 @@ def _ranked(
     nodes: Mapping[NodeName, NodeView],
     loads: Mapping[NodeName, Load],
     counts: Counter[NodeName],
-) -> dict[SiteName, list[Rank]]:
+) -> dict[SiteName, list[NodeRank]]:
     """Return a heap of the eligible devices of each site."""
-    sites: dict[SiteName, list[Rank]] = {}
+    sites: dict[SiteName, list[NodeRank]] = {}
     for name, node in nodes.items():
         if filters.reason(ask, node, loads[name]) is None:
             rank = _rank(ask, node, loads[name], counts[name])
@@ -71,15 +71,15 @@ def _ranked(
 
 
 def _queue(
-    sites: Mapping[SiteName, list[Rank]], counts: Counter[SiteName]
-) -> list[tuple[int, Rank, SiteName]]:
+    sites: Mapping[SiteName, list[NodeRank]], counts: Counter[SiteName]
+) -> list[tuple[int, NodeRank, SiteName]]:
     """Return the heap of sites, by replica count and then by their best device."""
     queue = [(counts[site], ranks[0], site) for site, ranks in sites.items()]
     heapq.heapify(queue)
     return queue
 
 
-def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> Rank:
+def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeRank:
     """Return a device's sort key; the smallest is the best."""
     preferred = sum(
         node.labels.get(key) == value

@@ -22,7 +22,7 @@ LABEL_VALUE_MAX = 63  # `edge.names.LABEL_VALUE`
 SYSTEM_RESERVE = 64 * MIB
 """Bytes never reserved for workloads: Tutti itself (45 MiB when idle) and a margin."""
 
-GPIO_CHIP = "/dev/gpiochip"
+GPIO_CHIP_PREFIX = "/dev/gpiochip"
 _NOT_IN_VALUE = re.compile(r"[^A-Za-z0-9._-]+")
 
 
@@ -102,7 +102,7 @@ class Load:
     def holder(self, port: Port) -> Slot | None:
         """Return the slot that holds a port conflicting with ``port``, if any."""
         for other, slot in self.ports.get((port.host, port.protocol), ()):
-            if ports.clash(port, other):
+            if ports.conflicts(port, other):
                 return slot
         return None
 
@@ -118,7 +118,7 @@ def facts_labels(facts: Facts) -> dict[str, str]:
     ``fact.memory_gib`` is rounded to whole GiB, because a board sold with 4 GB reports
     3.7. A fact that is not reported has no label.
     """
-    chips = sum(device.startswith(GPIO_CHIP) for device in facts.devices)
+    chips = sum(device.startswith(GPIO_CHIP_PREFIX) for device in facts.devices)
     always = {
         "arch": _label_value([facts.architecture]),
         "cpus": str(facts.cpus),

@@ -5,27 +5,27 @@ from collections.abc import Iterable
 from edge.model import VolumeStatus, Workload
 from edge.names import deployment_of
 from edge.placement.views import NodeView
-from edge.runs import needs
+from edge.runs import dependencies
 
-LEAVE_DATA = "tutti.leave-data"
+LEAVE_DATA_LABEL = "tutti.leave-data"
 """The label that `edgectl node drain --leave-data` sets. It is a label and not a field
 of the node document, because older devices refuse documents with unknown fields."""
 
 
-def named(workload: Workload) -> frozenset[str]:
+def named_volumes(workload: Workload) -> frozenset[str]:
     """Return the named volumes that a workload mounts, read-only ones included."""
     sources = (volume.source for volume in workload.volumes)
     return frozenset(source for source in sources if not source.startswith("/"))
 
 
-def writable(workload: Workload) -> tuple[str, ...]:
+def writable_sources(workload: Workload) -> tuple[str, ...]:
     """Return the named volumes and host paths that a workload may write to."""
     return tuple(sorted({v.source for v in workload.volumes if not v.read_only}))
 
 
-def owners(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
+def volume_owners(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
     """Return the services that mount a named volume, or its jobs if no service does."""
-    users = tuple(each for each in workloads if volume in named(each))
+    users = tuple(each for each in workloads if volume in named_volumes(each))
     return tuple(each for each in users if each.run is None) or users
 
 
@@ -33,13 +33,13 @@ def followed_services(
     workloads: Iterable[Workload], job: Workload
 ) -> tuple[Workload, ...]:
     """Return the services that a job shares a named volume with, and so runs beside."""
-    mounted = named(job) if job.run else frozenset()
+    mounted = named_volumes(job) if job.run else frozenset()
     if not mounted:
         return ()
-    return tuple(e for e in workloads if e.run is None and mounted & named(e))
+    return tuple(e for e in workloads if e.run is None and mounted & named_volumes(e))
 
 
-def filling_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
+def seeding_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
     """Return the run-once jobs that write to ``volume``, or to any volume.
 
     Their result stays on their device, so they do not count as done on another one. All
@@ -49,32 +49,36 @@ def filling_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[s
     writers = [
         name
         for name, job in jobs.items()
-        if any(volume in {"", source} for source in writable(job))
+        if any(volume in {"", source} for source in writable_sources(job))
     ]
-    roots = {needs.first(name, jobs) for name in writers}
+    roots = {dependencies.root_job(name, jobs) for name in writers}
     once = {name for name in roots if (run := jobs[name].run) and run.is_once}
-    return frozenset(name for name in jobs if once and needs.first(name, jobs) in once)
+    return frozenset(
+        name for name in jobs if once and dependencies.root_job(name, jobs) in once
+    )
 
 
 def is_mounted(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
     """Return whether a replica would mount this volume if it ran on its device."""
     if volume.from_image and volume.slot == slot:
         return True
-    return volume.deployment == deployment_of(slot) and volume.volume in named(workload)
+    return volume.deployment == deployment_of(slot) and volume.volume in named_volumes(
+        workload
+    )
 
 
-def data_on(node: NodeView, slot: str, workload: Workload) -> tuple[str, ...]:
+def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ...]:
     """Return the volumes and host paths that a replica has on the device it ran on.
 
     A device that reports no volumes is assumed to have all that the workload names.
     """
-    paths = {source for source in writable(workload) if source.startswith("/")}
+    paths = {source for source in writable_sources(workload) if source.startswith("/")}
     if node.volumes is None:
-        return tuple(sorted(paths | named(workload)))
+        return tuple(sorted(paths | named_volumes(workload)))
     stored = {v.volume for v in node.volumes if is_mounted(v, slot, workload)}
     return tuple(sorted(paths | stored))
 
 
 def is_abandoned(node: NodeView) -> bool:
     """Return whether an operator lets replicas leave their data on this device."""
-    return node.scheduling == "drained" and LEAVE_DATA in node.labels
+    return node.scheduling == "drained" and LEAVE_DATA_LABEL in node.labels

@@ -15,13 +15,13 @@ from edge.errors import WireError
 
 DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"
-DOCKER_HUB_FOLDER = "library"
-OWNER = "-registry"
+DOCKER_HUB_NAMESPACE = "library"
+SECRET_OWNER = "-registry"
 """Takes the place of the deployment name in the names of registry secrets."""
-NAME_SHOWN, NAME_DIGITS = 40, 16  # characters in a secret's name
+NAME_PREFIX_MAX, NAME_HASH_DIGITS = 40, 16  # characters in a secret's name
 
 
-class Access(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Credentials and TLS settings for one registry; the default is anonymous."""
 
     registry: str = ""
@@ -34,7 +34,7 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """CA certificates in PEM, trusted in addition to this machine's."""
     is_plain: bool = False
     """Whether to use plain HTTP instead of TLS."""
-    mirror: "Access | None" = None
+    mirror: "RegistryAccess | None" = None
     """Another registry that is tried first; its name may include a path."""
 
     @property
@@ -47,15 +47,15 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"Access(username={self.username!r}, …)"
 
     @property
-    def is_over(self) -> bool:
+    def is_logged_out(self) -> bool:
         """Return whether this records a logout: only the registry name is left."""
-        return self == Access(registry=self.registry)
+        return self == RegistryAccess(registry=self.registry)
 
 
-ANYBODY = Access()
+ANONYMOUS = RegistryAccess()
 
 
-def places(image: str) -> tuple[str, ...]:
+def login_prefixes(image: str) -> tuple[str, ...]:
     """Return the prefixes of an image that a login may apply to, longest first.
 
     ``ghcr.io/team-a/till`` → itself, ``ghcr.io/team-a``, ``ghcr.io``. Some registries
@@ -65,26 +65,30 @@ def places(image: str) -> tuple[str, ...]:
     return tuple("/".join(segments[:count]) for count in range(len(segments), 0, -1))
 
 
-def chosen(image: str, known: Callable[[str], Access | None]) -> Access | None:
+def select_access(
+    image: str, known: Callable[[str], RegistryAccess | None]
+) -> RegistryAccess | None:
     """Return the access settings for an image, or None if there are none.
 
     The login with the longest prefix wins. A registry's mirror also applies to longer
     prefixes.
     """
-    candidates = (known(prefix) for prefix in places(image))
-    logins = [each for each in candidates if each is not None and not each.is_over]
+    candidates = (known(prefix) for prefix in login_prefixes(image))
+    logins = [
+        each for each in candidates if each is not None and not each.is_logged_out
+    ]
     if not logins:
         return None
     mirror = next((each.mirror for each in logins if each.mirror), None)
     return msgspec.structs.replace(logins[0], mirror=mirror)
 
 
-def chosen_for(
+def select_access_for_scopes(
     image: str,
     scopes: Collection[str],
-    known: Callable[[str], Access | None],
+    known: Callable[[str], RegistryAccess | None],
     scope_of: Callable[[str], str],
-) -> Access | None:
+) -> RegistryAccess | None:
     """Return `select_access` for an image that deployments of ``scopes`` use.
 
     ``scope_of`` returns the scope that sealed the login for a prefix. A scope's login
@@ -92,45 +96,45 @@ def chosen_for(
     applies where there is no other, because deployments may rely on it.
     """
 
-    def preferred(place: str) -> Access | None:
+    def preferred(place: str) -> RegistryAccess | None:
         owner = scope_of(place)
         is_foreign = owner and any(scope != owner for scope in scopes)
         return None if is_foreign else known(place)
 
-    return chosen(image, preferred) or chosen(image, known)
+    return select_access(image, preferred) or select_access(image, known)
 
 
-def registry(prefix: str) -> str:
+def registry_of(prefix: str) -> str:
     """Return the registry part of an image prefix."""
     return prefix.partition("/")[0]
 
 
 def secret_name(registry: str) -> str:
     """Return the name of the secret that holds the login for an image prefix."""
-    readable = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_SHOWN]
-    digest = hashlib.sha256(registry.lower().encode()).hexdigest()[:NAME_DIGITS]
-    return f"{OWNER}/{readable}-{digest}".replace("/-", "/")
+    readable = re.sub("[^a-z0-9]+", "-", registry.lower()).strip("-")[:NAME_PREFIX_MAX]
+    digest = hashlib.sha256(registry.lower().encode()).hexdigest()[:NAME_HASH_DIGITS]
+    return f"{SECRET_OWNER}/{readable}-{digest}".replace("/-", "/")
 
 
 def is_secret_name(name: str) -> bool:
     """Return whether a secret is a registry login rather than a deployment's."""
-    return name.startswith(f"{OWNER}/")
+    return name.startswith(f"{SECRET_OWNER}/")
 
 
-def encode(access: Access) -> bytes:
+def encode(access: RegistryAccess) -> bytes:
     return msgspec.json.encode(access)
 
 
-def decode(content: bytes) -> Access:
+def decode(content: bytes) -> RegistryAccess:
     """Decode stored access settings; raise `WireError` if they are invalid."""
     try:
-        return msgspec.json.decode(content, type=Access)
+        return msgspec.json.decode(content, type=RegistryAccess)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         # Without the cause: it may quote the password.
         raise WireError("cannot read a registry's login: it is damaged") from None
 
 
-def host(registry: str) -> str:
+def api_host(registry: str) -> str:
     """Return the API host of a registry, given its name in image references."""
     return DOCKER_HUB_HOST if registry == DOCKER_HUB else registry
 
@@ -138,4 +142,4 @@ def host(registry: str) -> str:
 def repository(registry: str, name: str) -> str:
     """Return an image's repository path; Docker Hub's official ones are in library/."""
     is_short = registry == DOCKER_HUB and "/" not in name
-    return f"{DOCKER_HUB_FOLDER}/{name}" if is_short else name
+    return f"{DOCKER_HUB_NAMESPACE}/{name}" if is_short else name

@@ -35,25 +35,25 @@ import msgspec
 
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.registry import access as accesses
-from edge.registry import challenges, refusals
-from edge.registry.access import ANYBODY, Access
+from edge.registry import challenges, error_responses
+from edge.registry.access import ANONYMOUS, RegistryAccess
 from edge.registry.challenges import BASIC, AuthChallenge
 from edge.registry.connection import (
-    Answer,
-    Body,
     HttpConnection,
     Origin,
-    follow,
-    origin,
+    RegistryResponse,
+    RequestBody,
+    parse_origin,
+    resolve_url,
 )
 from edge.web import proxies
 
 OK, PARTIAL, UNAUTHORISED, OUT_OF_RANGE = 200, 206, 401, 416
 CREATED, ACCEPTED = 201, 202
-READ, WRITTEN = (OK, PARTIAL, OUT_OF_RANGE), (CREATED, ACCEPTED)
-WRITES = ("POST", "PUT")
+READ_STATUSES, WRITE_STATUSES = (OK, PARTIAL, OUT_OF_RANGE), (CREATED, ACCEPTED)
+WRITE_METHODS = ("POST", "PUT")
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
-ROUNDS_MAX = 6  # requests per operation: a login and a few redirects
+ATTEMPTS_MAX = 6  # requests per operation: a login and a few redirects
 INDEX_TYPES = (
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.list.v2+json",
@@ -62,8 +62,8 @@ MANIFEST_TYPES = (
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
-ACCEPT = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
-SKIP = 65536  # per read when skipping ahead, if a registry ignores Range
+ACCEPT_HEADER = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
+SKIP_CHUNK_BYTES = 65536  # per read when skipping ahead, if a registry ignores Range
 
 
 class RawManifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,10 +78,10 @@ class _Token(msgspec.Struct, frozen=True):
     access_token: str = ""
 
 
-class Blob:
+class BlobReader:
     """Streams a blob from an offset."""
 
-    def __init__(self, response: Answer, at: int, size: int | None) -> None:
+    def __init__(self, response: RegistryResponse, at: int, size: int | None) -> None:
         """``at`` is the offset of the next byte, ``size`` the total size."""
         self._response = response
         self.at = at
@@ -94,7 +94,7 @@ class Blob:
         """
         if self.size is not None:
             size = min(size, self.size - self.at)
-        chunk = self._response.some(size) if size > 0 else b""
+        chunk = self._response.read_chunk(size) if size > 0 else b""
         if not chunk and self.size is not None and self.at < self.size:
             problem = f"connection lost after {self.at} of {self.size} bytes"
             raise Unreachable(f"cannot read a layer: {problem}")
@@ -102,13 +102,13 @@ class Blob:
         return chunk
 
 
-class Client:
+class RegistryClient:
     """A client for one registry, named as in image references."""
 
     def __init__(
         self,
         name: str,
-        access: Access = ANYBODY,
+        access: RegistryAccess = ANONYMOUS,
         environment: Mapping[str, str] = os.environ,
         check_peer: Callable[[str, int], None] | None = None,
     ) -> None:
@@ -122,7 +122,7 @@ class Client:
         self._login_name = access.registry or name  # for `edgectl registry login`
         self._access = access
         self._environment = environment
-        self._at = origin(accesses.host(name), is_plain=access.is_plain)
+        self._at = parse_origin(accesses.api_host(name), is_plain=access.is_plain)
         self._context: ssl.SSLContext | None = None
         self._idle: dict[Origin, HttpConnection] = {}
         self._logins: dict[str, str] = {}  # repository → Authorization
@@ -140,10 +140,10 @@ class Client:
         while self._idle:
             self._idle.popitem()[1].close()
 
-    def check(self) -> None:
+    def check_login(self) -> None:
         """Raise unless the registry accepts the credentials, or needs none."""
         with self._request("GET", "/v2/", "", {}) as response:
-            response.whole()
+            response.read_body()
 
     def digest(self, repository: str, tag: str) -> str:
         """Resolve a tag to its digest; return "" if the registry does not send it.
@@ -151,38 +151,46 @@ class Client:
         Registries do not count this request as a pull.
         """
         path = f"/v2/{repository}/manifests/{quote(tag, safe=':')}"
-        with self._request("HEAD", path, repository, {"Accept": ACCEPT}) as response:
-            response.whole()
+        with self._request(
+            "HEAD", path, repository, {"Accept": ACCEPT_HEADER}
+        ) as response:
+            response.read_body()
             return response.header("Docker-Content-Digest")
 
     def manifest(self, repository: str, reference: str) -> RawManifest:
         """Fetch the manifest or index for a tag or digest."""
         path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
-        with self._request("GET", path, repository, {"Accept": ACCEPT}) as response:
+        with self._request(
+            "GET", path, repository, {"Accept": ACCEPT_HEADER}
+        ) as response:
             media_type = response.header("Content-Type").partition(";")[0].strip()
-            return RawManifest(body=response.whole(), media_type=media_type)
+            return RawManifest(body=response.read_body(), media_type=media_type)
 
     def small_blob(self, repository: str, digest: str) -> bytes:
         """Fetch a small blob, such as an image's configuration, into memory."""
         path = f"/v2/{repository}/blobs/{quote(digest, safe=':')}"
         with self._request("GET", path, repository, {}) as response:
-            return response.whole()
+            return response.read_body()
 
     @contextmanager
-    def blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[Blob]:
+    def blob(
+        self, repository: str, digest: str, offset: int = 0
+    ) -> Iterator[BlobReader]:
         """Open a blob for reading from an offset; at its end the reader is empty."""
         path = f"/v2/{repository}/blobs/{quote(digest, safe=':')}"
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         with self._request("GET", path, repository, headers) as response:
-            response.take_time()
+            response.use_idle_timeout()
             yield _blob_reader(response, offset)
 
-    def put_blob(self, repository: str, digest: str, body: Body, size: int) -> None:
+    def put_blob(
+        self, repository: str, digest: str, body: RequestBody, size: int
+    ) -> None:
         """Upload a blob of ``size`` bytes in one request."""
         path = f"/v2/{repository}/blobs/uploads/"
         with self._request("POST", path, repository, {}) as response:
-            response.whole()
-            at, target = follow(self._at, path, response.header("Location"))
+            response.read_body()
+            at, target = resolve_url(self._at, path, response.header("Location"))
         target += f"{'&' if '?' in target else '?'}digest={digest}"
         headers = {
             "Content-Type": "application/octet-stream",
@@ -193,7 +201,7 @@ class Client:
         with self._exchange(at, "PUT", target, headers, body) as response:
             if response.status != CREATED:
                 raise self._error(response, path)
-            response.whole()
+            response.read_body()
 
     def put_manifest(
         self, repository: str, reference: str, manifest: RawManifest
@@ -202,7 +210,7 @@ class Client:
         path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
         headers = {"Content-Type": manifest.media_type}
         with self._request("PUT", path, repository, headers, manifest.body) as response:
-            response.whole()
+            response.read_body()
 
     @contextmanager
     def _request(
@@ -211,12 +219,12 @@ class Client:
         path: str,
         repository: str,
         headers: Mapping[str, str],
-        body: Body = None,
-    ) -> Iterator[Answer]:
+        body: RequestBody = None,
+    ) -> Iterator[RegistryResponse]:
         """Send a request, logging in and following redirects as needed."""
         at, target, sent_headers = self._at, path, dict(headers)
         is_new_login = False
-        for _ in range(ROUNDS_MAX):
+        for _ in range(ATTEMPTS_MAX):
             login = self._logins.get(repository, "") if at == self._at else ""
             if login:
                 sent_headers["Authorization"] = login
@@ -229,13 +237,15 @@ class Client:
                     and not is_new_login
                 ):
                     is_new_login = True
-                    response.whole()
+                    response.read_body()
                     self._log_in(response.headers("WWW-Authenticate"), repository)
                     continue
                 if response.status in REDIRECTS:
-                    at, target = follow(at, target, response.header("Location"))
+                    at, target = resolve_url(at, target, response.header("Location"))
                     continue
-                if response.status not in (WRITTEN if method in WRITES else READ):
+                if response.status not in (
+                    WRITE_STATUSES if method in WRITE_METHODS else READ_STATUSES
+                ):
                     raise self._error(response, path)
                 yield response
                 return
@@ -248,26 +258,26 @@ class Client:
         method: str,
         path: str,
         headers: Mapping[str, str],
-        body: Body = None,
-    ) -> Iterator[Answer]:
+        body: RequestBody = None,
+    ) -> Iterator[RegistryResponse]:
         """Send one request; the connection is reused if the response is fully read."""
         connection, response = self._idle.pop(at, None), None
         if connection is not None:
             try:
-                response = connection.ask(method, path, headers, body)
+                response = connection.request(method, path, headers, body)
             except Unreachable:  # closed while idle
                 connection.close()
         if response is None or connection is None:
             connection = self._connect(at)
             try:
-                response = connection.ask(method, path, headers, body)
+                response = connection.request(method, path, headers, body)
             except BaseException:
                 connection.close()
                 raise
         try:
             yield response
         finally:
-            if response.is_read and at not in self._idle:
+            if response.is_reusable and at not in self._idle:
                 self._idle[at] = connection
             else:
                 connection.close()
@@ -295,7 +305,7 @@ class Client:
         challenge = challenges.choose(challenges.parse(headers), has_login=has_login)
         self._logins.pop(repository, None)
         if challenge is None:
-            raise refusals.login(self._login_name, has_login=has_login)
+            raise error_responses.login_error(self._login_name, has_login=has_login)
         if challenge.scheme == BASIC:
             self._logins[repository] = self._basic()
         else:
@@ -310,7 +320,7 @@ class Client:
         }
         if repository:
             query.setdefault("scope", f"repository:{repository}:pull")
-        at, path = follow(self._at, "/", challenge.parameters["realm"])
+        at, path = resolve_url(self._at, "/", challenge.parameters["realm"])
         method, headers, body = "GET", dict[str, str](), None
         if self._access.identity_token:
             form = {"grant_type": "refresh_token", "client_id": "tutti", **query}
@@ -324,7 +334,7 @@ class Client:
         with self._exchange(at, method, path, headers, body) as response:
             if response.status != OK:
                 raise self._error(response, "")
-            content = response.whole()
+            content = response.read_body()
         try:
             token = msgspec.json.decode(content, type=_Token)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
@@ -335,13 +345,13 @@ class Client:
         login = f"{self._access.username}:{self._access.password}"
         return f"Basic {base64.b64encode(login.encode()).decode()}"
 
-    def _error(self, response: Answer, path: str) -> Exception:
-        return refusals.error(
-            refusals.Refusal(
+    def _error(self, response: RegistryResponse, path: str) -> Exception:
+        return error_responses.to_exception(
+            error_responses.RegistryErrorResponse(
                 registry=self._login_name,
                 path=path,
                 status=response.status,
-                said=response.whole(),
+                body=response.read_body(),
                 retry_after=response.header("Retry-After"),
                 has_login=self._access.has_login,
             ),
@@ -349,18 +359,18 @@ class Client:
         )
 
 
-def _blob_reader(response: Answer, offset: int) -> Blob:
+def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
     """Return a reader at ``offset``, even if the registry sends the whole blob."""
     length = response.header("Content-Length")
     if response.status == OUT_OF_RANGE:  # nothing is left of it
-        return Blob(response, offset, offset)
+        return BlobReader(response, offset, offset)
     if response.status == PARTIAL:
         byte_range, _, total = response.header("Content-Range").partition("/")
         if byte_range.split("-")[0].strip() != f"bytes {offset}":
             raise WireError("cannot read a blob: the registry sent the wrong range")
-        return Blob(response, offset, int(total) if total.isdecimal() else None)
-    blob = Blob(response, 0, int(length) if length.isdecimal() else None)
-    while blob.at < offset and blob.read(min(SKIP, offset - blob.at)):
+        return BlobReader(response, offset, int(total) if total.isdecimal() else None)
+    blob = BlobReader(response, 0, int(length) if length.isdecimal() else None)
+    while blob.at < offset and blob.read(min(SKIP_CHUNK_BYTES, offset - blob.at)):
         continue
     return blob
 

@@ -15,12 +15,12 @@ from edge.errors import EdgeError, Unreachable, WireError
 from edge.web import client
 from edge.web.proxies import Proxy
 
-CONNECT_WITHIN = 10.0  # seconds, for each address of a name
-ANSWER_WITHIN = 30.0  # seconds; extended as data arrives, see `edge.web.client`
-SILENCE_MAX = 60.0  # seconds without data after which a download fails
-PLACE_SHOWN = 200  # characters
+CONNECT_TIMEOUT = 10.0  # seconds, for each address of a name
+RESPONSE_TIMEOUT = 30.0  # seconds; extended as data arrives, see `edge.web.client`
+IDLE_TIMEOUT = 60.0  # seconds without data after which a download fails
+URL_SHOWN_MAX = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
-Body = bytes | Iterable[bytes] | None
+RequestBody = bytes | Iterable[bytes] | None
 """An iterable body must be repeatable, since the request may be sent again."""
 
 
@@ -42,13 +42,13 @@ class Origin(NamedTuple):
         return f"{self.scheme}://{host}{'' if is_default else f':{self.port}'}"
 
 
-def origin(host: str, *, is_plain: bool) -> Origin:
+def parse_origin(host: str, *, is_plain: bool) -> Origin:
     """Parse ``host`` or ``host:port``; raise `WireError` if it is invalid."""
     scheme = "http" if is_plain else "https"
-    return follow(Origin(scheme, "", 0), "/", f"//{host}")[0]
+    return resolve_url(Origin(scheme, "", 0), "/", f"//{host}")[0]
 
 
-def follow(at: Origin, path: str, location: str) -> tuple[Origin, str]:
+def resolve_url(at: Origin, path: str, location: str) -> tuple[Origin, str]:
     """Resolve a possibly relative URL into origin and path (RFC 9110).
 
     Raises `WireError` if it names no server.
@@ -59,12 +59,12 @@ def follow(at: Origin, path: str, location: str) -> tuple[Origin, str]:
     except ValueError:
         parts, port = urlsplit(""), 0
     if not parts.hostname or not port:
-        raise WireError(f"cannot follow {at} to {location[:PLACE_SHOWN]!r}")
+        raise WireError(f"cannot follow {at} to {location[:URL_SHOWN_MAX]!r}")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Origin(parts.scheme, parts.hostname, port), path
 
 
-class Answer:
+class RegistryResponse:
     """An HTTP response whose headers have arrived and whose body is streamed."""
 
     def __init__(self, inner: http.client.HTTPResponse, at: Origin) -> None:
@@ -81,20 +81,20 @@ class Answer:
         return tuple(self._inner.headers.get_all(name) or ())
 
     @property
-    def is_read(self) -> bool:
+    def is_reusable(self) -> bool:
         """Return whether the body is fully read and the connection can be reused."""
         return self._inner.isclosed() and not self._inner.will_close
 
-    def take_time(self) -> None:
+    def use_idle_timeout(self) -> None:
         """Let the rest of the response take any time, unless it stalls."""
-        client.use_idle_timeout(self._inner, SILENCE_MAX)
+        client.use_idle_timeout(self._inner, IDLE_TIMEOUT)
 
-    def some(self, size: int) -> bytes:
+    def read_chunk(self, size: int) -> bytes:
         """Read up to ``size`` available bytes, b"" at the end; raise `Unreachable`."""
         with _errors(self._at):
             return self._inner.read1(size)
 
-    def whole(self) -> bytes:
+    def read_body(self) -> bytes:
         """Read the whole body; raise `Unreachable`, or `WireError` if too large."""
         with _errors(self._at):
             return client.read_body(self._inner, BODY_MAX, self._at)
@@ -113,7 +113,7 @@ class HttpConnection:
         if proxy and context is None:  # a plain proxy is sent the absolute URL
             self._headers, self._prefix = proxy.headers, str(at)
         self._inner = client.new_connection(
-            at.host, at.port, context, proxy, CONNECT_WITHIN
+            at.host, at.port, context, proxy, CONNECT_TIMEOUT
         )
         self._inner.response_class = client.TimedResponse
         via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
@@ -144,20 +144,20 @@ class HttpConnection:
         """Close the connection; this is idempotent."""
         self._inner.close()
 
-    def ask(
+    def request(
         self,
         method: str,
         path: str,
         headers: Mapping[str, str],
-        body: Body = None,
-    ) -> Answer:
+        body: RequestBody = None,
+    ) -> RegistryResponse:
         """Send a request; read the response's body before sending the next."""
         merged = {"User-Agent": "tutti", **self._headers, **headers}
         with self._closing_on_error(f"cannot get a response from {self.at}"):
             if self._inner.sock is not None:
-                self._inner.sock.settimeout(ANSWER_WITHIN)
+                self._inner.sock.settimeout(RESPONSE_TIMEOUT)
             self._inner.request(method, self._prefix + path, body=body, headers=merged)
-            return Answer(self._inner.getresponse(), self.at)
+            return RegistryResponse(self._inner.getresponse(), self.at)
 
     @contextmanager
     def _closing_on_error(self, problem: str) -> Iterator[None]:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from edge.registry import access as accesses
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 
 
 class PullSource(NamedTuple):
@@ -18,10 +18,12 @@ class PullSource(NamedTuple):
 
     registry: str
     repository: str
-    access: Access
+    access: RegistryAccess
 
 
-def places(registry: str, name: str, access: Access) -> tuple[PullSource, ...]:
+def pull_sources(
+    registry: str, name: str, access: RegistryAccess
+) -> tuple[PullSource, ...]:
     """Return where to pull the repository ``name`` from, in order of preference."""
     repository = accesses.repository(registry, name)
     sources = [PullSource(registry, repository, access)]
@@ -32,15 +34,17 @@ def places(registry: str, name: str, access: Access) -> tuple[PullSource, ...]:
     return tuple(sources)
 
 
-def behind(access: Access, mirror: str, login: Access) -> Access:
+def with_mirror(
+    access: RegistryAccess, mirror: str, login: RegistryAccess
+) -> RegistryAccess:
     """Return a registry's access settings with a mirror that uses ``login``."""
     mirror_access = msgspec.structs.replace(login, registry=mirror, mirror=None)
     return msgspec.structs.replace(access, mirror=mirror_access)
 
 
-def renewed(access: Access, login: Access) -> Access:
+def with_mirror_login(access: RegistryAccess, login: RegistryAccess) -> RegistryAccess:
     """Update the login of a registry's mirror, if ``login`` is for that mirror."""
     mirror = access.mirror
     if mirror is None or mirror.registry.partition("/")[0] != login.registry:
         return access
-    return behind(access, mirror.registry, login)
+    return with_mirror(access, mirror.registry, login)

@@ -13,42 +13,42 @@ from edge.errors import WireError
 from edge.model import Value
 from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Text
 
-SIDE_MAX = 10_000
-Side = Annotated[int, Meta(ge=1, le=SIDE_MAX)]
+TERMINAL_SIZE_MAX = 10_000
+TerminalDimension = Annotated[int, Meta(ge=1, le=TERMINAL_SIZE_MAX)]
 """A terminal's width or height in characters."""
 FilePath = Annotated[str, Meta(pattern=r"\A/[^\0]*\Z", max_length=4096)]
 """An absolute path inside a container or volume."""
-Body = TypeVar("Body", bound=Value)
+RequestT = TypeVar("RequestT", bound=Value)
 
 
-class OfReplica(Value, frozen=True):
+class ReplicaRequest(Value, frozen=True):
     """Base class of requests that target one replica's container."""
 
     slot: SlotName
 
 
-class Size(Value, frozen=True):
+class TerminalSize(Value, frozen=True):
     """A terminal's size in characters."""
 
-    columns: Side = 80
-    rows: Side = 24
+    columns: TerminalDimension = 80
+    rows: TerminalDimension = 24
 
 
-class Execute(OfReplica, frozen=True):
+class ExecRequest(ReplicaRequest, frozen=True):
     """Run a command in a container, with a terminal if a size is given."""
 
     command: Annotated[tuple[Text, ...], Meta(min_length=1, max_length=1024)]
-    terminal: Size | None = None
+    terminal: TerminalSize | None = None
     kind: Short = ""
     """The terminal type, for ``TERM``."""
     has_input: bool = False
 
 
-class Restart(OfReplica, frozen=True):
+class RestartRequest(ReplicaRequest, frozen=True):
     """Stop a container gracefully and start it again."""
 
 
-class RunJob(OfReplica, frozen=True):
+class RunJobRequest(ReplicaRequest, frozen=True):
     """Start a job now, and stream its output and exit code."""
 
     has_message: bool = False
@@ -57,13 +57,13 @@ class RunJob(OfReplica, frozen=True):
     """The run whose message is replayed."""
 
 
-class CopyOut(OfReplica, frozen=True):
+class CopyOutRequest(ReplicaRequest, frozen=True):
     """Send a file or folder of a container, as a tar archive."""
 
     path: FilePath
 
 
-class CopyIn(OfReplica, frozen=True):
+class CopyInRequest(ReplicaRequest, frozen=True):
     """Extract a tar archive into a container.
 
     The device first sends a `CopyTarget`. The archive has a single top-level name.
@@ -72,7 +72,7 @@ class CopyIn(OfReplica, frozen=True):
     path: FilePath
 
 
-class OfVolume(Value, frozen=True):
+class VolumeRequest(Value, frozen=True):
     """Base class of requests that target one volume."""
 
     deployment: Name
@@ -84,20 +84,20 @@ class OfVolume(Value, frozen=True):
         return f"volume {self.deployment}/{self.volume}"
 
 
-class CopyVolume(OfVolume, frozen=True):
+class CopyVolumeRequest(VolumeRequest, frozen=True):
     """Copy into or out of a volume; ``path`` is relative to its root."""
 
     path: FilePath
 
 
-class ListVolumes(Value, frozen=True):
+class ListVolumesRequest(Value, frozen=True):
     """List a device's volumes; the response is a `VolumeListing`."""
 
     has_sizes: bool = False
     """Whether to measure sizes, which visits every file."""
 
 
-class KeptVolume(msgspec.Struct, frozen=True, kw_only=True):
+class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """A volume on a device."""
 
     deployment: Name
@@ -108,13 +108,13 @@ class KeptVolume(msgspec.Struct, frozen=True, kw_only=True):
     """Replicas assigned to the device that mount it, running or not."""
 
 
-class KeptVolumes(msgspec.Struct, frozen=True, kw_only=True):
+class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
     """The volumes of a device that are within the operator's scope."""
 
-    volumes: tuple[KeptVolume, ...] = ()
+    volumes: tuple[ListedVolume, ...] = ()
 
 
-class ReadLogs(Value, frozen=True, kw_only=True):
+class DeviceLogsRequest(Value, frozen=True, kw_only=True):
     """Stream the logs of all containers of a device, and its own event log."""
 
     lines: Counter | None = None
@@ -129,39 +129,39 @@ class ReadLogs(Value, frozen=True, kw_only=True):
     """Source → the last cursor received, to resume after an earlier call."""
 
 
-class ReadLog(ReadLogs, frozen=True, kw_only=True):
+class ReplicaLogsRequest(DeviceLogsRequest, frozen=True, kw_only=True):
     """Stream the logs of one replica's containers."""
 
     slot: SlotName
 
 
-class Describe(Value, frozen=True):
+class DescribeRequest(Value, frozen=True):
     """Send the device's diagnostics for a bug report, as one JSON object."""
 
     events: Counter = 0
     """How many of its newest events to include."""
 
 
-class Landing(Value, frozen=True):
+class CopyTarget(Value, frozen=True):
     """Describes the destination path of a copy."""
 
     is_folder: bool = False
     """If set, the copy is placed inside the folder under its own name."""
 
 
-class Forward(OfReplica, frozen=True):
+class PortForwardRequest(ReplicaRequest, frozen=True):
     """Connect to a port of a container; the stream is that connection."""
 
     port: Annotated[int, Meta(ge=1, le=65535)]
 
 
-class Reach(OfReplica, frozen=True):
+class PingServiceRequest(ReplicaRequest, frozen=True):
     """Connect to a service as this container would; returns `ConnectionAttempts`."""
 
     service: ServiceName
 
 
-class Attempt(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ConnectionAttempt(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The result of connecting to one replica of a service."""
 
     port: int
@@ -173,13 +173,13 @@ class Attempt(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     problem: str = ""
 
 
-class Attempts(msgspec.Struct, frozen=True, kw_only=True):
+class ConnectionAttempts(msgspec.Struct, frozen=True, kw_only=True):
     """The results of connecting to each replica of a service."""
 
-    tried: tuple[Attempt, ...] = ()
+    tried: tuple[ConnectionAttempt, ...] = ()
 
 
-def read(body: str | bytes, shape: type[Body]) -> Body:
+def decode_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
     """Decode a request body; raise `WireError` if it does not match ``shape``."""
     try:
         return msgspec.json.decode(body, type=shape)

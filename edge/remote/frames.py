@@ -23,7 +23,7 @@ GREETING, INTRODUCTION, SEALED, UNKNOWN = 1, 2, 3, 4
 KINDS = frozenset({GREETING, INTRODUCTION, SEALED, UNKNOWN})
 
 
-class Frame(msgspec.Struct, frozen=True, kw_only=True):
+class CallFrame(msgspec.Struct, frozen=True, kw_only=True):
     """One message of a remote call, as hub and broker forward it."""
 
     call: bytes
@@ -31,15 +31,15 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     content: bytes
 
 
-def encode(frame: Frame) -> bytes:
+def encode(frame: CallFrame) -> bytes:
     return frame.call + bytes([frame.kind]) + frame.content
 
 
-def decode(data: bytes) -> Frame:
+def decode(data: bytes) -> CallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
     if not ID_BYTES < len(data) <= FRAME_MAX or data[ID_BYTES] not in KINDS:
         raise WireError(f"cannot read a frame of {len(data)} bytes: it is invalid")
-    return Frame(
+    return CallFrame(
         call=data[:ID_BYTES], kind=data[ID_BYTES], content=data[ID_BYTES + 1 :]
     )
 

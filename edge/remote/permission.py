@@ -12,25 +12,25 @@ from dataclasses import dataclass
 from edge import documents, envelope
 from edge.documents import Command, Scope
 from edge.errors import TrustError, WireError
-from edge.legible import few
 from edge.model import Workload
-from edge.trust import Ledger, Refused, authority, host
-from edge.trust.authority import Reach
-from edge.trust.claim import Claim
+from edge.text_utils import join_some
+from edge.trust import Ledger, Refused, authority, host_access
+from edge.trust.authority import ScopeCheck
+from edge.trust.rule_input import VerificationInput
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Permission:
+class VerifiedCommand:
     """A command with valid signatures, and its signers."""
 
     command: Command
     operators: str
     """The signers' names, as in the trust document."""
-    claim: Claim
+    claim: VerificationInput
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Subject:
+class CallTarget:
     """The deployment and workload that a remote call accesses."""
 
     deployment: str
@@ -38,14 +38,16 @@ class Subject:
     """None for a volume that no workload mounts."""
 
     @property
-    def has_host_rights(self) -> bool:
+    def needs_host_access(self) -> bool:
         """Return whether the workload has access to the host."""
-        return self.workload is not None and bool(host.problem(self.workload))
+        return self.workload is not None and bool(
+            host_access.host_access_problem(self.workload)
+        )
 
 
-def read(
+def verify_command(
     data: bytes, ledger: Ledger, now: float, *, nonce: str, key: str
-) -> Permission:
+) -> VerifiedCommand:
     """Verify that operators signed a command for this device and this call.
 
     ``nonce`` and ``key`` are the call's two ephemeral keys. Raises `TrustError`.
@@ -56,14 +58,14 @@ def read(
         document = documents.parse(sealed.payload_type, sealed.body)
     except WireError as error:
         raise TrustError("malformed", str(error)) from error
-    claim = Claim(
+    claim = VerificationInput(
         document=document,
         digest=sealed.digest,
         signers=signers,
         ledger=ledger,
         now=now,
     )
-    signed = authority.operators(ledger, signers, claim.judged_at)
+    signed = authority.valid_operators(ledger, signers, claim.validity_time)
     if isinstance(signed, Refused):
         raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
@@ -71,42 +73,42 @@ def read(
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
         raise TrustError("wrong-recipient", "call rejected: it is for another call")
-    names = few(each.name for each in signed)
-    return Permission(command=document, operators=names, claim=claim)
+    names = join_some(each.name for each in signed)
+    return VerifiedCommand(command=document, operators=names, claim=claim)
 
 
-def demand(permission: Permission, subject: Subject | None) -> None:
+def require_authorised(permission: VerifiedCommand, subject: CallTarget | None) -> None:
     """Raise `TrustError` unless enough signers cover the workload, or the device."""
     ledger = permission.claim.ledger
     if subject is None:
-        covers: Reach = authority.is_fleet_wide
+        covers: ScopeCheck = authority.is_fleet_wide
         problem = "it requires an operator without a scope"
     else:
         covers = _scope_check(ledger, subject)
         suffix = f"/{subject.workload.name}" if subject.workload else ""
         problem = f"{subject.deployment}{suffix} is beyond the scope"
-        problem += ", or has host access" if subject.has_host_rights else ""
-    refused = authority.consent(permission.claim, covers, problem)
+        problem += ", or has host access" if subject.needs_host_access else ""
+    refused = authority.authorise(permission.claim, covers, problem)
     if refused is not None:
         raise TrustError(refused.reason, f"call rejected: {refused.problem}")
 
 
-def reaches(permission: Permission, subject: Subject) -> bool:
+def is_authorised(permission: VerifiedCommand, subject: CallTarget) -> bool:
     """Return whether `require_authorised` would succeed."""
     covers = _scope_check(permission.claim.ledger, subject)
-    return authority.consent(permission.claim, covers, "") is None
+    return authority.authorise(permission.claim, covers, "") is None
 
 
-def _scope_check(ledger: Ledger, subject: Subject) -> Reach:
+def _scope_check(ledger: Ledger, subject: CallTarget) -> ScopeCheck:
     owner = ledger.owner(f"deployment/{subject.deployment}")
     source = ledger.word_on(ledger.me)
     site, labels = (source.site, source.labels) if source else ("", {})
-    is_confined = not subject.has_host_rights
+    is_confined = not subject.needs_host_access
 
     def covers(scope: Scope) -> bool:
         if authority.is_fleet_wide(scope):
             return True
         is_own = owner == scope.name and authority.covers_device(scope, site, labels)
-        return is_own and (is_confined or host.covers(scope))
+        return is_own and (is_confined or host_access.has_host_access(scope))
 
     return covers

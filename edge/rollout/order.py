@@ -13,7 +13,7 @@ from edge.rollout.shapes import Order, Rollout
 
 def clash(workload: Workload, rollout: Rollout) -> str:
     """Return why the old container must stop first in this rollout, or ""."""
-    if strategies.of(rollout.strategy).has_two_sets:
+    if strategies.get_strategy(rollout.strategy).has_two_sets:
         return never_beside(workload, rollout.order)
     return stops_first(workload, rollout.order)
 

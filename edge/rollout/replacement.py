@@ -6,22 +6,24 @@ storage quota, network policy, dependencies and job schedule.
 
 import msgspec
 
-from edge import machines
+from edge import virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
 
 _FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
 UNLIMITED: Resources = _FIELDS["resources"].default
 """The default object itself. msgspec omits a field only if it is that very object, and
 containers are identified by their encoded spec."""
-ANY_IMAGE = Image(reference="", digest="", platforms=())
+PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 
 
-def is_kept(old: Workload, new: Workload) -> bool:
+def keeps_container(old: Workload, new: Workload) -> bool:
     """Return whether every device can keep its ``old`` container for ``new``.
 
     The new image may support additional architectures.
     """
-    return shape(old) == shape(new) and all(map(_is_covered_by, old.images, new.images))
+    return container_spec(old) == container_spec(new) and all(
+        map(_is_covered_by, old.images, new.images)
+    )
 
 
 def _is_covered_by(old: Image, new: Image) -> bool:
@@ -38,7 +40,7 @@ def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:
     return old.image_id == new.image_id or old.manifest == new.manifest
 
 
-def shape(workload: Workload) -> tuple[Workload, bool]:
+def container_spec(workload: Workload) -> tuple[Workload, bool]:
     """Return the settings that define a workload's container, except its image.
 
     The result is the workload with all other fields reset, and whether it is strict.
@@ -54,7 +56,7 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
         sites=(),
         health=None,
         takers=0,
-        serves=machines.forwarded(workload) if workload.disk else (),
+        serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
         aliases=(),
         calls=(),
         accepts=(),
@@ -66,8 +68,8 @@ def shape(workload: Workload) -> tuple[Workload, bool]:
         # With `reload`, new file contents go into the existing container.
         files=dict.fromkeys(workload.files, "") if workload.reload else workload.files,
         resources=_creation_limits(workload.resources),
-        image=ANY_IMAGE,
-        disk=ANY_IMAGE if workload.disk else None,
+        image=PLACEHOLDER_IMAGE,
+        disk=PLACEHOLDER_IMAGE if workload.disk else None,
     )
     return spec, workload.failover == "strict"
 

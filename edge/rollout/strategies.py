@@ -30,6 +30,6 @@ STRATEGIES: Mapping[str, Strategy] = MappingProxyType(
 )
 
 
-def of(name: str) -> Strategy:
+def get_strategy(name: str) -> Strategy:
     """Return a strategy by name; an unknown one (from a newer hub) gets defaults."""
     return STRATEGIES.get(name, Strategy())

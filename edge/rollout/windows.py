@@ -39,7 +39,7 @@ def own_delay(window: Window, node: str) -> float:
 
 def began_at(window: Window, at: float) -> float | None:
     """Return when the window that is open at ``at`` opened, None if it is closed."""
-    zone = zone_of(window.zone)
+    zone = load_zone(window.zone)
     if zone is None:
         return None
     last = _date(at, zone)
@@ -54,19 +54,19 @@ def began_at(window: Window, at: float) -> float | None:
 
 def opens_next(window: Window, after: float) -> float | None:
     """Return the first opening time later than ``after``, None for never."""
-    return first_after(
+    return next_occurrence(
         after, window.zone, lambda day: _openings(window.opens, window.zone, day)
     )
 
 
-def first_after(
+def next_occurrence(
     at: float, zone_name: str, times_on: Callable[[date], Iterable[float]]
 ) -> float | None:
     """Return the first scheduled time later than ``at``, None if there is none.
 
     ``times_on`` returns the scheduled times of one day, in ascending order.
     """
-    zone = zone_of(zone_name)
+    zone = load_zone(zone_name)
     if zone is None:
         return None
     day = _date(at, zone)
@@ -80,7 +80,7 @@ def first_after(
 
 def is_zone(name: str) -> bool:
     """Return whether the local time zone database has the zone."""
-    return zone_of(name) is not None
+    return load_zone(name) is not None
 
 
 def problem(window: Window) -> str:
@@ -113,7 +113,7 @@ def malformed(window: Window) -> str:
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     """Return the opening times of one day, ascending."""
-    schedule, known = crontab.read(opens), zone_of(zone)
+    schedule, known = crontab.read(opens), load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
     times = (divmod(minutes, 60) for minutes in schedule.times)
@@ -125,7 +125,7 @@ def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     )
 
 
-def zone_of(name: str) -> tzinfo | None:
+def load_zone(name: str) -> tzinfo | None:
     """Return a zone from the local time zone database, None if it is unknown."""
     try:
         return UTC if name == "UTC" else _zone(name)

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from edge.api.hub import Event
-from edge.events.sought import happened_at, merged
+from edge.events.query import happened_at, sort_chronologically
 
-KIND = "run"
-FAILED = frozenset({"failed", "interrupted"})
+RUN_EVENT_KIND = "run"
+FAILED_OUTCOMES = frozenset({"failed", "interrupted"})
 
 
 class RunRow(Struct, frozen=True, kw_only=True):
@@ -30,13 +30,13 @@ class RunRow(Struct, frozen=True, kw_only=True):
     @property
     def has_failed(self) -> bool:
         """Return whether the run failed and will not be retried."""
-        return self.outcome in FAILED
+        return self.outcome in FAILED_OUTCOMES
 
 
-def rows(events: Iterable[Event]) -> tuple[RunRow, ...]:
+def runs_from_events(events: Iterable[Event]) -> tuple[RunRow, ...]:
     """Return one row per job run, from its latest event, oldest first."""
     last: dict[tuple[str, str], RunRow] = {}
-    for each in merged(e for e in events if e.kind == KIND):
+    for each in sort_chronologically(e for e in events if e.kind == RUN_EVENT_KIND):
         # A missed run has no name, so each such event gets its own row.
         key = (each.run or str(each.id), each.node)
         last.pop(key, None)

@@ -20,18 +20,18 @@ from edge.rollout import crontab, windows
 from edge.rollout.shapes import WHOLE
 from edge.rollout.waves import lot
 
-MINUTES_OF_DAY = 24 * 60
+MINUTES_PER_DAY = 24 * 60
 MISSED_MAX = 1_000
 """Counting stops here, since a device may have been off for years."""
-MOMENT = "%Y-%m-%dT%H:%MZ"
+RUN_TIME_FORMAT = "%Y-%m-%dT%H:%MZ"
 """The format of the scheduled time in a run's name: ``2026-12-18T02:00Z``."""
-EXACT_MOMENT = "%Y-%m-%dT%H:%M:%SZ"
+EXACT_RUN_TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
 
 
-class Due(Struct, frozen=True, kw_only=True):
+class ScheduleStatus(Struct, frozen=True, kw_only=True):
     """A job's due, missed and next runs; times are in seconds since the epoch."""
 
-    moment: float | None = None
+    due_at: float | None = None
     """The scheduled time of the run to start now."""
     missed: int = 0
     """How many other scheduled times have passed since the last handled one."""
@@ -41,38 +41,40 @@ class Due(Struct, frozen=True, kw_only=True):
     """When the next run is due."""
 
 
-def due(run: Run, handled: float, now: float, node: str) -> Due:
+def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleStatus:
     """Return what is due at ``now``, given that runs up to ``handled`` were handled.
 
     Only the most recent scheduled time is run, and only if it is not older than
     ``late``. Earlier ones are counted as missed and never made up.
     """
-    delay = own_delay(run, node)
+    delay = jitter(run, node)
     past = _times_backwards(run, now - delay, handled)
     newest = next(past, None)
-    coming = after(run, now - delay)
+    coming = next_time(run, now - delay)
     next_at = None if coming is None else coming + delay
     if newest is None:
-        return Due(handled=handled, next_at=next_at)
+        return ScheduleStatus(handled=handled, next_at=next_at)
     others = sum(1 for _, _ in zip(range(MISSED_MAX - 1), past, strict=False))
     if now - delay - newest <= run.late:
-        return Due(moment=newest, missed=others, handled=newest, next_at=next_at)
-    return Due(missed=others + 1, handled=newest, next_at=next_at)
+        return ScheduleStatus(
+            due_at=newest, missed=others, handled=newest, next_at=next_at
+        )
+    return ScheduleStatus(missed=others + 1, handled=newest, next_at=next_at)
 
 
-def own_delay(run: Run, node: str) -> float:
+def jitter(run: Run, node: str) -> float:
     """Return this device's fixed delay after each scheduled time, in seconds."""
     return run.spread * lot(run.at, node) / WHOLE
 
 
-def after(run: Run, at: float) -> float | None:
+def next_time(run: Run, at: float) -> float | None:
     """Return the first scheduled time after ``at``, or None if there is none."""
-    return windows.first_after(
+    return windows.next_occurrence(
         at, run.zone, lambda day: _times_on(run.at, run.zone, day)
     )
 
 
-def problem(run: Run) -> str:
+def schedule_problem(run: Run) -> str:
     """Return why a job's schedule is invalid on this machine, or ""."""
     try:
         schedule = crontab.read(run.at)
@@ -89,23 +91,23 @@ def problem(run: Run) -> str:
     return ""
 
 
-def written(moment: float, *, exactly: bool = False) -> str:
+def format_run_time(moment: float, *, exactly: bool = False) -> str:
     """Format a time as in run names; ``exactly`` includes the seconds."""
-    pattern = EXACT_MOMENT if exactly else MOMENT
+    pattern = EXACT_RUN_TIME_FORMAT if exactly else RUN_TIME_FORMAT
     return datetime.fromtimestamp(max(0.0, moment), UTC).strftime(pattern)
 
 
-def moment(text: str) -> float:
+def parse_run_time(text: str) -> float:
     """Parse the time in a run's name; return 0.0 if it is not a time."""
     try:
-        return datetime.strptime(text, MOMENT).replace(tzinfo=UTC).timestamp()
+        return datetime.strptime(text, RUN_TIME_FORMAT).replace(tzinfo=UTC).timestamp()
     except ValueError:
         return 0.0
 
 
-def local(moment: float, zone: str) -> str:
+def format_local_time(moment: float, zone: str) -> str:
     """Format a time in a time zone: ``2026-12-18 02:00``."""
-    known = windows.zone_of(zone) or UTC
+    known = windows.load_zone(zone) or UTC
     return datetime.fromtimestamp(moment, known).strftime("%Y-%m-%d %H:%M")
 
 
@@ -113,13 +115,13 @@ def _shortest_interval(schedule: crontab.Crontab) -> float:
     """Return the shortest gap between two scheduled times of day, in seconds."""
     times = schedule.times
     gaps = [two - one for one, two in pairwise(times)]
-    over_night = times[0] + MINUTES_OF_DAY - times[-1]
+    over_night = times[0] + MINUTES_PER_DAY - times[-1]
     return 60.0 * min((*gaps, over_night))
 
 
 def _times_backwards(run: Run, at: float, until: float) -> Iterator[float]:
     """Yield the scheduled times in (``until``, ``at``], newest first."""
-    zone = windows.zone_of(run.zone)
+    zone = windows.load_zone(run.zone)
     if zone is None or at <= until:
         return
     day = datetime.fromtimestamp(at, zone).date()
@@ -134,7 +136,7 @@ def _times_backwards(run: Run, at: float, until: float) -> Iterator[float]:
 @lru_cache(maxsize=256)
 def _times_on(at: str, zone: str, day: date) -> tuple[float, ...]:
     """Return the scheduled times of one day, in ascending order."""
-    schedule, known = crontab.read(at), windows.zone_of(zone)
+    schedule, known = crontab.read(at), windows.load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
     times: set[float] = set()

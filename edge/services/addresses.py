@@ -7,11 +7,11 @@ with 200 services the chance is 0.1 %.
 
 import hashlib
 
-NETWORK = "241.0.0.0/8"
+SERVICE_NETWORK = "241.0.0.0/8"
 _HOSTS = 2**24 - 2  # without the network and broadcast addresses
 
 
-def address(deployment: str, workload: str) -> str:
+def service_address(deployment: str, workload: str) -> str:
     """Return the virtual IP address of a service, such as ``shop/db``."""
     digest = hashlib.sha256(f"{deployment}/{workload}".encode()).digest()
     host = int.from_bytes(digest, "big") % _HOSTS + 1

@@ -15,7 +15,7 @@ from edge.documents import Deployment
 from edge.errors import TrustError
 from edge.model import Health, Port, Workload
 from edge.placement import ports
-from edge.runs import sources
+from edge.runs import mqtt_trigger
 from edge.services import addresses, policy, zones
 
 LOOPBACK = "127.0.0.1"
@@ -89,7 +89,7 @@ def destinations(workload: Workload) -> dict[str, Endpoint]:
     if health and not health.command:
         named["health.http" if health.http else "health.tcp"] = probe_endpoint(health)
     if run and run.topic:
-        source = sources.read(run.topic)
+        source = mqtt_trigger.parse_source(run.topic)
         named["run.topic"] = (source.host, source.port)
     return {key: endpoint for key, endpoint in named.items() if endpoint[0]}
 
@@ -100,7 +100,7 @@ def callable_services(
     """Return the TCP endpoints that the network policy opens to a workload."""
     return frozenset(
         (name.address, served.port)
-        for name in policy.reached(deployments, deployment, workload)
+        for name in policy.reachable_services(deployments, deployment, workload)
         for served in name.service.serves
         if served.protocol == "tcp"
     )
@@ -112,7 +112,9 @@ def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]
     return {each.host: (address, each.container) for each in tcp} if address else {}
 
 
-def problems(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
+def denied_destinations(
+    deployment: Deployment, *, has_host_access: bool
+) -> Iterator[str]:
     """Yield the destinations of a deployment that every device would deny.
 
     Host names are left to the device. A service in ``calls`` passes, because its
@@ -120,7 +122,7 @@ def problems(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
     """
     siblings = [f"{deployment.name}/{each.name}" for each in deployment.workloads]
     mapped = [
-        port for each in deployment.workloads for port in ports.of_containers(each)
+        port for each in deployment.workloads for port in ports.container_ports(each)
     ]
     for workload in deployment.workloads:
         for key, (host, port) in destinations(workload).items():
@@ -129,7 +131,7 @@ def problems(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
                 has_host_access=has_host_access,
                 is_host_network=workload.network == "host",
                 services=frozenset(
-                    (addresses.address(owner, name), port)
+                    (addresses.service_address(owner, name), port)
                     for owner, _, name in services
                 ),
                 published=published_ports(mapped, LOOPBACK),

@@ -6,16 +6,16 @@ Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
 
 import re
 
-CONTAINERS = "240.0.0.0/7"
+CONTAINER_NETWORK = "240.0.0.0/7"
 """Container and service addresses. A table that mentions them has a rule for them."""
 FIREWALLD = "firewalld"
-KNOWN = {
+IDENTIFYING_CHAINS = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
 }
 """Firewall → a chain that only it has."""
-CURES = {
+FIX_COMMANDS = {
     "Docker": (
         "iptables -I DOCKER-USER -s {} -j ACCEPT",
         "iptables -I DOCKER-USER -d {} -j ACCEPT",
@@ -27,36 +27,38 @@ CURES = {
     ),
 }
 """Firewall → the commands that allow container traffic."""
-TABLE = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
-CHAIN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
-DROPS = re.compile(r"type filter hook forward [^;]*; policy drop;")
-OTHER = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
+TABLE_PATTERN = re.compile(
+    r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL
+)
+CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+DROP_POLICY = re.compile(r"type filter hook forward [^;]*; policy drop;")
+CHAIN_NAME = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
 """The name of an unrecognised firewall: family, table and chain."""
-LETS_PASS = re.compile(
+ACCEPT_RULE = re.compile(
     r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b",
     re.MULTILINE,
 )
 """A rule that might accept container traffic."""
 
 
-def in_the_way(ruleset: str) -> str:
+def blocking_firewall(ruleset: str) -> str:
     """Return the firewall that blocks containers, or "" if none certainly does.
 
     ``ruleset`` is the output of ``nft list ruleset``. An unrecognised firewall is named
     by its chain, as in ``inet filter forward``.
     """
-    for family, name, rules in TABLE.findall(ruleset):
-        chains = dict(CHAIN.findall(rules))
-        if CONTAINERS in rules:
+    for family, name, rules in TABLE_PATTERN.findall(ruleset):
+        chains = dict(CHAIN_PATTERN.findall(rules))
+        if CONTAINER_NETWORK in rules:
             continue
-        known = [each for each, chain in KNOWN.items() if chain in chains]
-        drops = [each for each, body in chains.items() if DROPS.search(body)]
+        known = [each for each, chain in IDENTIFYING_CHAINS.items() if chain in chains]
+        drops = [each for each, body in chains.items() if DROP_POLICY.search(body)]
         if known == [FIREWALLD]:
             if _firewalld_blocks(chains):
                 return FIREWALLD
         elif drops and known:
             return known[0]
-        elif drops and not LETS_PASS.search(chains[drops[0]]):
+        elif drops and not ACCEPT_RULE.search(chains[drops[0]]):
             return f"{family} {name} {drops[0]}"
     return ""
 
@@ -67,13 +69,13 @@ def _firewalld_blocks(zones: dict[str, str]) -> bool:
     return "reject" in zones.get(default, "") and not zones.get(f"{default}_allow")
 
 
-def told(name: str) -> str:
+def describe_problem(name: str) -> str:
     """Return the message that a firewall blocks containers."""
-    subject = f"the nftables chain {name}" if OTHER.fullmatch(name) else name
+    subject = f"the nftables chain {name}" if CHAIN_NAME.fullmatch(name) else name
     return f"{subject} cuts containers off from the network"
 
 
-def cure(name: str) -> str:
+def fix_command(name: str) -> str:
     """Return the shell command that allows container traffic on the device.
 
     ``name`` comes from the device and is untrusted, so it is only used if it is safe.
@@ -81,6 +83,8 @@ def cure(name: str) -> str:
     rule = f"nft insert rule {name} ip"
     insert = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
     commands = (
-        insert if OTHER.fullmatch(name) else CURES.get(name, ("nft list ruleset",))
+        insert
+        if CHAIN_NAME.fullmatch(name)
+        else FIX_COMMANDS.get(name, ("nft list ruleset",))
     )
-    return " && ".join(each.format(CONTAINERS) for each in commands)
+    return " && ".join(each.format(CONTAINER_NETWORK) for each in commands)

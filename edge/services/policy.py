@@ -14,7 +14,7 @@ from edge.names import deployment_of
 from edge.placement.ports import function_port
 from edge.services import addresses
 
-DOMAIN = "internal"
+SERVICE_DOMAIN = "internal"
 
 
 class Service(Struct, frozen=True, kw_only=True):
@@ -33,7 +33,7 @@ class Service(Struct, frozen=True, kw_only=True):
         return f"{self.deployment}/{self.workload}"
 
 
-class Name(Struct, frozen=True, kw_only=True):
+class ServiceRecord(Struct, frozen=True, kw_only=True):
     """A name and address under which a caller reaches a service."""
 
     name: str
@@ -41,36 +41,36 @@ class Name(Struct, frozen=True, kw_only=True):
     service: Service
 
 
-def services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
+def list_services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
     """Return all services, sorted by deployment and workload."""
     return tuple(
         _service(deployment, workload)
         for deployment, workload in _workloads(deployments)
-        if is_served(workload)
+        if is_service(workload)
     )
 
 
-def is_served(workload: Workload) -> bool:
+def is_service(workload: Workload) -> bool:
     """Return whether a workload has service ports, and so a service address."""
-    return bool(serves(workload))
+    return bool(service_ports(workload))
 
 
-def serves(workload: Workload) -> tuple[Serve, ...]:
+def service_ports(workload: Workload) -> tuple[Serve, ...]:
     """Return a workload's service ports, including a function's HTTP trigger."""
     declared = workload.serves if workload.network == "bridge" else ()
     http = function_port(workload)
     return tuple(dict.fromkeys((*declared, Serve(port=http)))) if http else declared
 
 
-def is_reached_from_afar(workload: Workload) -> bool:
+def is_reached_via_peers(workload: Workload) -> bool:
     """Return whether other devices of the site forward connections to a workload.
 
     Those devices need to know where its replicas are.
     """
-    return is_served(workload) or workload.publish == "site"
+    return is_service(workload) or workload.publish == "site"
 
 
-def open_to_fleet(
+def fleet_wide_services(
     deployments: Mapping[str, Deployment],
 ) -> frozenset[tuple[str, str]]:
     """Return (deployment, workload) of the services that other sites may reach."""
@@ -88,7 +88,7 @@ def may_call(
 
     Between deployments the default is to deny: both sides must allow the call.
     """
-    if caller.network == "none" or not is_served(service):
+    if caller.network == "none" or not is_service(service):
         return False
     if (
         caller_deployment == service_deployment
@@ -98,9 +98,9 @@ def may_call(
     return is_called and f"{caller_deployment}/{caller.name}" in service.accepts
 
 
-def reached(
+def reachable_services(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
-) -> tuple[Name, ...]:
+) -> tuple[ServiceRecord, ...]:
     """Return the services that a workload may call, once per name, sorted by name.
 
     A service may also call itself.
@@ -113,7 +113,7 @@ def reached(
     candidates = others | {f"{deployment}/{target.name}": target for target in own}
     short = short_names(deployment, own, caller)
     records = [
-        Name(name=name, address=service.address, service=service)
+        ServiceRecord(name=name, address=service.address, service=service)
         for full, target in candidates.items()
         if target and may_call(deployment, caller, deployment_of(full), target)
         for service in [_service(deployment_of(full), target)]
@@ -122,7 +122,7 @@ def reached(
     return tuple(sorted(records, key=lambda target: target.name))
 
 
-def hosts(
+def extra_hosts(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> Mapping[str, str]:
     """Return a workload's additional /etc/hosts entries."""
@@ -130,7 +130,7 @@ def hosts(
     return definition.hosts if definition else {}
 
 
-def callers(
+def allowed_callers(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[tuple[str, str], ...]:
     """Return (deployment, workload) of all that may call a service, sorted."""
@@ -153,7 +153,7 @@ def short_names(
     deployments have no influence, so their ``accepts`` never change a name's meaning.
     """
     called = {each.partition("/")[2]: each for each in reversed(caller.calls)}
-    services = sorted(filter(is_served, own), key=lambda each: each.name)
+    services = sorted(filter(is_service, own), key=lambda each: each.name)
     served = {each.name: f"{deployment}/{each.name}" for each in services}
     aliased = {
         alias: f"{deployment}/{each.name}"
@@ -163,11 +163,11 @@ def short_names(
     return called | aliased | served
 
 
-def clashes(deployments: Mapping[str, Deployment]) -> tuple[str, ...]:
+def address_conflicts(deployments: Mapping[str, Deployment]) -> tuple[str, ...]:
     """Return a message for each pair of services with the same address."""
     holders: dict[str, str] = {}
     messages = []
-    for service in services(deployments):
+    for service in list_services(deployments):
         first = holders.setdefault(service.address, service.name)
         if first != service.name:
             both = f"{first} and {service.name}"
@@ -179,15 +179,15 @@ def _names(service: Service, short: Mapping[str, str]) -> Iterator[str]:
     for name in (service.workload, *service.aliases):
         if short.get(name) == service.name:
             yield name
-    yield f"{service.workload}.{service.deployment}.{DOMAIN}"
+    yield f"{service.workload}.{service.deployment}.{SERVICE_DOMAIN}"
 
 
 def _service(deployment: str, workload: Workload) -> Service:
     return Service(
         deployment=deployment,
         workload=workload.name,
-        address=addresses.address(deployment, workload.name),
-        serves=serves(workload),
+        address=addresses.service_address(deployment, workload.name),
+        serves=service_ports(workload),
         aliases=workload.aliases,
     )
 

@@ -8,13 +8,13 @@ from typing import Literal
 
 from edge.errors import RequestError
 
-GATEWAY = ip_address("240.0.0.1")
+GATEWAY_ADDRESS = ip_address("240.0.0.1")
 """The device's address as its containers see it."""
-OVERLAY = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48"))
+OVERLAY_NETWORKS = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48"))
 """Addresses of containers and services."""
 FORBIDDEN = 403
 
-Zone = Literal["loopback", "device", "overlay", "external"]
+AddressZone = Literal["loopback", "device", "overlay", "external"]
 
 
 class RedirectGuard:
@@ -37,13 +37,13 @@ class RedirectGuard:
             raise RequestError(FORBIDDEN, "out-of-scope", text)
 
 
-def zone_of(address: str) -> Zone:
+def zone_of(address: str) -> AddressZone:
     """Classify an IP address; raise `ValueError` for a host name."""
     parsed = ip_address(address)
     if isinstance(parsed, IPv6Address) and parsed.ipv4_mapped:
         parsed = parsed.ipv4_mapped
     if parsed.is_loopback or parsed.is_unspecified:  # Linux treats both alike
         return "loopback"
-    if parsed.is_link_local or parsed == GATEWAY:
+    if parsed.is_link_local or parsed == GATEWAY_ADDRESS:
         return "device"
-    return "overlay" if any(parsed in each for each in OVERLAY) else "external"
+    return "overlay" if any(parsed in each for each in OVERLAY_NETWORKS) else "external"

@@ -2,33 +2,33 @@
 
 import sys
 
-from edge.sim.scenario import draws
-from edge.sim.verdict import verdict
-from edge.sim.verdict.verdict import Verdict
+from edge.sim.results import runner
+from edge.sim.results.runner import SimResult
+from edge.sim.scenario import generators
 
 
 def main(arguments: list[str]) -> int:
     """Print the simulation's timeline; return 1 if an invariant was violated."""
     if not arguments or not arguments[0].isdecimal():
-        kinds = "|".join(draws.KINDS)
+        kinds = "|".join(generators.GENERATORS)
         sys.stderr.write(f"usage: python -m edge.sim SEED [{kinds}]\n")
         return 2
     kind = arguments[1] if len(arguments) > 1 else "general"
     result = replay(int(arguments[0]), kind)
     for line in result.lines:
-        sys.stdout.write(f"{verdict.told(line)}\n")
+        sys.stdout.write(f"{runner.format_entry(line)}\n")
     for problem in result.problems:
         sys.stdout.write(f"BROKEN {problem}\n")
     sys.stdout.write(f"digest {result.digest}\n")
-    return 0 if result.is_good else 1
+    return 0 if result.passed else 1
 
 
-def replay(seed: int, kind: str) -> Verdict:
+def replay(seed: int, kind: str) -> SimResult:
     """Simulate the scenario that this seed generates."""
-    scenario = draws.KINDS[kind](seed)
+    scenario = generators.GENERATORS[kind](seed)
     if kind == "quiet":
-        return verdict.play_quiet(scenario)
-    return verdict.play(scenario)
+        return runner.run_quiet_scenario(scenario)
+    return runner.run_scenario(scenario)
 
 
 if __name__ == "__main__":

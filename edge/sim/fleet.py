@@ -25,25 +25,25 @@ from edge.documents import (
     Voucher,
 )
 from edge.sealing import OpeningKey, SigningKey
-from edge.trust.devices import device_id
-from edge.trust.ledger import fingerprint
+from edge.trust.device_rules import device_id
+from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 
-FLEET = "simulated"
-EPOCH = 1_800_000_000.0
+FLEET_NAME = "simulated"
+START_TIME = 1_800_000_000.0
 """The wall clock time at which a simulation starts: January 2027."""
 YEAR = 365 * 86_400.0
-PORT = 7946
+MESH_PORT = 7946
 """The simulated mesh's UDP port. Any number would do."""
 
 
 @functools.cache
-def signing(name: str) -> SigningKey:
+def signing_key(name: str) -> SigningKey:
     """Derive the Ed25519 key for a name."""
     return SigningKey(_seed(f"sign {name}"))
 
 
 @functools.cache
-def opening(name: str) -> OpeningKey:
+def opening_key(name: str) -> OpeningKey:
     """Derive the X25519 key for a name."""
     return OpeningKey(_seed(f"open {name}"))
 
@@ -54,7 +54,7 @@ def _seed(name: str) -> bytes:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Machine:
+class DeviceSpec:
     """The fixed properties of a simulated device: name, site, hardware and keys."""
 
     name: str
@@ -65,13 +65,13 @@ class Machine:
     cpus: int = 4
 
     @property
-    def sign(self) -> SigningKey:
-        return signing(self.name)
+    def signing_key(self) -> SigningKey:
+        return signing_key(self.name)
 
     @property
-    def seal(self) -> OpeningKey:
+    def opening_key(self) -> OpeningKey:
         """Return the key that opens the secrets sealed for this device."""
-        return opening(self.name)
+        return opening_key(self.name)
 
     @property
     def id(self) -> str:
@@ -95,98 +95,102 @@ class Machine:
 
 @functools.cache
 def _device(name: str) -> str:
-    return device_id(signing(name).public)
+    return device_id(signing_key(name).public)
 
 
 @functools.cache
 def _keys(name: str) -> DeviceKeys:
     return DeviceKeys(
-        sign=signing(name).public,
-        seal=opening(name).public,
-        mesh=opening(f"mesh {name}").public,
-        wireguard=opening(f"wireguard {name}").public,
-        tls=signing(f"tls {name}").public,
+        sign=signing_key(name).public,
+        seal=opening_key(name).public,
+        mesh=opening_key(f"mesh {name}").public,
+        wireguard=opening_key(f"wireguard {name}").public,
+        tls=signing_key(f"tls {name}").public,
     )
 
 
 @functools.cache
-def anchor() -> str:
+def root_fingerprint() -> str:
     """Return the fingerprint of the fleet's root key."""
-    return fingerprint(KeySet(keys=(signing("root").public,)))
+    return ledger_root_fingerprint(KeySet(keys=(signing_key("root").public,)))
 
 
-def machines(
+def device_specs(
     sites: Mapping[str, int], labels: Mapping[str, Mapping[str, str]] | None = None
-) -> tuple[Machine, ...]:
+) -> tuple[DeviceSpec, ...]:
     """Return the devices of all sites, numbered n1, n2, … across the sites."""
-    specs: list[Machine] = []
+    specs: list[DeviceSpec] = []
     for row, (site, count) in enumerate(sites.items()):
         for index in range(count):
             name = f"n{len(specs) + 1}"
             address = f"10.{row}.0.{index + 10}"
             own_labels = (labels or {}).get(name, {})
-            machine = Machine(name=name, site=site, address=address, labels=own_labels)
+            machine = DeviceSpec(
+                name=name, site=site, address=address, labels=own_labels
+            )
             specs.append(machine)
     return tuple(specs)
 
 
 @functools.cache
-def trust() -> bytes:
+def signed_trust() -> bytes:
     """Return the signed trust document, which names one operator and one hub."""
     hub = documents.HubSite(
-        key=signing("hub").public,
+        key=signing_key("hub").public,
         url="https://hub.example:8443",
         broker="mqtts://hub.example:8883",
     )
     operator = Operator(
         name="operator",
-        key=signing("operator").public,
-        seal=opening("operator").public,
-        expires_at=EPOCH + YEAR,
+        key=signing_key("operator").public,
+        seal=opening_key("operator").public,
+        expires_at=START_TIME + YEAR,
     )
     document = Trust(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         version=1,
-        issued_at=EPOCH,
-        root=KeySet(keys=(signing("root").public,)),
+        issued_at=START_TIME,
+        root=KeySet(keys=(signing_key("root").public,)),
         operators=(operator,),
         hubs=(hub,),
     )
-    return documents.sign(document, signing("root"))
+    return documents.sign(document, signing_key("root"))
 
 
 @functools.cache
-def voucher(site: str) -> bytes:
+def signed_voucher(site: str) -> bytes:
     """Return the signed enrolment voucher of a site."""
     document = Voucher(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         id=f"v-{site}",
-        key=signing(f"join {site}").public,
+        key=signing_key(f"join {site}").public,
         site=site,
         uses=1000,
-        opens_at=EPOCH - YEAR,
-        closes_at=EPOCH + YEAR,
-        issued_at=EPOCH,
+        opens_at=START_TIME - YEAR,
+        closes_at=START_TIME + YEAR,
+        issued_at=START_TIME,
     )
-    return by_operator(document)
+    return sign_as_operator(document)
 
 
 @functools.cache
-def member(name: str, site: str) -> tuple[Member, bytes]:
+def signed_member(name: str, site: str) -> tuple[Member, bytes]:
     """Return a device's identity document, and its signed form."""
     document = Member(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         device=_device(name),
         name=name,
         version=1,
         voucher=f"v-{site}",
         keys=_keys(name),
     )
-    data = documents.sign(document, signing(f"join {site}"), signing(name))
+    data = documents.sign(document, signing_key(f"join {site}"), signing_key(name))
     return document, data
 
 
-def node(machine: Machine, version: int = 1, scheduling: str = "active") -> bytes:
+def signed_node(
+    machine: DeviceSpec, version: int = 1, scheduling: str = "active"
+) -> bytes:
     """Return the operator's signed approval of a device."""
     labels = tuple(sorted(machine.labels.items()))
     return _node(machine.name, machine.site, labels, version, scheduling)
@@ -201,20 +205,20 @@ def _node(
     scheduling: documents.Scheduling,
 ) -> bytes:
     document = Node(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         name=name,
         device=_device(name),
         version=version,
-        member=_digest(member(name, site)[0]),
+        member=_digest(signed_member(name, site)[0]),
         site=site,
-        issued_at=EPOCH,
+        issued_at=START_TIME,
         labels=dict(labels),
         scheduling=scheduling,
     )
-    return by_operator(document)
+    return sign_as_operator(document)
 
 
-def voters(site: str, names: Iterable[str], version: int = 1) -> bytes:
+def signed_voters(site: str, names: Iterable[str], version: int = 1) -> bytes:
     """Return the signed list of the devices that vote on a site's leases."""
     return _voters(site, tuple(sorted(names)), version)
 
@@ -222,16 +226,16 @@ def voters(site: str, names: Iterable[str], version: int = 1) -> bytes:
 @functools.cache
 def _voters(site: str, names: tuple[str, ...], version: int) -> bytes:
     document = Voters(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         site=site,
         version=version,
         voters=tuple(sorted(_device(each) for each in names)),
-        issued_at=EPOCH,
+        issued_at=START_TIME,
     )
-    return by_operator(document)
+    return sign_as_operator(document)
 
 
-def deployment(
+def signed_deployment(
     name: str,
     workloads: tuple[model.Workload, ...],
     version: int = 1,
@@ -240,40 +244,40 @@ def deployment(
 ) -> tuple[Deployment, bytes]:
     """Return a deployment document, and its signed form."""
     document = Deployment(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         name=name,
         version=version,
-        issued_at=EPOCH,
+        issued_at=START_TIME,
         workloads=workloads,
         together=together,
     )
-    return document, by_operator(document)
+    return document, sign_as_operator(document)
 
 
 @functools.cache
-def secret(name: str, device: str) -> bytes:
+def signed_secret(name: str, device: str) -> bytes:
     """Return a dummy secret called ``name``, sealed for a device and signed."""
     value = SecretValue(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         name=name,
         version=1,
         recipient=_device(device),
         value=sealing.to_text(b"invented"),
     )
-    inside = documents.sign(value, signing("operator"))
-    box = sealing.to_text(sealing.seal(opening(device).public, inside))
+    inside = documents.sign(value, signing_key("operator"))
+    box = sealing.to_text(sealing.seal(opening_key(device).public, inside))
     document = Secret(
-        fleet=FLEET,
+        fleet=FLEET_NAME,
         name=name,
         version=1,
         recipient=_device(device),
         box=box,
-        issued_at=EPOCH,
+        issued_at=START_TIME,
     )
-    return by_operator(document)
+    return sign_as_operator(document)
 
 
-def image(reference: str) -> model.Image:
+def fake_image(reference: str) -> model.Image:
     """Return an image that does not really exist, for amd64 and arm64."""
     name, _, tag = reference.rpartition(":")
     digest = f"sha256:{hashlib.sha256(reference.encode()).hexdigest()}"
@@ -286,8 +290,8 @@ def image(reference: str) -> model.Image:
     )
 
 
-def by_operator(document: Document) -> bytes:
-    return documents.sign(document, signing("operator"))
+def sign_as_operator(document: Document) -> bytes:
+    return documents.sign(document, signing_key("operator"))
 
 
 def _digest(document: Document) -> str:

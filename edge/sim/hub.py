@@ -9,64 +9,68 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from edge import envelope, topics
-from edge.mqtt.events import Message
+from edge.mqtt.events import MqttMessage
 from edge.names import FleetName, NodeName
 from edge.sim import fleet
-from edge.sim.broker import Broker, Session
-from edge.sim.kernel import Kernel, Line, Trace
+from edge.sim.broker import MqttSession, SimBroker
+from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.network import HUB
 from edge.trust import Ledger
-from hub.broker.publisher import wishes
+from hub.broker.publisher import desired_messages
 from hub.fleet import retained
-from hub.fleet.retained import Publish
-from hub.intake import decision, submitted
-from hub.intake.mqtt import Hearing
-from hub.intake.wakeups import Due
+from hub.fleet.retained import PublishRetained
+from hub.intake import bundles, decision
+from hub.intake.mqtt import MessageHandler
+from hub.intake.work_queue import PublishBatch
 from hub.rollouts import events
-from hub.store.state import State
+from hub.store.state import HubState
 
-DECIDES_AFTER = 0.05
+DECISION_DELAY = 0.05
 """Seconds for which reports are batched before the hub schedules."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Hub:
+class SimHub:
     """A simulated hub and its connection to the broker."""
 
-    kernel: Kernel
-    broker: Broker
-    trace: Trace
-    state: State = field(init=False)
-    session: Session = field(init=False)
+    kernel: SimEventLoop
+    broker: SimBroker
+    trace: SimTrace
+    state: HubState = field(init=False)
+    session: MqttSession = field(init=False)
     published: dict[str, tuple[str, ...]] = field(default_factory=dict)
     _partly_retained: set[str] = field(default_factory=set)
     """Topics for which the broker retains only the last part of the documents."""
-    _intake: Hearing = field(default_factory=lambda: Hearing(counters=Counter()))
+    _intake: MessageHandler = field(
+        default_factory=lambda: MessageHandler(counters=Counter())
+    )
     _is_due: bool = False
     _wakes_at: float | None = None
 
     def __post_init__(self) -> None:
         """Start with only the fleet's root fingerprint."""
-        ledger = Ledger(fleet=fleet.FLEET, anchor=fleet.anchor(), counts_uses=True)
-        self.state = State(hub=fleet.signing("hub").public, ledger=ledger)
-        name = FleetName(fleet.FLEET)
-        self.session = Session(
-            place=HUB,
+        ledger = Ledger(
+            fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True
+        )
+        self.state = HubState(hub=fleet.signing_key("hub").public, ledger=ledger)
+        name = FleetName(fleet.FLEET_NAME)
+        self.session = MqttSession(
+            client=HUB,
             topics=(*topics.for_hub(name), topics.telemetry(name)),
             receive=self._receive,
-            changed=self._on_connection,
+            on_connection=self._on_connection,
         )
         self.broker.join(self.session)
 
     @property
     def now(self) -> float:
         """Return the hub's wall clock."""
-        return fleet.EPOCH + self.kernel.now
+        return fleet.START_TIME + self.kernel.now
 
-    def post(self, *envelopes: bytes) -> str:
+    def submit(self, *envelopes: bytes) -> str:
         """Submit an operator's documents; return why they were rejected, or ""."""
-        result = submitted.take(self.state, envelopes, self.now)
-        if result.is_moving or result.is_joining:
+        result = bundles.accept_bundle(self.state, envelopes, self.now)
+        if result.affects_placement or result.has_member:
             self.decide()
         self.publish(*self.state.ledger.names)
         return result.refused.problem if result.refused else ""
@@ -74,65 +78,65 @@ class Hub:
     def restart(self) -> None:
         """Clear the state that a real hub keeps only in memory."""
         self.state.presence.clear()
-        self.state.listens_since = math.inf
+        self.state.subscribed_since = math.inf
         self.published.clear()
         self.broker.reconnect(self.session)
-        self._intake = Hearing(counters=Counter())
+        self._intake = MessageHandler(counters=Counter())
 
     def decide(self) -> None:
         """Schedule replicas, then sign and publish the results, like the real hub."""
         result = decision.decide(self.state, self.now)
-        key = fleet.signing("hub")
+        key = fleet.signing_key("hub")
         evidence = self.state.evidence
         for name, text in (
-            *events.of(self.state.rollouts, result.courses),
-            *events.stranded(evidence, result.evidence, result.courses),
+            *events.progress_events(self.state.rollout_records, result.rollout_states),
+            *events.blocked_events(evidence, result.evidence, result.rollout_states),
         ):
             self.trace.add(
-                Line(
+                TraceEntry(
                     at=self.kernel.now, kind="rollout", node=HUB, text=f"{name} {text}"
                 )
             )
-        signed = tuple(decision.sign(each, key) for each in result.documents)
+        signed = tuple(decision.sign_document(each, key) for each in result.documents)
         decision.apply(self.state, result, signed)
-        self._wake_at(self.state.decides_at)
+        self._wake_at(self.state.next_decision_at)
         self.publish(*self.state.ledger.names)
 
     def publish(self, *nodes: str) -> None:
         """Update the retained messages of these devices."""
         if not self.session.is_up:
             return
-        due = Due(nodes=tuple(sorted(nodes)), is_fleet_due=True)
-        desired = wishes(self.state, due, self.now)
-        for action in retained.plan(desired, self.published):
+        due = PublishBatch(nodes=tuple(sorted(nodes)), is_fleet_due=True)
+        desired = desired_messages(self.state, due, self.now)
+        for action in retained.plan_actions(desired, self.published):
             payload = b""
-            if isinstance(action, Publish):
+            if isinstance(action, PublishRetained):
                 payload = envelope.bundle(each.envelope for each in action.documents)
-                if not action.is_whole:
+                if not action.is_fully_retained:
                     self._partly_retained.add(action.topic)
-                for part in action.passing:
+                for part in action.unretained_payloads:
                     self.broker.publish(self.session, action.topic, part, retain=False)
             self.broker.publish(self.session, action.topic, payload, retain=True)
-            self.published[action.topic] = action.leaves
+            self.published[action.topic] = action.digests
 
     def _on_connection(self, is_up: bool) -> None:
         self.published.clear()
         text = "connected to the broker" if is_up else "lost the broker"
-        self.trace.add(Line(at=self.kernel.now, kind="hub", node=HUB, text=text))
+        self.trace.add(TraceEntry(at=self.kernel.now, kind="hub", node=HUB, text=text))
         if is_up:
-            if math.isinf(self.state.listens_since):
-                self.state.listens_since = self.now
-                self.kernel.after(DECIDES_AFTER, self.decide)
+            if math.isinf(self.state.subscribed_since):
+                self.state.subscribed_since = self.now
+                self.kernel.after(DECISION_DELAY, self.decide)
             self.publish(*self.state.ledger.names)
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:
-        message = Message(topic=topic, payload=payload, retain=is_retained)
+        message = MqttMessage(topic=topic, payload=payload, retain=is_retained)
         effects = self._intake.receive(self.state, message, self.now)
         if effects.connected:
             self._send_again(effects.connected)
-        if effects.is_deciding and not self._is_due:
+        if effects.needs_decision and not self._is_due:
             self._is_due = True
-            self.kernel.after(DECIDES_AFTER, self._decide_due)
+            self.kernel.after(DECISION_DELAY, self._decide_due)
         elif effects.node:
             self.publish(effects.node)
 
@@ -153,7 +157,7 @@ class Hub:
                 self.decide()
 
         if at is not None and at != self._wakes_at:
-            self.kernel.after(max(at - self.now, DECIDES_AFTER), on_timer)
+            self.kernel.after(max(at - self.now, DECISION_DELAY), on_timer)
         self._wakes_at = at
 
     def _decide_due(self) -> None:

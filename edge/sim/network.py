@@ -12,16 +12,16 @@ from itertools import permutations
 from random import Random
 
 HUB, BROKER = "hub", "broker"
-Pair = tuple[str, str]
+DirectedLink = tuple[str, str]
 
-RETRANSMIT = 0.25
+RETRANSMIT_DELAY = 0.25
 """Seconds before TCP resends a lost segment. It doubles with each attempt."""
-TRIES = 6
+MAX_RETRANSMITS = 6
 """After this many losses of one segment, the stream is effectively cut."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Weather:
+class LinkQuality:
     """Packet loss, delay and jitter, which apply to all links alike."""
 
     loss: float = 0.0
@@ -32,26 +32,26 @@ class Weather:
     """Maximum extra delay in seconds, drawn uniformly. Large values reorder."""
 
 
-CLEAN = Weather()
+GOOD_LAN = LinkQuality()
 
 
 @dataclass(slots=True)
-class Network:
+class SimNetwork:
     """Decides whether a packet arrives, and after what delay."""
 
     rng: Random
-    weather: Weather = CLEAN
-    cuts: Counter[Pair] = field(default_factory=Counter)
+    link_quality: LinkQuality = GOOD_LAN
+    cuts: Counter[DirectedLink] = field(default_factory=Counter)
     """The number of faults that cut each link. It works again when all are healed."""
     sent: Counter[str] = field(default_factory=Counter)
     """Datagram bytes sent, by host."""
 
-    def cut(self, pairs: Iterable[Pair]) -> None:
+    def cut(self, pairs: Iterable[DirectedLink]) -> None:
         """Cut these directed links."""
         for pair in pairs:
             self.cuts[pair] += 1
 
-    def heal(self, pairs: Iterable[Pair]) -> None:
+    def heal(self, pairs: Iterable[DirectedLink]) -> None:
         """Undo one earlier `cut` of the same links."""
         for pair in pairs:
             self.cuts[pair] -= 1
@@ -62,43 +62,46 @@ class Network:
         """Return whether packets can get from ``source`` to ``target``."""
         return (source, target) not in self.cuts
 
-    def is_joined(self, one: str, other: str) -> bool:
+    def is_connected(self, one: str, other: str) -> bool:
         """Return whether packets pass in both directions."""
         return self.is_open(one, other) and self.is_open(other, one)
 
-    def datagram(self, source: str, target: str, size: int) -> float | None:
+    def datagram_delay(self, source: str, target: str, size: int) -> float | None:
         """Return a datagram's delay in seconds, or None if it is lost."""
         self.sent[source] += size
         if self.cuts and (source, target) in self.cuts:
             return None
-        quality = self.weather
+        quality = self.link_quality
         if quality.loss and self.rng.random() < quality.loss:
             return None
         return quality.delay + self.rng.random() * quality.jitter
 
-    def segment(self, source: str, target: str) -> float | None:
+    def stream_delay(self, source: str, target: str) -> float | None:
         """Return a TCP segment's delay in seconds, or None if the link is cut."""
-        if not self.is_joined(source, target):
+        if not self.is_connected(source, target):
             return None
         waited = 0.0
-        for attempt in range(TRIES):
-            if self.rng.random() >= self.weather.loss:
-                delay = self.weather.delay + self.rng.random() * self.weather.jitter
+        for attempt in range(MAX_RETRANSMITS):
+            if self.rng.random() >= self.link_quality.loss:
+                delay = (
+                    self.link_quality.delay
+                    + self.rng.random() * self.link_quality.jitter
+                )
                 return waited + delay
-            waited += RETRANSMIT * 2**attempt
+            waited += RETRANSMIT_DELAY * 2**attempt
         return waited
 
 
-def both(pairs: Iterable[Pair]) -> tuple[Pair, ...]:
+def both_directions(pairs: Iterable[DirectedLink]) -> tuple[DirectedLink, ...]:
     return tuple(sorted({p for a, b in pairs for p in ((a, b), (b, a))}))
 
 
-def around(host: str, others: Iterable[str]) -> tuple[Pair, ...]:
+def links_of(host: str, others: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between one host and all others, in both directions."""
-    return both((host, each) for each in others if each != host)
+    return both_directions((host, each) for each in others if each != host)
 
 
-def split(*groups: Iterable[str]) -> tuple[Pair, ...]:
+def links_between(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between the groups, but not those within a group."""
     sides = [tuple(group) for group in groups]
     return tuple(
@@ -108,36 +111,41 @@ def split(*groups: Iterable[str]) -> tuple[Pair, ...]:
     )
 
 
-def halves(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
+def cut_halves(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut to split the devices into two random halves."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = (len(nodes) + rng.randrange(2)) // 2 or 1
-    return split(shuffled[:middle], shuffled[middle:])
+    return links_between(shuffled[:middle], shuffled[middle:])
 
 
-def ring(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
+def cut_to_ring(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that each device reaches only two neighbours."""
     shuffled = rng.sample(nodes, len(nodes))
     following = zip(shuffled, [*shuffled[1:], shuffled[0]], strict=True)
-    ring_links = set(both(following))
+    ring_links = set(both_directions(following))
     return tuple(each for each in _all_links(nodes) if each not in ring_links)
 
 
-def bridge(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
+def cut_to_bridge(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that only one device reaches both halves."""
     shuffled = rng.sample(nodes, len(nodes))
     middle = len(nodes) // 2
-    return split(shuffled[1 : middle + 1], shuffled[middle + 1 :])
+    return links_between(shuffled[1 : middle + 1], shuffled[middle + 1 :])
 
 
-def star(nodes: list[str], rng: Random) -> tuple[Pair, ...]:
+def cut_to_star(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that only those of one central device remain."""
     centre = rng.choice(nodes)
     return tuple(each for each in _all_links(nodes) if centre not in each)
 
 
-SHAPES = {"halves": halves, "ring": ring, "bridge": bridge, "star": star}
+PARTITION_SHAPES = {
+    "halves": cut_halves,
+    "ring": cut_to_ring,
+    "bridge": cut_to_bridge,
+    "star": cut_to_star,
+}
 
 
-def _all_links(nodes: list[str]) -> Iterator[Pair]:
+def _all_links(nodes: list[str]) -> Iterator[DirectedLink]:
     return permutations(sorted(nodes), 2)

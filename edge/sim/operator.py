@@ -6,42 +6,42 @@ from dataclasses import dataclass, field
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.sim import fleet
-from edge.sim.device.node import Node
-from edge.sim.hub import Hub
+from edge.sim.device.node import SimDevice
+from edge.sim.hub import SimHub
 from edge.sim.scenario.scenario import Scenario
 
-DEPLOYS_AT = 4.0
+DEPLOY_TIME = 4.0
 """The simulated second of the deploy. All devices are online by then."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Operator:
+class SimOperator:
     """Signs documents with the operator's key and submits them to the hub."""
 
     scenario: Scenario
-    hub: Hub
-    nodes: Mapping[str, Node]
+    hub: SimHub
+    nodes: Mapping[str, SimDevice]
     _voters: dict[str, int] = field(default_factory=dict)
     """Site → version of its voter list."""
 
-    def introduce(self, signed: dict[tuple[str, int], Deployment]) -> None:
+    def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
         post = self._post
-        post(fleet.trust())
+        post(fleet.signed_trust())
         for site in self.scenario.sites:
-            post(fleet.voucher(site))
+            post(fleet.signed_voucher(site))
         for _, node in sorted(self.nodes.items()):
-            post(fleet.member(node.name, node.machine.site)[1])
-            post(fleet.node(node.machine))
+            post(fleet.signed_member(node.name, node.spec.site)[1])
+            post(fleet.signed_node(node.spec))
         for site in self.scenario.sites:
-            local = [n.name for n in self.nodes.values() if n.machine.site == site]
+            local = [n.name for n in self.nodes.values() if n.spec.site == site]
             self._set_voters(site, self.scenario.voters.get(site, tuple(local)))
-        self.hub.kernel.at(DEPLOYS_AT, lambda: self._deploy_all(signed))
+        self.hub.kernel.at(DEPLOY_TIME, lambda: self._deploy_all(signed))
 
     def _deploy_all(self, signed: dict[tuple[str, int], Deployment]) -> None:
         for name, workloads in sorted(self.scenario.deployments.items()):
             together = name in self.scenario.together
-            document, data = fleet.deployment(name, workloads, together=together)
+            document, data = fleet.signed_deployment(name, workloads, together=together)
             signed[name, document.version] = document
             self._seal(name, workloads)
             self._post(data)
@@ -51,20 +51,20 @@ class Operator:
         names = sorted({secret for w in workloads for secret in w.secrets})
         for secret in names:
             for node in sorted(self.nodes):
-                self._post(fleet.secret(f"{name}/{secret}", node))
+                self._post(fleet.signed_secret(f"{name}/{secret}", node))
 
     def _set_voters(self, site: str, names: tuple[str, ...]) -> None:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
-        self._post(fleet.voters(site, names, version))
+        self._post(fleet.signed_voters(site, names, version))
 
-    def change_voters(self, site: str, name: str) -> None:
+    def toggle_voter(self, site: str, name: str) -> None:
         """Add a device to the voters or remove it, as `edgectl site voters` does.
 
         Nothing changes unless a majority of the voters has the current voter list.
         """
         current = self.hub.state.ledger.voters[site]
-        names_of = {each.machine.id: name for name, each in self.nodes.items()}
+        names_of = {each.spec.id: name for name, each in self.nodes.items()}
         confirmed = [
             self._has_voter_list(each, current.version) for each in current.voters
         ]
@@ -74,7 +74,7 @@ class Operator:
 
     def _has_voter_list(self, device: str, version: int) -> bool:
         """Return whether a device has reported this version of the voter list."""
-        latest = self.hub.state.heard.get(device)
+        latest = self.hub.state.reports.get(device)
         streams = latest.report.held if latest else ()
         return any(
             each.stream.startswith("voters/") and each.version >= version
@@ -82,5 +82,5 @@ class Operator:
         )
 
     def _post(self, data: bytes) -> None:
-        problem = self.hub.post(data)
+        problem = self.hub.submit(data)
         assert not problem, problem  # noqa: S101 - a bug in the simulator

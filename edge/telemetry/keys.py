@@ -20,164 +20,169 @@ from typing import Literal
 
 from msgspec import Struct
 
-Degrade = Literal["last", "extremes", "mean", "drop"]
-Kind = Literal["gauge", "counter"]
+Aggregation = Literal["last", "extremes", "mean", "drop"]
+MetricKind = Literal["gauge", "counter"]
 """A counter only increases, until it resets to 0."""
-Subject = Literal["device", "workload"]
-BOTH: tuple[Subject, ...] = ("device", "workload")
-DEVICE: tuple[Subject, ...] = ("device",)
-WORKLOAD: tuple[Subject, ...] = ("workload",)
+MetricSubject = Literal["device", "workload"]
+DEVICE_AND_WORKLOAD: tuple[MetricSubject, ...] = ("device", "workload")
+DEVICE_ONLY: tuple[MetricSubject, ...] = ("device",)
+WORKLOAD_ONLY: tuple[MetricSubject, ...] = ("workload",)
 
-APP = "app_"
+APP_PREFIX = "app_"
 """The prefix of all custom metrics that a workload publishes."""
 APP_NAME = re.compile(r"[a-z][a-z0-9_]{0,39}")
-LOWEST, HIGHEST = "_min", "_max"
-SAID: Mapping[str, Degrade] = {"_total": "last", "_mean": "mean", "_now": "drop"}
+MIN_SUFFIX, MAX_SUFFIX = "_min", "_max"
+AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
+    "_total": "last",
+    "_mean": "mean",
+    "_now": "drop",
+}
 """Suffix of a custom metric → its aggregation; all others keep extremes."""
 
 
-class Key(Struct, frozen=True, kw_only=True):
+class MetricDefinition(Struct, frozen=True, kw_only=True):
     """The name, unit, description and aggregation of a built-in metric."""
 
     name: str
     unit: str
     text: str
-    degrade: Degrade
-    kind: Kind = "gauge"
-    of: tuple[Subject, ...] = DEVICE
+    aggregation: Aggregation
+    kind: MetricKind = "gauge"
+    subjects: tuple[MetricSubject, ...] = DEVICE_ONLY
 
 
-TABLE = (
-    Key(
+METRICS = (
+    MetricDefinition(
         name="cpu_percent",
         unit="%",
         text="CPU usage; 100 means all cores",
-        degrade="mean",
-        of=BOTH,
+        aggregation="mean",
+        subjects=DEVICE_AND_WORKLOAD,
     ),
-    Key(
+    MetricDefinition(
         name="load_1m",
         unit="processes",
         text="load average over one minute",
-        degrade="drop",
+        aggregation="drop",
     ),
-    Key(
+    MetricDefinition(
         name="mem_used_bytes",
         unit="bytes",
         text="memory in use, excluding reclaimable caches",
-        degrade="extremes",
-        of=BOTH,
+        aggregation="extremes",
+        subjects=DEVICE_AND_WORKLOAD,
     ),
-    Key(
+    MetricDefinition(
         name="mem_total_bytes",
         unit="bytes",
         text="total memory of the device",
-        degrade="drop",
+        aggregation="drop",
     ),
-    Key(
+    MetricDefinition(
         name="disk_free_bytes",
         unit="bytes",
         text="free space on the file system that stores images",
-        degrade="last",
+        aggregation="last",
     ),
-    Key(
+    MetricDefinition(
         name="disk_total_bytes",
         unit="bytes",
         text="size of the file system that stores images",
-        degrade="drop",
+        aggregation="drop",
     ),
-    Key(
+    MetricDefinition(
         name="inodes_free_percent",
         unit="%",
         text="free inodes on the file system that stores images",
-        degrade="last",
+        aggregation="last",
     ),
-    Key(
+    MetricDefinition(
         name="temp_c",
         unit="°C",
         text="CPU temperature",
-        degrade="extremes",
+        aggregation="extremes",
     ),
-    Key(
+    MetricDefinition(
         name="throttled_percent",
         unit="%",
         text="share of time the CPU was throttled by heat or low voltage",
-        degrade="mean",
+        aggregation="mean",
     ),
-    Key(
+    MetricDefinition(
         name="uptime_s",
         unit="seconds",
         text="time since the device started",
-        degrade="drop",
+        aggregation="drop",
         kind="counter",
     ),
-    Key(
+    MetricDefinition(
         name="clock_offset_s",
         unit="seconds",
         text="how far the hub's clock was ahead of the device's when last compared",
-        degrade="drop",
+        aggregation="drop",
     ),
-    Key(
+    MetricDefinition(
         name="net_rx_bytes",
         unit="bytes",
         text="received from the network since the start",
-        degrade="last",
+        aggregation="last",
         kind="counter",
-        of=BOTH,
+        subjects=DEVICE_AND_WORKLOAD,
     ),
-    Key(
+    MetricDefinition(
         name="net_tx_bytes",
         unit="bytes",
         text="sent to the network since the start",
-        degrade="last",
+        aggregation="last",
         kind="counter",
-        of=BOTH,
+        subjects=DEVICE_AND_WORKLOAD,
     ),
-    Key(
+    MetricDefinition(
         name="disk_written_bytes",
         unit="bytes",
         text="written to disks since the start; writes wear out flash",
-        degrade="last",
+        aggregation="last",
         kind="counter",
-        of=BOTH,
+        subjects=DEVICE_AND_WORKLOAD,
     ),
-    Key(
+    MetricDefinition(
         name="restarts",
         unit="times",
         text="container restarts",
-        degrade="last",
+        aggregation="last",
         kind="counter",
-        of=WORKLOAD,
+        subjects=WORKLOAD_ONLY,
     ),
-    Key(
+    MetricDefinition(
         name="probe_ms",
         unit="milliseconds",
         text="duration of the health check",
-        degrade="extremes",
-        of=WORKLOAD,
+        aggregation="extremes",
+        subjects=WORKLOAD_ONLY,
     ),
 )
-KEYS: Mapping[str, Key] = {each.name: each for each in TABLE}
+METRICS_BY_NAME: Mapping[str, MetricDefinition] = {each.name: each for each in METRICS}
 
 
-def degrade(name: str) -> Degrade:
+def aggregation_of(name: str) -> Aggregation:
     """Return how the samples of a metric are aggregated."""
-    if known := KEYS.get(name):
-        return known.degrade
+    if known := METRICS_BY_NAME.get(name):
+        return known.aggregation
     return next(
-        (how for suffix, how in SAID.items() if name.endswith(suffix)), "extremes"
+        (how for suffix, how in AGGREGATION_BY_SUFFIX.items() if name.endswith(suffix)),
+        "extremes",
     )
 
 
 def is_counter(name: str) -> bool:
     """Return whether a metric is a counter rather than a gauge."""
-    known = KEYS.get(name)
+    known = METRICS_BY_NAME.get(name)
     return known.kind == "counter" if known else name.endswith("_total")
 
 
-def is_key(name: str) -> bool:
+def is_metric_name(name: str) -> bool:
     """Return whether a name is a built-in metric or a valid custom one."""
-    published = name.removeprefix(APP)
-    return name in KEYS or (
+    published = name.removeprefix(APP_PREFIX)
+    return name in METRICS_BY_NAME or (
         published != name and APP_NAME.fullmatch(published) is not None
     )

@@ -18,52 +18,56 @@ from msgspec import Struct
 from edge import topics
 from edge.names import DeploymentName, FleetName, NodeName, WorkloadName, is_name
 from edge.telemetry import keys
-from edge.telemetry.keys import HIGHEST, LOWEST
-from edge.telemetry.stretches import Span, Stretch
+from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
+from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
 
-SYSTEM, PAST, WORKLOAD = "telemetry/system", "telemetry/past", "telemetry/workload"
-AT, LASTS, OF = "at", "for_s", "of"
+SYSTEM_LEAF, PAST_LEAF, WORKLOAD_LEAF = (
+    "telemetry/system",
+    "telemetry/past",
+    "telemetry/workload",
+)
+TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
 """Bytes per message; enough for `SERIES_MAX` series with their extremes."""
 SERIES_MAX = 64
-LARGEST = 2.0**53
+VALUE_MAX = 2.0**53
 """Larger integers lose precision in programs that read JSON numbers as doubles."""
-PLACES = 3
+DECIMAL_PLACES = 3
 """More than the sensors of a small device can resolve."""
 
 
-class Told(Struct, frozen=True, kw_only=True):
+class MetricsMessage(Struct, frozen=True, kw_only=True):
     """Decoded metrics; ``workload`` is ``deployment/workload``, "" for the device."""
 
     workload: str
-    stretch: Stretch
+    window: MetricsWindow
     is_past: bool
 
 
 def topic(fleet: FleetName, node: NodeName, leaf: str) -> str:
     """Return a device's full metrics topic for a topic suffix (``leaf``)."""
-    if leaf == SYSTEM:
+    if leaf == SYSTEM_LEAF:
         return topics.telemetry_system(fleet, node)
-    if leaf == PAST:
+    if leaf == PAST_LEAF:
         return topics.telemetry_past(fleet, node)
-    deployment, _, workload = leaf.removeprefix(f"{WORKLOAD}/").partition("/")
+    deployment, _, workload = leaf.removeprefix(f"{WORKLOAD_LEAF}/").partition("/")
     names = DeploymentName(deployment), WorkloadName(workload)
     return topics.telemetry_workload(fleet, node, *names)
 
 
-def write(window: Stretch) -> bytes:
+def encode(window: MetricsWindow) -> bytes:
     """Encode a message with current metrics."""
     return msgspec.json.encode(dict(_fields(window)))
 
 
-def write_past(workload: str, window: Stretch) -> bytes:
+def encode_past(workload: str, window: MetricsWindow) -> bytes:
     """Encode a message with metrics that were buffered earlier."""
-    when = {AT: round(window.at), LASTS: round(window.lasts)}
-    subject = {OF: workload} if workload else {}
+    when = {TIME_KEY: round(window.at), DURATION_KEY: round(window.lasts)}
+    subject = {WORKLOAD_KEY: workload} if workload else {}
     return msgspec.json.encode({**when, **subject, **dict(_fields(window))})
 
 
-def read(leaf: str, payload: bytes, now: float) -> Told | None:
+def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
     """Decode a metrics message; return None if it is invalid.
 
     ``leaf`` is the topic after the device's name, and ``now`` the time of receipt.
@@ -75,18 +79,18 @@ def read(leaf: str, payload: bytes, now: float) -> Told | None:
         fields = msgspec.json.decode(payload, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    workload, is_past = _workload(leaf, fields), leaf == PAST
+    workload, is_past = _workload(leaf, fields), leaf == PAST_LEAF
     if workload is None:
         return None
     numbers = {
         key: float(value)
         for key, value in fields.items()
-        if is_number(value, at_most=LARGEST)
+        if is_number(value, at_most=VALUE_MAX)
     }
-    at = numbers.get(AT, now) if is_past else now
-    lasts = numbers.get(LASTS, 0.0) if is_past else 0.0
-    stretch = Stretch(at=at, lasts=lasts, series=dict(_series(numbers)))
-    return Told(workload=workload, stretch=stretch, is_past=is_past)
+    at = numbers.get(TIME_KEY, now) if is_past else now
+    lasts = numbers.get(DURATION_KEY, 0.0) if is_past else 0.0
+    stretch = MetricsWindow(at=at, lasts=lasts, series=dict(_series(numbers)))
+    return MetricsMessage(workload=workload, window=stretch, is_past=is_past)
 
 
 def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
@@ -101,39 +105,45 @@ def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
 
 def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
     """Return the message's workload, "" for the device itself, or None if invalid."""
-    if leaf == SYSTEM or (leaf == PAST and OF not in fields):
+    if leaf == SYSTEM_LEAF or (leaf == PAST_LEAF and WORKLOAD_KEY not in fields):
         return ""
-    name = str(fields[OF]) if leaf == PAST else leaf.removeprefix(f"{WORKLOAD}/")
+    name = (
+        str(fields[WORKLOAD_KEY])
+        if leaf == PAST_LEAF
+        else leaf.removeprefix(f"{WORKLOAD_LEAF}/")
+    )
     deployment, _, workload = name.partition("/")
     is_known = name != leaf and is_name(deployment) and is_name(workload)
     return name if is_known else None
 
 
-def _fields(window: Stretch) -> Iterator[tuple[str, float]]:
+def _fields(window: MetricsWindow) -> Iterator[tuple[str, float]]:
     for key, span in window.series.items():
         last = _rounded(span.last)
         yield key, last
-        if keys.degrade(key) != "extremes":
+        if keys.aggregation_of(key) != "extremes":
             continue
-        for suffix, value in ((LOWEST, span.low), (HIGHEST, span.high)):
+        for suffix, value in ((MIN_SUFFIX, span.low), (MAX_SUFFIX, span.high)):
             if _rounded(value) != last:
                 yield key + suffix, _rounded(value)
 
 
 def _rounded(value: float) -> float:
     """Round a number for a compact encoding; whole numbers become integers."""
-    rounded = round(value, PLACES)
+    rounded = round(value, DECIMAL_PLACES)
     return int(rounded) if rounded == int(rounded) else rounded
 
 
-def _series(numbers: Mapping[str, float]) -> Iterator[tuple[str, Span]]:
-    known = [key for key in numbers if keys.is_key(key) and not _is_extreme(key)]
+def _series(numbers: Mapping[str, float]) -> Iterator[tuple[str, SeriesSummary]]:
+    known = [
+        key for key in numbers if keys.is_metric_name(key) and not _is_extreme(key)
+    ]
     for key in known[:SERIES_MAX]:
         last = numbers[key]
-        low = min(last, numbers.get(key + LOWEST, last))
-        high = max(last, numbers.get(key + HIGHEST, last))
-        yield key, Span(low, last, high)
+        low = min(last, numbers.get(key + MIN_SUFFIX, last))
+        high = max(last, numbers.get(key + MAX_SUFFIX, last))
+        yield key, SeriesSummary(low, last, high)
 
 
 def _is_extreme(key: str) -> bool:
-    return key.endswith((LOWEST, HIGHEST))
+    return key.endswith((MIN_SUFFIX, MAX_SUFFIX))

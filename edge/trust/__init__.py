@@ -6,7 +6,7 @@ version. It changes nothing: the caller first writes the accepted bytes to disk,
 then calls `Ledger.record`.
 """
 
-from edge.trust.host import overreach
+from edge.trust.host_access import overreach
 from edge.trust.judge import judge
 from edge.trust.ledger import Approval, Enrolled, Head, Ledger, Word
 from edge.trust.secrets import approvers, doubt, open_secret, readers, withheld

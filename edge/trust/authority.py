@@ -13,34 +13,34 @@ from datetime import UTC, datetime, timedelta
 
 from edge.documents import KeySet, Operator, Scope, Trust
 from edge.model import Workload
-from edge.trust.claim import Claim
 from edge.trust.ledger import Ledger
+from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused
 
-TRUST = "trust"
-Reach = Callable[[Scope], bool]
+TRUST_STREAM = "trust"
+ScopeCheck = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-LATEST = 1e11
+TIMESTAMP_MAX = 1e11
 """The latest time in a document (`edge.names.Seconds`); a clock may exceed it."""
 
 
-def meets(keys: KeySet, signers: frozenset[str]) -> bool:
+def meets_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
     """Return whether enough distinct keys of the set signed."""
     return len(signers & frozenset(keys.keys)) >= keys.threshold
 
 
-def is_hub(claim: Claim) -> bool:
+def is_signed_by_hub(claim: VerificationInput) -> bool:
     """Return whether the fleet's hub signed; a former hub, if accepted earlier."""
     ledger = claim.ledger
-    if claim.is_settled:
+    if claim.was_accepted:
         return bool(claim.signers & ledger.hubs)
-    if ledger.trust is None or ledger.is_hidden(TRUST):
+    if ledger.trust is None or ledger.is_hidden(TRUST_STREAM):
         return False
     keys = frozenset(hub.key for hub in ledger.trust.hubs)
     return len(claim.signers & keys) >= ledger.trust.hub_threshold
 
 
-def operators(
+def valid_operators(
     ledger: Ledger, signers: frozenset[str], now: float | None
 ) -> tuple[Operator, ...] | Refused:
     """Return the operators whose signatures are valid, or why there are too few.
@@ -57,7 +57,7 @@ def operators(
         return _not_authorised(f"it is signed by {who}")
     if now is None:
         return signed
-    if ledger.is_hidden(TRUST):
+    if ledger.is_hidden(TRUST_STREAM):
         return _not_authorised("the newest trust document is missing; send it first")
     time = max(now, ledger.floor)
     valid = tuple(each for each in signed if each.expires_at > time)
@@ -66,7 +66,7 @@ def operators(
     return _too_few(ledger.trust, signed, valid, time)
 
 
-def may_sign_today(ledger: Ledger, signers: Iterable[str]) -> bool:
+def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
     """Return whether enough of these keys belong to operators in the current trust.
 
     Expiry is ignored: an operator's signature stays valid until root removes the key.
@@ -78,15 +78,17 @@ def may_sign_today(ledger: Ledger, signers: Iterable[str]) -> bool:
     )
 
 
-def consent(claim: Claim, covers: Reach, problem: str) -> Refused | None:
+def authorise(
+    claim: VerificationInput, covers: ScopeCheck, problem: str
+) -> Refused | None:
     """Return None if enough signers have a scope that ``covers`` accepts.
 
     ``problem`` is the message to use if they signed but are out of scope.
     """
-    signed = operators(claim.ledger, claim.signers, claim.judged_at)
+    signed = valid_operators(claim.ledger, claim.signers, claim.validity_time)
     if isinstance(signed, Refused):
         return signed
-    if claim.is_settled or claim.ledger.trust is None:
+    if claim.was_accepted or claim.ledger.trust is None:
         return None
     authorised = [each for each in signed if covers(each.scope)]
     if len(authorised) >= claim.ledger.trust.operator_threshold:
@@ -95,7 +97,7 @@ def consent(claim: Claim, covers: Reach, problem: str) -> Refused | None:
 
 
 def signers_cover(
-    ledger: Ledger, scope: str, signers: Iterable[str], covers: Reach
+    ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck
 ) -> bool:
     """Return whether the signers of an accepted document are still authorised.
 
@@ -164,4 +166,4 @@ def _not_authorised(problem: str) -> Refused:
 
 
 def _format_date(at: float) -> str:
-    return (EPOCH + timedelta(seconds=min(at, LATEST))).date().isoformat()
+    return (EPOCH + timedelta(seconds=min(at, TIMESTAMP_MAX))).date().isoformat()

@@ -18,7 +18,10 @@ from edge.documents import KeySet
 from edge.errors import TrustError
 from edge.sealing import SEED_BYTES, Opener, SigningKey
 
-BEGIN, END = "-----BEGIN SEALED HUB KEYS-----\n", "-----END SEALED HUB KEYS-----\n"
+PEM_BEGIN, PEM_END = (
+    "-----BEGIN SEALED HUB KEYS-----\n",
+    "-----END SEALED HUB KEYS-----\n",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +58,9 @@ def seal(keys: HubKeys, root: KeySet) -> str:
         sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca)
         for each in root.keys
     )
-    return "".join(f"{BEGIN}{base64.encodebytes(each).decode()}{END}" for each in boxes)
+    return "".join(
+        f"{PEM_BEGIN}{base64.encodebytes(each).decode()}{PEM_END}" for each in boxes
+    )
 
 
 def unseal(text: str, root: Opener) -> HubKeys | None:
@@ -63,7 +68,7 @@ def unseal(text: str, root: Opener) -> HubKeys | None:
 
     Raises `TrustError` if this root key cannot decrypt them.
     """
-    boxes = [box.partition(END)[0] for box in text.split(BEGIN)[1:]]
+    boxes = [box.partition(PEM_END)[0] for box in text.split(PEM_BEGIN)[1:]]
     problem = None
     for box in boxes:
         try:
@@ -75,14 +80,14 @@ def unseal(text: str, root: Opener) -> HubKeys | None:
     return None
 
 
-def certificate(text: str) -> str:
+def ca_certificate(text: str) -> str:
     """Return only the CA certificate from a trust document's ``ca``."""
-    return text.partition(BEGIN)[0]
+    return text.partition(PEM_BEGIN)[0]
 
 
-def is_in(text: str) -> bool:
+def has_sealed_keys(text: str) -> bool:
     """Return whether a trust document's ``ca`` contains the hub's sealed keys."""
-    return BEGIN in text
+    return PEM_BEGIN in text
 
 
 def _split(content: bytes) -> HubKeys:

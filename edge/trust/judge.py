@@ -15,15 +15,19 @@ from types import MappingProxyType
 from edge import documents, envelope
 from edge.documents import Document
 from edge.errors import WireError
-from edge.trust import devices, operators, roots, versions
-from edge.trust.claim import Claim, Rule
+from edge.trust import device_rules, operator_rules, root_rules, versions
 from edge.trust.ledger import Ledger
+from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
-AHEAD_MAX = 86_400.0
+CLOCK_SKEW_MAX = 86_400.0
 """Seconds that a signer's clock may be ahead: enough for any time zone taken as UTC."""
-RULES: Mapping[type[Document], Rule] = MappingProxyType(
-    {documents.Trust: roots.trust, **operators.RULES, **devices.RULES}
+RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
+    {
+        documents.Trust: root_rules.verify_trust,
+        **operator_rules.RULES,
+        **device_rules.RULES,
+    }
 )
 
 
@@ -43,7 +47,7 @@ def judge(
         document = documents.parse(payload_type, body)
     except WireError as error:
         return Refused(reason="malformed", problem=str(error))
-    claim = Claim(
+    claim = VerificationInput(
         document=document,
         digest=envelope.digest(payload_type, body),
         signers=signers,
@@ -54,7 +58,7 @@ def judge(
     return _verify(claim, data)
 
 
-def _verify(claim: Claim, data: bytes) -> Verdict:
+def _verify(claim: VerificationInput, data: bytes) -> Verdict:
     kind = documents.kind_of(type(claim.document))
     refused = _refusal(claim)
     if refused is not None:
@@ -75,7 +79,7 @@ def _verify(claim: Claim, data: bytes) -> Verdict:
     )
 
 
-def _refusal(claim: Claim) -> Refused | None:
+def _refusal(claim: VerificationInput) -> Refused | None:
     document, ledger = claim.document, claim.ledger
     if document.fleet != ledger.fleet:
         problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
@@ -89,20 +93,20 @@ def _refusal(claim: Claim) -> Refused | None:
     head = ledger.head(document.stream)
     if head is None and claim.now is None:
         return None  # from local storage: it got here in steps within the limit
-    return versions.refusal(document, claim.digest, head)
+    return versions.check_version(document, claim.digest, head)
 
 
-def _future_dated(claim: Claim) -> Refused | None:
+def _future_dated(claim: VerificationInput) -> Refused | None:
     """Reject future dates, which would permanently raise the fleet's time floor.
 
     The hub and edgectl know the time, and stop such documents from spreading. A
     device's clock may show any year after a boot, so devices skip this check.
     """
     ahead = claim.issued_at - claim.time
-    if claim.ledger.me or claim.is_settled or ahead <= AHEAD_MAX:
+    if claim.ledger.me or claim.was_accepted or ahead <= CLOCK_SKEW_MAX:
         return None
     problem = (
-        f"it was signed {ahead / AHEAD_MAX:.0f} days ahead of this clock; "
+        f"it was signed {ahead / CLOCK_SKEW_MAX:.0f} days ahead of this clock; "
         "set the signer's clock, or this one, and sign it again"
     )
     return Refused(reason="future-dated", problem=problem)

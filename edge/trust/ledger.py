@@ -37,7 +37,7 @@ from edge.documents import (
 )
 from edge.trust.verdict import Accepted, Known
 
-Kept = TypeVar("Kept", bound=Document)
+DocumentT = TypeVar("DocumentT", bound=Document)
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -119,9 +119,9 @@ class Ledger:
     others: dict[type[Document], dict[str, Document]] = field(default_factory=dict)
     """All other documents: type → stream name without its prefix → the newest."""
 
-    def newest(self, shape: type[Kept]) -> Mapping[str, Kept]:
+    def newest(self, shape: type[DocumentT]) -> Mapping[str, DocumentT]:
         """Return the newest documents of a type, by stream name without its prefix."""
-        by_name = cast("dict[str, Kept]", self.others.get(shape, {}))
+        by_name = cast("dict[str, DocumentT]", self.others.get(shape, {}))
         return MappingProxyType(by_name)
 
     @property
@@ -324,6 +324,6 @@ class Ledger:
         self.uses.setdefault(member.voucher, set()).add(member.device)
 
 
-def fingerprint(root: documents.KeySet) -> str:
+def root_fingerprint(root: documents.KeySet) -> str:
     """Return the digest of the root keys, which join files carry and people compare."""
     return documents.identity(root)

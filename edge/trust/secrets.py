@@ -43,7 +43,7 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
     return frozenset(
         word.scope
         for word in approval.words
-        if authority.may_sign_today(ledger, word.signers)
+        if authority.are_current_operators(ledger, word.signers)
     )
 
 

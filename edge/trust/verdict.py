@@ -9,7 +9,7 @@ import msgspec
 
 from edge.documents import Document
 
-Reason = Literal[
+RejectReason = Literal[
     "malformed",
     "unsigned",
     "not-authorised",
@@ -60,7 +60,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
 class Refused(msgspec.Struct, frozen=True, kw_only=True):
     """A rejected document, with a reason code and a message."""
 
-    reason: Reason
+    reason: RejectReason
     problem: str
     kind: str = ""
 

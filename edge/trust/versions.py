@@ -11,7 +11,7 @@ from edge.documents import Document
 from edge.trust.ledger import Head
 from edge.trust.verdict import Refused
 
-JUMP_MAX = 1_000_000
+VERSION_JUMP_MAX = 1_000_000
 """How many versions a document may skip.
 
 A device that was off for years catches up in one step, and 2**53 versions last for nine
@@ -24,7 +24,7 @@ Root resets them by raising the generation.
 """
 
 
-def refusal(document: Document, digest: str, head: Head | None) -> Refused | None:
+def check_version(document: Document, digest: str, head: Head | None) -> Refused | None:
     """Return why a document's version is rejected, or None if it is new or known."""
     counter = document.counter
     held = head.counter if head else (0,) * len(counter)
@@ -37,7 +37,7 @@ def refusal(document: Document, digest: str, head: Head | None) -> Refused | Non
 
 def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
     """Check the jump limits; the last of several numbers is a sequence number."""
-    caps = [JUMP_MAX] * len(counter)
+    caps = [VERSION_JUMP_MAX] * len(counter)
     if len(counter) > 1:
         caps[-1] = SEQ_JUMP_MAX
     padded = held + (0,) * (len(counter) - len(held))  # a floor may name fewer

@@ -12,17 +12,17 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 
-HEAD_START = 0.25  # seconds
+ATTEMPT_DELAY = 0.25  # seconds
 
 
-def of(host: str, port: int) -> tuple[str, ...]:
+def resolve(host: str, port: int) -> tuple[str, ...]:
     """Return a host's addresses, the preferred one first; raise `OSError`."""
     records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     unique = tuple(dict.fromkeys(str(address[0]) for *_, address in records))
     return unique if len(unique) > 1 else (host,)
 
 
-def first(
+def connect_first(
     addresses: Sequence[str], connect: Callable[[str], socket.socket]
 ) -> socket.socket:
     """Return the first connection to succeed, or raise the most useful error."""
@@ -47,7 +47,7 @@ def first(
                 target=attempt, args=(untried.pop(0),), daemon=True
             ).start()
         with suppress(Empty):
-            result = results.get(timeout=HEAD_START if untried else None)
+            result = results.get(timeout=ATTEMPT_DELAY if untried else None)
             if not isinstance(result, OSError):
                 return result
             errors.append(result)

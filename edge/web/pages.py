@@ -8,16 +8,16 @@ that no one else can read the pages and that no foreign script runs in them.
 import re
 from collections.abc import Mapping
 
-ROOMS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
+SECTIONS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
 """The first path segment of every page except the fleet overview at ``/``."""
-STATIC, LIVE = "/static", "/live"
+STATIC_PREFIX, LIVE_PREFIX = "/static", "/live"
 """Prefixes of styles and scripts, and of live updates (followed by the page's path)."""
 # Tutti's names never start with a dot or need escaping.
 _NAME = r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}"
-_PAGE = rf"(?:/|/(?:{'|'.join(ROOMS)})(?:/{_NAME})?)"
-_PATH = re.compile(rf"(?:{LIVE})?{_PAGE}|{STATIC}/{_NAME}")
+_PAGE = rf"(?:/|/(?:{'|'.join(SECTIONS)})(?:/{_NAME})?)"
+_PATH = re.compile(rf"(?:{LIVE_PREFIX})?{_PAGE}|{STATIC_PREFIX}/{_NAME}")
 
-HEADERS: Mapping[str, str] = {
+SECURITY_HEADERS: Mapping[str, str] = {
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
         "connect-src 'self'; form-action 'self'; base-uri 'none'; "
@@ -30,11 +30,11 @@ HEADERS: Mapping[str, str] = {
     "X-Frame-Options": "DENY",
 }
 """Headers of every response: load only this server's files, and forbid framing."""
-FRESH = {"Cache-Control": "no-store"}
+NO_CACHE_HEADERS = {"Cache-Control": "no-store"}
 """Additional headers of pages, so that browsers do not store them on disk."""
 
 
-def is_address(path: str) -> bool:
+def is_dashboard_path(path: str) -> bool:
     """Return whether a path has the form of a dashboard URL.
 
     Other paths are rejected before routing, which rules out ``..``, escapes and a
@@ -43,7 +43,7 @@ def is_address(path: str) -> bool:
     return _PATH.fullmatch(path) is not None
 
 
-def is_foreign(headers: Mapping[str, str]) -> bool:
+def is_cross_site(headers: Mapping[str, str]) -> bool:
     """Return whether a request comes from another site; header names are lower-case.
 
     A user may follow a link from anywhere. Scripts, frames and images of another site
@@ -57,7 +57,7 @@ def is_foreign(headers: Mapping[str, str]) -> bool:
     return site not in {"none", "same-origin"} and not is_navigation
 
 
-def cookie(header: str, name: str) -> str:
+def cookie_value(header: str, name: str) -> str:
     """Return the value of a cookie in a ``Cookie`` header, or "" if it is absent."""
     for pair in header.split(";"):
         key, _, value = pair.strip().partition("=")
@@ -66,7 +66,7 @@ def cookie(header: str, name: str) -> str:
     return ""
 
 
-def entrance(to: str) -> bytes:
+def redirect_page(to: str) -> bytes:
     """Return the page that forwards the browser after a login link.
 
     An HTTP redirect would still count as cross-site if the link was on another site, so
@@ -79,7 +79,7 @@ def entrance(to: str) -> bytes:
     ).encode()
 
 
-def refusal(title: str, advice: str) -> bytes:
+def error_page(title: str, advice: str) -> bytes:
     """Return an HTML error page with a title and a remedy.
 
     Neither is escaped, so both must be trusted text; ``advice`` may contain ``<code>``.

@@ -14,8 +14,8 @@ import msgspec
 
 from edge.errors import ConfigError
 
-PORT = 3128  # Squid's default
-LOCAL = ".local"  # RFC 6762
+DEFAULT_PORT = 3128  # Squid's default
+MDNS_SUFFIX = ".local"  # RFC 6762
 
 
 class Proxy(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ def _variable(environment: Mapping[str, str], name: str) -> str:
 def _parse_proxy(name: str, url: str) -> Proxy:
     try:
         parts = urlsplit(url if "://" in url else f"http://{url}")
-        port = parts.port or PORT
+        port = parts.port or DEFAULT_PORT
     except ValueError:
         parts, port = urlsplit(""), 0
     if parts.scheme != "http" or not parts.hostname:
@@ -66,7 +66,7 @@ def _parse_proxy(name: str, url: str) -> Proxy:
 def _is_direct(host: str, port: int, exceptions: str) -> bool:
     """Return whether a server is on the local network or listed in ``NO_PROXY``."""
     address = _address(host)
-    if address is None and ("." not in host or host.lower().endswith(LOCAL)):
+    if address is None and ("." not in host or host.lower().endswith(MDNS_SUFFIX)):
         return True
     if address is not None and address.is_private:  # loopback is private, too
         return True

@@ -13,136 +13,143 @@ from msgspec import Struct, field
 
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
-from edge.events.parts import Parts
-from edge.legible import few
-from hub.alerts import conditions, course, situation
-from hub.alerts.course import Watch
-from hub.alerts.shapes import Alert, Book
-from hub.alerts.situation import Situation, Tally
-from hub.alerts.telling.delivery import Delivery
-from hub.intake.writer import Desk
-from hub.store.records import Batch
-from hub.store.state import State
+from edge.events.details import EventFields
+from edge.text_utils import join_some
+from hub.alerts import inputs, lifecycle, rules
+from hub.alerts.inputs import AlertInput, WindowedCounters
+from hub.alerts.lifecycle import AlertState
+from hub.alerts.models import Alert, AlertList
+from hub.alerts.notifications.delivery import AlertNotifier
+from hub.intake.writer import StateWriter
+from hub.store.records import WriteBatch
+from hub.store.state import HubState
 
-KEPT = "alerts"
+ALERTS_KEY = "alerts"
 """Key of the stored alerts in the database's metadata."""
-OFFSET = "clock_offset_s"
+CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
-LOOK_EVERY = 20.0
+EVALUATION_INTERVAL = 20.0
 """Seconds; evaluating 1,000 devices takes about 10 ms."""
-SETTLES_FOR = 120.0
+STARTUP_GRACE = 120.0
 """Seconds for devices to reconnect after the hub or broker starts; twice the hub's own
 grace period (see `hub.fleet.devices`)."""
 
-Say = Callable[[str], None]
+LogLine = Callable[[str], None]
 
 
-class Lookout(Struct, kw_only=True):
+class AlertEvaluator(Struct, kw_only=True):
     """Evaluates the alert rules and keeps the state between evaluations."""
 
-    desk: Desk
-    tell: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
+    desk: StateWriter
+    enqueue: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
     """Queues notifications and returns the metadata to commit with the alerts."""
-    watch: Watch = field(default_factory=Watch)
-    returns: Tally = field(default_factory=Tally)
-    restarts: Tally = field(default_factory=Tally)
-    shown: Book = field(default_factory=Book)
+    state: AlertState = field(default_factory=AlertState)
+    reconnects: WindowedCounters = field(default_factory=WindowedCounters)
+    restarts: WindowedCounters = field(default_factory=WindowedCounters)
+    published: AlertList = field(default_factory=AlertList)
     """The alerts as last published. ``unwritten`` holds what is not yet committed."""
     unwritten: Mapping[str, str] = field(default_factory=dict)
 
-    def open(self) -> None:
+    def load(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
         try:
-            stored = msgspec.json.decode(self.desk.kept(KEPT) or "{}", type=Book)
+            stored = msgspec.json.decode(
+                self.desk.get_meta(ALERTS_KEY) or "{}", type=AlertList
+            )
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.tell("damaged", KEPT, "cannot read stored alerts; reset them")
-            stored = Book()
-        self.watch = Watch(book=stored)
+            self.desk.emit_event(
+                "damaged", ALERTS_KEY, "cannot read stored alerts; reset them"
+            )
+            stored = AlertList()
+        self.state = AlertState(book=stored)
         self._publish()
 
-    async def look(self) -> None:
+    async def evaluate(self) -> None:
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
         state, now = self.desk.state, self.desk.clock()
-        if is_settled(state, now):
-            self.watch = course.step(
-                self.watch, conditions.look(self._snapshot(now)), now
+        if is_ready_to_evaluate(state, now):
+            self.state = lifecycle.step(
+                self.state, rules.evaluate(self._snapshot(now)), now
             )
-        if self.watch.book != self.shown:
+        if self.state.book != self.published:
             self._notify()
         if self.unwritten:
-            await self.desk.archive.commit(Batch(meta=self.unwritten))
+            await self.desk.database.commit(WriteBatch(meta=self.unwritten))
             self.unwritten = {}
 
     def _notify(self) -> None:
         """Emit events for changed alerts; stage alerts and outbox for one commit."""
-        alerts, changed = self.watch.book, news(self.shown, self.watch.book)
+        alerts, changed = (
+            self.state.book,
+            alerts_to_notify(self.published, self.state.book),
+        )
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.desk.state)
-            self.desk.tell("alert", few(alert.subjects), text, **parts)
+            self.desk.emit_event("alert", join_some(alert.subjects), text, **parts)
         self.unwritten = {
-            KEPT: msgspec.json.encode(alerts).decode(),
-            **self.tell(tuple(alert.row for alert in changed)),
+            ALERTS_KEY: msgspec.json.encode(alerts).decode(),
+            **self.enqueue(tuple(alert.row for alert in changed)),
         }
         self._publish()
 
     def _publish(self) -> None:
-        alerts = self.shown = self.watch.book
+        alerts = self.published = self.state.book
         self.desk.alerts = Alerts(
             alerts=tuple(each.row for each in alerts.open),
             ended=tuple(each.row for each in alerts.ended),
         )
-        self.desk.agenda.publish_fleet()
+        self.desk.queue.publish_fleet()
         self.desk.changes.notify()
 
-    def _snapshot(self, now: float) -> Situation:
+    def _snapshot(self, now: float) -> AlertInput:
         state = self.desk.state
         view = state.view(now)
-        names: Iterable[str] = view.standings
-        reconnects = {name: self.desk.returns.get(name, 0) for name in names}
-        self.returns = situation.count(self.returns, reconnects, now)
-        self.restarts = situation.count(self.restarts, _restarts(state), now)
-        return Situation(
+        names: Iterable[str] = view.statuses
+        reconnects = {name: self.desk.reconnects.get(name, 0) for name in names}
+        self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)
+        self.restarts = inputs.update_counters(self.restarts, _restarts(state), now)
+        return AlertInput(
             view=view,
             now=now,
-            courses=state.courses,
+            rollouts=state.rollout_states,
             stranded={name: each.stranded for name, each in state.evidence.items()},
-            returns=self.returns.counts,
+            reconnects=self.reconnects.counts,
             restarts=self.restarts.counts,
-            clocks={name: self._clock_skew(name) for name in names},
-            quiet=frozenset(state.ledger.quiet(now)),
+            clock_skews={name: self._clock_skew(name) for name in names},
+            maintenance_sites=frozenset(state.ledger.quiet(now)),
         )
 
     def _clock_skew(self, node: str) -> float:
         """Return how many seconds a device's clock was ahead in its last metrics."""
-        return -self.desk.history.latest(node).get(OFFSET, 0.0)
+        return -self.desk.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
 
 
-async def run(writer: Desk, folder: Path, log: Say) -> None:
+async def run(writer: StateWriter, folder: Path, log: LogLine) -> None:
     """Evaluate alerts and notify the receivers in ``folder`` until cancelled."""
     await writer.adopted.wait()
-    delivery = Delivery(desk=writer, folder=folder, say=log)
-    delivery.open()
-    evaluator = Lookout(desk=writer, tell=delivery.added)
-    evaluator.open()
+    delivery = AlertNotifier(desk=writer, folder=folder, log=log)
+    delivery.load()
+    evaluator = AlertEvaluator(desk=writer, enqueue=delivery.enqueue)
+    evaluator.load()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())
         while True:
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(EVALUATION_INTERVAL)
             try:
-                await evaluator.look()
+                await evaluator.evaluate()
             except StoreError as error:
                 log(str(error))
 
 
-def is_settled(state: State, now: float) -> bool:
+def is_ready_to_evaluate(state: HubState, now: float) -> bool:
     """Return whether the hub knows which devices are online."""
-    is_past_grace = now - state.listens_since >= SETTLES_FOR
-    return state.is_adopted and is_past_grace and not state.recovery.is_asking
+    is_past_grace = now - state.subscribed_since >= STARTUP_GRACE
+    return state.is_adopted and is_past_grace and not state.recovery.is_active
 
 
-def news(before: Book, after: Book) -> tuple[Alert, ...]:
+def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:
     """Return the alerts that became due for notification, or ended after one."""
     notified = {each.id for each in before.open if each.is_told}
     already_ended = {each.id for each in before.ended}
@@ -151,9 +158,9 @@ def news(before: Book, after: Book) -> tuple[Alert, ...]:
     return (*started, *ended)
 
 
-def _event_fields(alert: Alert, state: State) -> Parts:
+def _event_fields(alert: Alert, state: HubState) -> EventFields:
     """Return an alert event's site and device, if it has exactly one of each."""
-    fields = Parts()
+    fields = EventFields()
     if len(alert.sites) == 1:
         fields["site"] = alert.sites[0]
     if len(alert.subjects) == 1 and alert.subjects[0] in state.ledger.names:
@@ -161,9 +168,9 @@ def _event_fields(alert: Alert, state: State) -> Parts:
     return fields
 
 
-def _restarts(state: State) -> Mapping[str, int]:
+def _restarts(state: HubState) -> Mapping[str, int]:
     return {
         f"{status.slot} on {heard.report.node}": status.restarts
-        for heard in state.heard.values()
+        for heard in state.reports.values()
         for status in heard.report.replicas
     }

@@ -17,20 +17,20 @@ from edge.api.access import Certificates
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.errors import RequestError
 from edge.trust import Ledger
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 from hub.api import requests
 from hub.api.requests import BAD_REQUEST, NOT_FOUND
-from hub.fleet.rates import Hold, Shares
-from hub.intake.submitted import FORBIDDEN
-from hub.intake.writer import Desk
+from hub.fleet.rate_limits import Quota, Reservation
+from hub.intake.bundles import FORBIDDEN
+from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
 from hub.keys.links import GuestLink
 
-WISH_MAX = 4096  # bytes
+LINK_REQUEST_MAX = 4096  # bytes
 CONFLICT = 409
 SECRET_BYTES = 10
 """80 bits: too many to guess, yet few enough to type on a television."""
-ENTER = "/enter/"
+LINK_PATH_PREFIX = "/enter/"
 
 Endpoint = Callable[[Request], Awaitable[Response]]
 
@@ -38,7 +38,7 @@ Endpoint = Callable[[Request], Awaitable[Response]]
 class LinkRoutes:
     """Routes that create, list and revoke read-only dashboard links."""
 
-    def __init__(self, desk: Desk, url: str) -> None:
+    def __init__(self, desk: StateWriter, url: str) -> None:
         """``url`` is the dashboard's public URL, or "" if it is disabled."""
         self._desk = desk
         self._url = url
@@ -46,7 +46,7 @@ class LinkRoutes:
     def routes(self, guarded: Callable[[Endpoint], Endpoint]) -> list[Route]:
         """Return the routes, each wrapped in the session check ``guarded``."""
         return [
-            Route("/v1/links", guarded(self.make), methods=["POST"]),
+            Route("/v1/links", guarded(self.create), methods=["POST"]),
             Route("/v1/links", guarded(self.list), methods=["GET"]),
             Route("/v1/links/{name}", guarded(self.revoke), methods=["DELETE"]),
         ]
@@ -56,7 +56,7 @@ class LinkRoutes:
         rows = links.rows(self._valid_links(), self._desk.state.ledger)
         return requests.as_json(Links(links=rows))
 
-    async def make(self, request: Request) -> Response:
+    async def create(self, request: Request) -> Response:
         """Create a link. Its URL is returned only this once."""
         operator = require_unscoped(request, self._desk.state.ledger, "make a link")
         if not self._url:
@@ -75,24 +75,28 @@ class LinkRoutes:
             made_at=now,
             ends_at=now + spec.lasts,
         )
-        await self._desk.keep(links.KEPT, lambda _: self._encode_with(link))
+        await self._desk.update_meta(links.LINKS_KEY, lambda _: self._encode_with(link))
         text = f"created a read-only dashboard link that shows {link.shows}"
-        self._desk.tell("link", link.name, text, operator=operator)
-        created = LinkMade(url=f"{self._url}{ENTER}{secret}", ends_at=link.ends_at)
+        self._desk.emit_event("link", link.name, text, operator=operator)
+        created = LinkMade(
+            url=f"{self._url}{LINK_PATH_PREFIX}{secret}", ends_at=link.ends_at
+        )
         return requests.as_json(created)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a link; browsers that use it lose access."""
         operator = require_unscoped(request, self._desk.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._desk.keep(links.KEPT, lambda _: self._encode_without(name))
+        await self._desk.update_meta(
+            links.LINKS_KEY, lambda _: self._encode_without(name)
+        )
         self._desk.changes.notify()
-        self._desk.tell("link", name, "the link was revoked", operator=operator)
+        self._desk.emit_event("link", name, "the link was revoked", operator=operator)
         return await self.list(request)
 
     def _valid_links(self) -> tuple[GuestLink, ...]:
-        stored = links.parse(self._desk.kept(links.KEPT))
-        return links.good(stored, self._desk.state.ledger, self._desk.clock())
+        stored = links.parse(self._desk.get_meta(links.LINKS_KEY))
+        return links.valid_links(stored, self._desk.state.ledger, self._desk.clock())
 
     def _encode_with(self, link: GuestLink) -> str:
         valid = self._valid_links()
@@ -102,7 +106,7 @@ class LinkRoutes:
         if len(valid) >= links.LINKS_MAX:
             problem = f"there are {len(valid)} links already; revoke some"
             raise RequestError(BAD_REQUEST, "too-many", problem)
-        return links.written((*valid, link))
+        return links.encode((*valid, link))
 
     def _encode_without(self, name: str) -> str:
         valid = self._valid_links()
@@ -111,7 +115,7 @@ class LinkRoutes:
             raise RequestError(
                 NOT_FOUND, "not-found", f"there is no link {name[:63]!r}"
             )
-        return links.written(remaining)
+        return links.encode(remaining)
 
 
 def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
@@ -124,10 +128,10 @@ def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
 
 
 async def _read_link_request(request: Request) -> LinkWish:
-    no_quota = Hold(
-        Shares(all_max=0, each_max=0), ""
+    no_quota = Reservation(
+        Quota(total_max=0, sender_max=0), ""
     )  # too small to need a memory quota
-    body = await requests.body(request, WISH_MAX, no_quota)
+    body = await requests.read_body(request, LINK_REQUEST_MAX, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -140,11 +144,11 @@ class CertificateRoutes(Struct):
     Certificates are issued elsewhere, in response to a signed request.
     """
 
-    desk: Desk
+    desk: StateWriter
 
     async def list(self, _request: Request) -> Response:
         """Return the certificates that have not expired."""
-        async with self.desk.settled() as state:
+        async with self.desk.committed_state() as state:
             rows = state.viewers.rows(state.issued, state.ledger, self.desk.clock())
         return requests.as_json(Certificates(certificates=rows))
 
@@ -161,7 +165,9 @@ class CertificateRoutes(Struct):
                 raise RequestError(NOT_FOUND, "not-found", f"{problem}; {advice}")
             return viewers.add_revoked(stored, issued)
 
-        await desk.keep(viewers.REVOKED, add_revoked)
-        desk.agenda.to_admit.set()
-        desk.tell("access", name, "revoked the MQTT certificate", operator=operator)
+        await desk.update_meta(viewers.REVOKED, add_revoked)
+        desk.queue.access_due.set()
+        desk.emit_event(
+            "access", name, "revoked the MQTT certificate", operator=operator
+        )
         return await self.list(request)

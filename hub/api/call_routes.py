@@ -16,49 +16,49 @@ from edge.api.calls import Inbound, Outbound, Passed
 from edge.documents import schemas
 from edge.errors import RequestError, WireError
 from edge.remote import frames
-from edge.remote.frames import Frame
+from edge.remote.frames import CallFrame
 from hub.api import requests
-from hub.api.polling import Poll
+from hub.api.polling import LongPoller
 from hub.api.requests import BAD_REQUEST, NOT_FOUND
-from hub.calls.mailboxes import Outgoing
-from hub.fleet.rates import WAIT_MAX, Shares
-from hub.intake.writer import Desk
+from hub.calls.mailboxes import OutgoingFrame
+from hub.fleet.rate_limits import LONG_POLL_MAX, Quota
+from hub.intake.writer import StateWriter
 
 BODY_MAX = 512 * 1024  # bytes: several of the largest frames, in base64
-READS_CALLS = 5
+CALLS_MIN_SCHEMA = 5
 """The first schema version in which devices answer remote calls."""
-LOOK_EVERY = 1.0
+PRESENCE_CHECK_INTERVAL = 1.0
 """Seconds within which a waiting caller learns that the device disconnected."""
-AWAY = 409
+CONFLICT = 409
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Calls:
+class CallRoutes:
     """The routes that send frames to a device and receive its replies."""
 
-    desk: Desk
-    poll: Poll
-    bodies: Shares
+    desk: StateWriter
+    poll: LongPoller
+    bodies: Quota
 
-    async def say(self, request: Request) -> Response:
+    async def send_frames(self, request: Request) -> Response:
         """Forward frames to a device; the first frame opens the call."""
         node = request.path_params["name"]
         self._require_callable(node)
         address = request.client.host if request.client else ""
-        with self.bodies.hold(address) as hold:
-            decoded = _decode_frames(await requests.body(request, BODY_MAX, hold))
+        with self.bodies.reserve(address) as hold:
+            decoded = _decode_frames(await requests.read_body(request, BODY_MAX, hold))
             for frame in decoded:
                 self._admit(frame, node, request.state.operator)
-                outgoing = Outgoing(node, frames.encode(frame))
+                outgoing = OutgoingFrame(node, frames.encode(frame))
                 await self.desk.calls.to_devices.put(outgoing)
         return requests.as_json(Passed(frames=len(decoded)))
 
-    async def hear(self, request: Request) -> Response:
+    async def receive_frames(self, request: Request) -> Response:
         """Return the device's new frames, waiting for some if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
-        after = requests.number(request, "after", 0)
+        after = requests.query_int(request, "after", 0)
         loop, calls = asyncio.get_running_loop(), self.desk.calls
-        ends_at = loop.time() + min(requests.wait(request), WAIT_MAX)
+        ends_at = loop.time() + min(requests.wait_seconds(request), LONG_POLL_MAX)
         call = _parse_call_id(number)
         while True:
             self._require_callable(node)
@@ -70,8 +70,8 @@ class Calls:
             if remaining <= 0 or self.poll.is_closing:
                 return requests.as_json(Inbound(last=mailbox.last))
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining, LOOK_EVERY)):
-                    await mailbox.news.wait()
+                async with asyncio.timeout(min(remaining, PRESENCE_CHECK_INTERVAL)):
+                    await mailbox.has_frames.wait()
 
     def _require_callable(self, node: str) -> None:
         """Refuse a call to a device that is unknown, offline or too old."""
@@ -80,18 +80,18 @@ class Calls:
         if not device or state.ledger.is_revoked(device):
             problem = f"there is no device {node[:63]!r}"
             raise RequestError(NOT_FOUND, "not-found", problem)
-        presence, last_report = state.presence.get(device), state.heard.get(device)
+        presence, last_report = state.presence.get(device), state.reports.get(device)
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
-            raise RequestError(AWAY, "not-connected", problem)
+            raise RequestError(CONFLICT, "not-connected", problem)
         if (
             last_report is not None
-            and schemas.read(last_report.report.schemas) < READS_CALLS
+            and schemas.reported_schema(last_report.report.schemas) < CALLS_MIN_SCHEMA
         ):
             problem = f"{node} is too old for remote calls; upgrade its edge-node"
-            raise RequestError(AWAY, "too-old", problem)
+            raise RequestError(CONFLICT, "too-old", problem)
 
-    def _admit(self, frame: Frame, node: str, operator_key: str) -> None:
+    def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
         """Open a new call and log its caller, or check that the call exists."""
         calls, trust = self.desk.calls, self.desk.state.ledger.trust
         if frame.kind == frames.GREETING:
@@ -102,12 +102,12 @@ class Calls:
                 operator_key,
             )
             text = f"{name} opened a remote call (end-to-end encrypted)"
-            self.desk.tell("call", node, text, node=node, operator=name)
+            self.desk.emit_event("call", node, text, node=node, operator=name)
         else:
             calls.find(frame.call, node)
 
 
-def _decode_frames(body: bytes) -> tuple[Frame, ...]:
+def _decode_frames(body: bytes) -> tuple[CallFrame, ...]:
     try:
         outbound = msgspec.json.decode(body, type=Outbound)
         return tuple(map(frames.decode, outbound.frames))

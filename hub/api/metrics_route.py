@@ -13,57 +13,57 @@ from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
 from hub.api import requests, rows
 from hub.api.requests import UNAUTHORISED
-from hub.intake.writer import Desk
+from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
 from hub.integrations.exposition import CONTENT_TYPE, Exposition
 from hub.store.credentials import REVOKED_TOKENS
 
-AT_ONCE = 50
+DEVICES_PER_BATCH = 50
 """Devices rendered before yielding to the event loop: about 5 ms."""
 
 
-class Metrics:
+class MetricsRoutes:
     """The Prometheus endpoint. ``admit`` raises if a client exceeds its rate limit."""
 
     def __init__(
-        self, desk: Desk, version: str, admit: Callable[[Request], object]
+        self, desk: StateWriter, version: str, admit: Callable[[Request], object]
     ) -> None:
         self._desk = desk
         self._version = version
         self._admit = admit
 
-    async def answer(self, request: Request) -> Response:
+    async def scrape(self, request: Request) -> Response:
         """Return the metrics if the request has a valid token."""
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
-        ledger, revoked = self._desk.state.ledger, self._desk.kept(REVOKED_TOKENS)
-        reader = tokens.reader(token.strip(), ledger, revoked)
+        ledger, revoked = self._desk.state.ledger, self._desk.get_meta(REVOKED_TOKENS)
+        reader = tokens.find_integration(token.strip(), ledger, revoked)
         if scheme.lower() != "bearer" or not reader:
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(UNAUTHORISED, "no-token", problem)
         exposition = await self._exposition()
         return Response(
-            "".join(exposition.text()), headers={"Content-Type": CONTENT_TYPE}
+            "".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE}
         )
 
-    async def revoked(self, _request: Request) -> Response:
+    async def list_revoked(self, _request: Request) -> Response:
         """Return the enabled integrations whose token is refused."""
-        ledger, revoked = self._desk.state.ledger, self._desk.kept(REVOKED_TOKENS)
+        ledger, revoked = self._desk.state.ledger, self._desk.get_meta(REVOKED_TOKENS)
         names = tokens.revoked_names(ledger, revoked)
         return requests.as_json(RevokedIntegrations(names=names))
 
     async def _exposition(self) -> Exposition:
         exposition, view = Exposition(), self._desk.state.view(self._desk.clock())
-        metrics.hub(exposition, self._version, self._desk.backlog.counters)
-        metrics.deployments(exposition, rows.deployments(view))
-        for count, (name, device) in enumerate(view.standings.items()):
+        metrics.add_hub(exposition, self._version, self._desk.backlog.counters)
+        metrics.add_deployments(exposition, rows.deployment_rows(view))
+        for count, (name, device) in enumerate(view.statuses.items()):
             if not device.is_revoked:
                 expiries = (each.not_after for each in view.issued.get(name, ()))
                 latest = self._desk.history.latest(name)
-                row = rows.node(view, device)
-                metrics.node(exposition, row, latest, max(expiries, default=0.0))
-                if device.heard:
-                    metrics.jobs(exposition, row, device.heard.report.replicas)
-            if count % AT_ONCE == 0:
+                row = rows.node_row(view, device)
+                metrics.add_node(exposition, row, latest, max(expiries, default=0.0))
+                if device.latest:
+                    metrics.add_jobs(exposition, row, device.latest.report.replicas)
+            if count % DEVICES_PER_BATCH == 0:
                 await asyncio.sleep(0)
         return exposition

@@ -31,11 +31,11 @@ from edge.api.hub import (
 )
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
-from edge.api.schemas import Object
+from edge.api.schemas import JsonObject
 from edge.api.telemetry import Figures, Telemetry
 from edge.envelope import Envelope
 from edge.names import Counter
-from hub.fleet.rates import WAIT_MAX
+from hub.fleet.rate_limits import LONG_POLL_MAX
 
 Signed = Annotated[
     Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")
@@ -52,9 +52,9 @@ Bundled = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} byt
 
 
 @cache
-def describe(version: str) -> Object:
+def describe(version: str) -> JsonObject:
     """Return the OpenAPI document; ``version`` is the hub's version."""
-    paths, named = schemas.fill(PATHS)
+    paths, named = schemas.expand_schemas(PATHS)
     return {
         "openapi": "3.1.0",
         "info": {
@@ -78,21 +78,21 @@ def describe(version: str) -> Object:
     }
 
 
-def _content(schema: object) -> Object:
+def _content(schema: object) -> JsonObject:
     return {"application/json": {"schema": schema}}
 
 
-def _query(name: str, schema: object, text: str) -> Object:
+def _query(name: str, schema: object, text: str) -> JsonObject:
     return {"name": name, "in": "query", "schema": schema, "description": text}
 
 
-def _responses(schema: object, *statuses: int) -> Object:
+def _responses(schema: object, *statuses: int) -> JsonObject:
     good = {"description": "success", "content": _content(schema)}
     bad = {"description": "refused, with a reason", "content": _content(Error)}
     return {"200": good, **{str(status): bad for status in (*statuses, 429, 503)}}
 
 
-def _public(summary: str, schema: object, *parameters: Object) -> Object:
+def _public(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     return {
         "summary": summary,
         "parameters": list(parameters),
@@ -100,7 +100,7 @@ def _public(summary: str, schema: object, *parameters: Object) -> Object:
     }
 
 
-def _private(summary: str, schema: object, *parameters: Object) -> Object:
+def _private(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     return {
         "summary": summary,
         "security": [{"session": []}],
@@ -109,20 +109,22 @@ def _private(summary: str, schema: object, *parameters: Object) -> Object:
     }
 
 
-def _unscoped(summary: str, schema: object, *parameters: Object) -> Object:
+def _unscoped(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     """Describe a route that refuses operators with a scope."""
     described = _private(summary, schema, *parameters)
     return described | {"responses": _responses(schema, 400, 401, 403, 404)}
 
 
-def _remote_call(summary: str, schema: object, *parameters: Object) -> Object:
+def _remote_call(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
     """Describe a remote call route; the device may be offline or too old."""
     described = _private(summary, schema, NAME, *parameters)
     return described | {"responses": _responses(schema, 400, 401, 404, 409)}
 
 
-def _polled(summary: str, schema: object, *parameters: Object) -> Object:
-    wait = _query("wait", float, f"seconds to wait for a change, {WAIT_MAX:g} at most")
+def _polled(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
+    wait = _query(
+        "wait", float, f"seconds to wait for a change, {LONG_POLL_MAX:g} at most"
+    )
     etag = {
         "name": "If-None-Match",
         "in": "header",
@@ -134,7 +136,7 @@ def _polled(summary: str, schema: object, *parameters: Object) -> Object:
     return described
 
 
-def _posted(summary: str, body: object, schema: object, *statuses: int) -> Object:
+def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonObject:
     return {
         "summary": summary,
         "requestBody": {"required": True, "content": _content(body)},
@@ -142,7 +144,7 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> Objec
     }
 
 
-def _submission(summary: str, body: object, *statuses: int) -> Object:
+def _submission(summary: str, body: object, *statuses: int) -> JsonObject:
     """Describe a route that accepts documents; an error has a result for each."""
     described = _posted(summary, body, Results, 413)
     refused = {"description": "a document was refused", "content": _content(Results)}
@@ -150,16 +152,16 @@ def _submission(summary: str, body: object, *statuses: int) -> Object:
     return described
 
 
-def _private_post(summary: str, body: object, schema: object, *more: int) -> Object:
+def _private_post(summary: str, body: object, schema: object, *more: int) -> JsonObject:
     return {
         **_posted(summary, body, schema, 400, 401, *more),
         "security": [{"session": []}],
     }
 
 
-NAME: Object = {"name": "name", "in": "path", "required": True, "schema": str}
+NAME: JsonObject = {"name": "name", "in": "path", "required": True, "schema": str}
 AFTER = _query("after", str, "pagination cursor: start after this name")
-PATHS: Object = {
+PATHS: JsonObject = {
     "/v1/hub": {"get": _public("The hub's identity, addresses and version", HubWord)},
     "/v1/trust": {
         "get": _public(
@@ -240,7 +242,9 @@ PATHS: Object = {
             Inbound,
             {"name": "call", "in": "path", "required": True, "schema": str},
             _query("after", Counter, "only frames after this sequence number"),
-            _query("wait", float, f"seconds to wait for more, {WAIT_MAX:g} at most"),
+            _query(
+                "wait", float, f"seconds to wait for more, {LONG_POLL_MAX:g} at most"
+            ),
         )
     },
     "/v1/replicas": {
@@ -287,7 +291,9 @@ PATHS: Object = {
             _query("deployment", str, "only of this deployment"),
             _query("kind", str, "only of this kind"),
             _query("since", Counter, "only events since this Unix time"),
-            _query("wait", float, f"seconds to wait for one, {WAIT_MAX:g} at most"),
+            _query(
+                "wait", float, f"seconds to wait for one, {LONG_POLL_MAX:g} at most"
+            ),
         )
     },
     "/v1/alerts": {"get": _polled("Active and recently ended alerts", Alerts)},

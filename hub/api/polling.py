@@ -16,40 +16,40 @@ from msgspec import Struct
 
 from edge.api.nodes import Nodes
 from edge.api.telemetry import Figures
-from hub.fleet.rates import WAIT_MAX
-from hub.intake.wakeups import Changes
+from hub.fleet.rate_limits import LONG_POLL_MAX
+from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView
 
-LOOK_EVERY = 5.0
+REFRESH_INTERVAL = 5.0
 """Seconds between renders without a change: timeouts also change device states."""
-REST = 10.0
+PAUSE_FACTOR = 10.0
 """The pause after a render, as a multiple of the time that the render took."""
-REST_MAX = 1.0
+SLEEP_MAX = 1.0
 """Seconds per sleep, so that the hub can always shut down within two seconds."""
-TURN_WITHIN = 3.0
+QUEUE_WAIT_MAX = 3.0
 """Seconds that a poll waits for its turn at most: ten renders of 10,000 devices."""
-PAGES_FOR = 5.0
+PAGE_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
 TAG_DIGITS = 32
 
 Page = TypeVar("Page", Nodes, Figures)
 
 
-class Reading(Struct, frozen=True, kw_only=True):
+class TaggedBody(Struct, frozen=True, kw_only=True):
     """A response body and its ETag."""
 
     body: bytes
     tag: str
 
 
-def reading(value: object) -> Reading:
+def encode_with_etag(value: object) -> TaggedBody:
     """Encode a value as JSON and compute its ETag."""
     body = msgspec.json.encode(value)
     digest = hashlib.sha256(body).hexdigest()
-    return Reading(body=body, tag=f'"{digest[:TAG_DIGITS]}"')
+    return TaggedBody(body=body, tag=f'"{digest[:TAG_DIGITS]}"')
 
 
-class Pages:
+class DevicePaginator:
     """Paginates device lists, reusing one fleet snapshot for consecutive pages."""
 
     def __init__(self, render: Callable[[], FleetView]) -> None:
@@ -58,10 +58,10 @@ class Pages:
         self._snapshot_at = 0.0
         self._next = ""
 
-    def turn(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
+    def page(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
         """Return the page after ``after``, which ``fill`` builds from the snapshot."""
         is_continuation = (
-            after == self._next and 0 <= now - self._snapshot_at < PAGES_FOR
+            after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
         )
         if self._view is None or not is_continuation:
             self._view, self._snapshot_at = self._snapshot(), now
@@ -72,46 +72,48 @@ class Pages:
         return page
 
 
-class Poll(Struct, kw_only=True):
+class LongPoller(Struct, kw_only=True):
     """Runs long polls; `close` ends all of them."""
 
-    changes: Changes
+    changes: ChangeNotifier
     is_closing: bool = False
     _pause: float = 0.0
     """Seconds between two renders, derived from the duration of the last one."""
     _next_at: float = 0.0
     """Event loop time at which the next poll may render."""
 
-    async def answer(
+    async def wait_for_change(
         self, render: Callable[[], object], known_etag: str, wait: float
-    ) -> Reading:
+    ) -> TaggedBody:
         """Return the rendered value as soon as its ETag differs from the known one.
 
         Waits at most ``wait`` seconds. Exceptions from rendering propagate.
         """
         loop = asyncio.get_running_loop()
-        ends_at = loop.time() + min(wait, WAIT_MAX)
+        ends_at = loop.time() + min(wait, LONG_POLL_MAX)
         while True:
             if known_etag:
                 await self._wait_for_turn()
-            latest, began = self.changes.latest(), loop.time()
-            result = reading(render())
-            self._pause = (loop.time() - began) * REST
+            latest, began = self.changes.next_change(), loop.time()
+            result = encode_with_etag(render())
+            self._pause = (loop.time() - began) * PAUSE_FACTOR
             self._next_at = max(self._next_at, loop.time() + self._pause)
-            if result.tag != known_etag or not await self.rest(latest, ends_at):
+            if result.tag != known_etag or not await self.sleep_until_change(
+                latest, ends_at
+            ):
                 return result
 
     async def _wait_for_turn(self) -> None:
         """Wait until this poll may render; polls take turns."""
         clock = asyncio.get_running_loop().time
-        begins_at = min(max(clock(), self._next_at), clock() + TURN_WITHIN)
+        begins_at = min(max(clock(), self._next_at), clock() + QUEUE_WAIT_MAX)
         self._next_at = begins_at + self._pause
         while not self.is_closing:
-            await asyncio.sleep(min(begins_at - clock(), REST_MAX))
+            await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX))
             if clock() >= begins_at:
                 return
 
-    async def rest(self, latest: asyncio.Event, ends_at: float) -> bool:
+    async def sleep_until_change(self, latest: asyncio.Event, ends_at: float) -> bool:
         """Wait for a change; return whether there is time to render again.
 
         ``ends_at`` is in event loop time.
@@ -120,7 +122,7 @@ class Poll(Struct, kw_only=True):
         if remaining <= 0 or self.is_closing:
             return False
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(remaining, LOOK_EVERY)):
+            async with asyncio.timeout(min(remaining, REFRESH_INTERVAL)):
                 await latest.wait()
         return True
 

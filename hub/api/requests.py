@@ -14,20 +14,20 @@ from starlette.routing import Match, Route
 
 from edge.api.hub import Error, Problem
 from edge.errors import RequestError
-from edge.events.sought import Sought
-from hub.api.polling import Reading
-from hub.fleet.rates import Hold
+from edge.events.query import EventFilter
+from hub.api.polling import TaggedBody
+from hub.fleet.rate_limits import Reservation
 
 OK, NOT_MODIFIED = 200, 304
 BAD_REQUEST, UNAUTHORISED, NOT_FOUND, NOT_ALLOWED = 400, 401, 404, 405
-TOO_SLOW, TOO_LARGE = 408, 413
-DEFECT, UNAVAILABLE = 500, 503
+REQUEST_TIMEOUT, TOO_LARGE = 408, 413
+INTERNAL_ERROR, UNAVAILABLE = 500, 503
 JSON = "application/json"
-DEPLOYING = "tutti-deploying"
+DEPLOYING_HEADER = "tutti-deploying"
 """Header with which a client announces that a deploy follows this read."""
-BODY_WITHIN = 30.0
+BODY_TIMEOUT = 30.0
 """Seconds for a body to arrive: enough for a bundle at 300 kbit/s."""
-SMALL = 64 * 1024
+QUOTA_FREE_BYTES = 64 * 1024
 """Bytes of a body that are exempt from the memory quota, so that a client that exhausts
 the quota cannot stop devices from enrolling."""
 DIGITS_MAX = 16  # of a number in a query; counters stay under 2**53
@@ -39,7 +39,7 @@ def as_json(value: object, status: int = OK) -> Response:
     return Response(msgspec.json.encode(value), status, media_type=JSON)
 
 
-def tagged(result: Reading, known_etag: str) -> Response:
+def etag_response(result: TaggedBody, known_etag: str) -> Response:
     """Return the body with its ETag, or 304 if the client already has it."""
     headers = {"ETag": result.tag}
     if result.tag == known_etag:
@@ -47,19 +47,19 @@ def tagged(result: Reading, known_etag: str) -> Response:
     return Response(result.body, media_type=JSON, headers=headers)
 
 
-async def refused(request: Request, error: Exception) -> Response:
+async def handle_request_error(request: Request, error: Exception) -> Response:
     """Build the response to a request that a route or the router rejected.
 
     Adds the RFC 9110 headers ``WWW-Authenticate`` (401) and ``Allow`` (405).
     """
     if isinstance(error, RequestError):
-        response = failure(error.status, error.reason, str(error))
+        response = error_response(error.status, error.reason, str(error))
         if error.status == UNAUTHORISED:
             response.headers["WWW-Authenticate"] = "Bearer"
         return response
     status = error.status_code if isinstance(error, HTTPException) else BAD_REQUEST
     reason = "not-found" if status == NOT_FOUND else "refused"
-    response = failure(status, reason, str(error))
+    response = error_response(status, reason, str(error))
     if status == NOT_ALLOWED:
         response.headers["Allow"] = ", ".join(sorted(_allowed_methods(request)))
     return response
@@ -72,51 +72,51 @@ def _allowed_methods(request: Request) -> set[str]:
     return {verb for each in matching for verb in each.methods or ()}
 
 
-async def not_stored(_request: Request, error: Exception) -> Response:
+async def handle_store_error(_request: Request, error: Exception) -> Response:
     """Respond that nothing changed because the database write failed."""
-    return failure(UNAVAILABLE, "not-stored", str(error))
+    return error_response(UNAVAILABLE, "not-stored", str(error))
 
 
-async def defect(_request: Request, error: Exception) -> Response:
+async def handle_internal_error(_request: Request, error: Exception) -> Response:
     """Respond to a bug in the hub; the traceback goes to the log."""
     problem = f"internal error ({type(error).__name__}); see the hub's log"
-    return failure(DEFECT, "defect", problem)
+    return error_response(INTERNAL_ERROR, "defect", problem)
 
 
-def failure(status: int, reason: str, problem: str) -> Response:
+def error_response(status: int, reason: str, problem: str) -> Response:
     return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
 
 
-async def body(request: Request, limit: int, quota: Hold) -> bytes:
+async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
     """Read the request body, refusing it as soon as it exceeds the limit in bytes.
 
     Bytes beyond `QUOTA_FREE_BYTES` count against the shared memory quota.
     """
     content = bytearray()
     try:
-        async with asyncio.timeout(BODY_WITHIN):
+        async with asyncio.timeout(BODY_TIMEOUT):
             async for part in request.stream():
                 content += part
                 if len(content) > limit:
                     problem = f"the body is larger than {limit} bytes"
                     raise RequestError(TOO_LARGE, "too-large", problem)
-                if len(content) > SMALL and not quota.grow(len(part)):
+                if len(content) > QUOTA_FREE_BYTES and not quota.grow(len(part)):
                     problem = "too many uploads are in progress; try again in a moment"
                     raise RequestError(UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
-        problem = f"the body did not arrive within {BODY_WITHIN:g} s"
-        raise RequestError(TOO_SLOW, "too-slow", problem) from error
+        problem = f"the body did not arrive within {BODY_TIMEOUT:g} s"
+        raise RequestError(REQUEST_TIMEOUT, "too-slow", problem) from error
     return bytes(content)
 
 
-def text(request: Request, name: str) -> str:
+def query_text(request: Request, name: str) -> str:
     """Return a query parameter, or "" if it is absent."""
     return request.query_params.get(name, "")
 
 
-def number(request: Request, name: str, default: int) -> int:
+def query_int(request: Request, name: str, default: int) -> int:
     """Return a query parameter as a non-negative integer."""
-    value = text(request, name)
+    value = query_text(request, name)
     if not value:
         return default
     if not (value.isascii() and value.isdigit() and len(value) <= DIGITS_MAX):
@@ -125,20 +125,20 @@ def number(request: Request, name: str, default: int) -> int:
     return int(value)
 
 
-def sought(request: Request) -> Sought:
+def event_filter(request: Request) -> EventFilter:
     """Return the event filter given in the query."""
-    return Sought(
-        site=text(request, "site"),
-        node=text(request, "node"),
-        deployment=text(request, "deployment"),
-        kind=text(request, "kind"),
-        since=float(number(request, "since", 0)),
+    return EventFilter(
+        site=query_text(request, "site"),
+        node=query_text(request, "node"),
+        deployment=query_text(request, "deployment"),
+        kind=query_text(request, "kind"),
+        since=float(query_int(request, "since", 0)),
     )
 
 
-def wait(request: Request) -> float:
+def wait_seconds(request: Request) -> float:
     """Return the long poll timeout that the client requested, in seconds."""
-    value = text(request, "wait") or "0"
+    value = query_text(request, "wait") or "0"
     try:
         seconds = float(value)
     except ValueError:

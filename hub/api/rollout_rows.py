@@ -9,62 +9,68 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, log_row
+from edge.api.deployments import (
+    ControlRow,
+    Revision,
+    RolloutRow,
+    UnitRow,
+    sealed_log_row,
+)
 from edge.documents import Control, Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
-from hub.fleet.versions import Lineage
-from hub.placement.assignments import SoFar
+from hub.fleet.revisions import RevisionHistory
+from hub.placement.assignments import CurrentPlacement
 from hub.rollouts import units
-from hub.rollouts.shapes import Memory, Phase, Stage, Unit
-from hub.rollouts.under_way import Course
-from hub.rollouts.units import Terms
-from hub.store.state import FleetView, State
+from hub.rollouts.manager import RolloutState
+from hub.rollouts.models import Phase, RolloutMemory, RolloutStep, RolloutUnit
+from hub.rollouts.units import RolloutSpec
+from hub.store.state import FleetView, HubState
 
-AT_ONCE = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
+ALL_AT_ONCE = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
 """The rollout that is equivalent to a deployment without limits."""
 
 
-class View(Struct, frozen=True, kw_only=True):
+class RolloutSnapshot(Struct, frozen=True, kw_only=True):
     """The fleet and rollout state from which rollout rows are built."""
 
     fleet: FleetView
-    known: SoFar
-    courses: Mapping[str, Course] = field(default_factory=dict)
+    placement: CurrentPlacement
+    rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
     controls: Mapping[str, Control] = field(default_factory=dict)
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Deployment → devices that update only after an operator's signed order."""
 
 
-def view(state: State, now: float) -> View:
+def take_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     """Return the snapshot as of ``now``."""
     snapshot, ledger = state.view(now), state.ledger
-    return View(
+    return RolloutSnapshot(
         fleet=snapshot,
-        known=SoFar(
+        placement=CurrentPlacement(
             fleet=ledger.fleet,
-            standings=snapshot.standings,
+            statuses=snapshot.statuses,
             last=state.assignments,
-            holdings=state.holdings,
+            slot_owners=state.slot_owners,
         ),
-        courses=state.courses,
+        rollouts=state.rollout_states,
         controls=ledger.controls,
         stranded={name: each.stranded for name, each in state.evidence.items()},
     )
 
 
-def rollout(snapshot: View, name: str) -> RolloutRow | None:
+def rollout_row(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
     """Return a deployment's rollout status, or None if it does not exist."""
     newest = snapshot.fleet.ledger.deployments.get(name)
     if newest is None:
         return None
-    progress = snapshot.courses.get(name)
-    if progress is not None and progress.fleet.version != newest.version:
+    progress = snapshot.rollouts.get(name)
+    if progress is not None and progress.scope.version != newest.version:
         progress = None
     members = _units(snapshot, newest, progress)
-    stage = progress.stage if progress else _all_at_once_stage(newest, members)
-    limits = newest.rollout or AT_ONCE
+    stage = progress.step if progress else _all_at_once_stage(newest, members)
+    limits = newest.rollout or ALL_AT_ONCE
     return RolloutRow(
         name=name,
         version=newest.version,
@@ -84,7 +90,7 @@ def rollout(snapshot: View, name: str) -> RolloutRow | None:
     )
 
 
-def revisions(lineage: Lineage, name: str) -> tuple[Revision, ...]:
+def revision_rows(lineage: RevisionHistory, name: str) -> tuple[Revision, ...]:
     """Return a deployment's stored revisions, oldest first."""
     members = [document.document for document in lineage.revisions(name)]
     newest = max((document.version for document in members), default=0)
@@ -103,33 +109,37 @@ def revisions(lineage: Lineage, name: str) -> tuple[Revision, ...]:
 
 
 def _units(
-    snapshot: View, newest: Deployment, progress: Course | None
-) -> tuple[Unit, ...]:
+    snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
+) -> tuple[RolloutUnit, ...]:
     """Return a deployment's rollout units as currently reported."""
-    terms = Terms(newest=newest, rollout=newest.rollout or AT_ONCE)
+    terms = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE)
     if progress is not None:
-        terms = progress.terms
-        places = {Slot(u.slot): NodeName(u.node) for u in progress.fleet.units}
+        terms = progress.spec
+        places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
     else:
         places = _assigned(snapshot, newest.name)
-    return units.fold(terms, units.scene(snapshot.known), places).fleet.units
+    return units.build_units(
+        terms, units.take_snapshot(snapshot.placement), places
+    ).scope.units
 
 
-def _assigned(snapshot: View, name: str) -> dict[Slot, NodeName]:
+def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     return {
         Slot(place.slot): standing.name
-        for standing in snapshot.fleet.standings.values()
+        for standing in snapshot.fleet.statuses.values()
         for place in _places(snapshot, standing.device)
         if place.deployment == name and not standing.is_revoked
     }
 
 
-def _places(snapshot: View, device: str) -> tuple[ReplicaPlace, ...]:
+def _places(snapshot: RolloutSnapshot, device: str) -> tuple[ReplicaPlace, ...]:
     assignment = snapshot.fleet.assignments.get(device)
     return assignment.replicas if assignment else ()
 
 
-def _all_at_once_stage(newest: Deployment, members: Iterable[Unit]) -> Stage:
+def _all_at_once_stage(
+    newest: Deployment, members: Iterable[RolloutUnit]
+) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     With a rollback revision, or with no unit online, it counts as still rolling.
@@ -140,14 +150,14 @@ def _all_at_once_stage(newest: Deployment, members: Iterable[Unit]) -> Stage:
     if online and not newest.fallback:
         is_done = all(unit.proved for unit in online)
         phase = "failed" if bad else "done" if is_done else "rolling"
-    memory = Memory(
+    memory = RolloutMemory(
         since=newest.issued_at,
         progress_at=newest.issued_at,
         phase=phase,
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
     unavailable = sum(not unit.healthy for unit in online)
-    return Stage(
+    return RolloutStep(
         memory=memory, versions={}, unavailable=unavailable, allowed=len(online)
     )
 
@@ -158,13 +168,13 @@ def _control(order: Control | None) -> ControlRow | None:
     return ControlRow(version=order.version, action=order.action, target=order.target)
 
 
-def _unit(unit: Unit, stage: Stage) -> UnitRow:
+def _unit(unit: RolloutUnit, stage: RolloutStep) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,
         site=unit.site,
         wave=unit.wave + 1,
-        version=unit.has,
+        version=unit.running,
         wanted=stage.versions.get(unit.slot, unit.assigned),
         state=unit.state if unit.online else "unknown",
         healthy=unit.healthy and unit.online,
@@ -172,5 +182,5 @@ def _unit(unit: Unit, stage: Stage) -> UnitRow:
         bad=unit.bad,
         online=unit.online,
         reason=unit.reason,
-        log=log_row(unit.log),
+        log=sealed_log_row(unit.log),
     )

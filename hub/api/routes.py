@@ -41,29 +41,29 @@ from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
 from edge.documents import schemas
 from edge.errors import RequestError, StoreError
 from edge.names import is_name
-from edge.rates import Rate
+from edge.rate_limit import RateLimit
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, LinkRoutes
 from hub.api.broker_routes import BrokerRoutes
-from hub.api.call_routes import Calls
-from hub.api.metrics_route import Metrics
-from hub.api.polling import Pages, Poll
+from hub.api.call_routes import CallRoutes
+from hub.api.metrics_route import MetricsRoutes
+from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON, NOT_FOUND, UNAUTHORISED
-from hub.api.sessions import RANDOM_BYTES, TOKEN_FOR, Sessions, is_operator
-from hub.fleet import rates
-from hub.fleet.rates import WAIT_MAX, Buckets, Shares
-from hub.intake.submitted import FORBIDDEN, STATUSES
-from hub.intake.writer import Desk
+from hub.api.sessions import RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
+from hub.fleet import rate_limits
+from hub.fleet.rate_limits import LONG_POLL_MAX, Quota, RateLimiter
+from hub.intake.bundles import FORBIDDEN, HTTP_STATUSES
+from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
 from hub.keys import enrolment
 from hub.store.state import FleetView
 
-FLOOD = Rate(burst=200.0, per_second=20.0)
+RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 """Limit on rejected, repeated and unauthenticated requests per address.
 
 It lets 100 devices behind one router enrol at once, and again after a power cut.
 """
-BODIES_MAX, BODIES_EACH_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
+BODIES_MAX, BODIES_PER_CLIENT_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
 """Bytes of request bodies in memory, in total and per address.
 
 A body may arrive slowly, and `edgectl` sends one at a time.
@@ -78,7 +78,7 @@ TOO_MANY = 429
 Endpoint = Callable[[Request], Awaitable[Response]]
 
 
-class Word(Struct, frozen=True, kw_only=True):
+class ApiInfo(Struct, frozen=True, kw_only=True):
     """The hub's public addresses and version, as configured for the API."""
 
     url: str
@@ -93,34 +93,36 @@ class Word(Struct, frozen=True, kw_only=True):
 class Api:
     """The API's ASGI application. Close ``poll`` to end its long polls."""
 
-    def __init__(self, desk: Desk, info: Word, flood: Rate = FLOOD) -> None:
+    def __init__(
+        self, desk: StateWriter, info: ApiInfo, rate_limit: RateLimit = RATE_LIMIT
+    ) -> None:
         """The rate limit applies per address, to requests that are not accepted."""
-        self.poll = Poll(changes=desk.changes)
+        self.poll = LongPoller(changes=desk.changes)
         self._desk = desk
         self._info = info
-        self._pages = Pages(self._view)
-        self._rate_limits = Buckets(rate=flood)
-        self._bodies = Shares(all_max=BODIES_MAX, each_max=BODIES_EACH_MAX)
+        self._pages = DevicePaginator(self._view)
+        self._rate_limits = RateLimiter(rate=rate_limit)
+        self._bodies = Quota(total_max=BODIES_MAX, sender_max=BODIES_PER_CLIENT_MAX)
         self._sessions = Sessions(
             secret=os.urandom(TOKEN_BYTES), hub=desk.identity.key.public
         )
-        self.calls = Calls(desk=desk, poll=self.poll, bodies=self._bodies)
+        self.calls = CallRoutes(desk=desk, poll=self.poll, bodies=self._bodies)
         self.app = Starlette(
             routes=self._routes(),
             exception_handlers={
-                HTTPException: requests.refused,
-                RequestError: requests.refused,
-                ClientDisconnect: requests.refused,
-                StoreError: requests.not_stored,
-                Exception: requests.defect,
+                HTTPException: requests.handle_request_error,
+                RequestError: requests.handle_request_error,
+                ClientDisconnect: requests.handle_request_error,
+                StoreError: requests.handle_store_error,
+                Exception: requests.handle_internal_error,
             },
         )
 
     def _routes(self) -> list[Route]:
-        metrics = Metrics(self._desk, self._info.version, self._admit)
+        metrics = MetricsRoutes(self._desk, self._info.version, self._admit)
         broker = BrokerRoutes(self._desk, self._admit)
         certificates = CertificateRoutes(self._desk)
-        guarded = self.guarded
+        guarded = self.require_session
         return [
             Route("/v1/hub", self.hub),
             Route("/v1/hubs", guarded(self.hubs)),
@@ -128,16 +130,20 @@ class Api:
             Route("/v1/revocation", self.revocation),
             Route("/v1/crl", broker.crl),
             Route("/v1/broker/checks", guarded(broker.checks), methods=["POST"]),
-            Route("/v1/documents", self.post, methods=["POST"]),
+            Route("/v1/documents", self.submit_documents, methods=["POST"]),
             Route("/v1/documents", guarded(self.documents), methods=["GET"]),
             Route("/v1/challenge", self.challenge),
             Route("/v1/sessions", self.session, methods=["POST"]),
             Route("/v1/nodes", guarded(self.nodes)),
             Route("/v1/nodes/{name}/telemetry", guarded(self.telemetry)),
-            Route("/v1/telemetry", guarded(self.figures)),
+            Route("/v1/telemetry", guarded(self.latest_metrics)),
             Route("/v1/costs", guarded(self.costs)),
-            Route("/v1/nodes/{name}/calls", guarded(self.calls.say), methods=["POST"]),
-            Route("/v1/nodes/{name}/calls/{call}", guarded(self.calls.hear)),
+            Route(
+                "/v1/nodes/{name}/calls",
+                guarded(self.calls.send_frames),
+                methods=["POST"],
+            ),
+            Route("/v1/nodes/{name}/calls/{call}", guarded(self.calls.receive_frames)),
             Route("/v1/replicas", guarded(self.replicas)),
             Route("/v1/deployments", guarded(self.deployments)),
             Route("/v1/deployments/{name}", guarded(self.deployment)),
@@ -156,12 +162,12 @@ class Api:
                 guarded(certificates.revoke),
                 methods=["DELETE"],
             ),
-            Route("/v1/integrations/revoked", guarded(metrics.revoked)),
+            Route("/v1/integrations/revoked", guarded(metrics.list_revoked)),
             Route("/v1/packages", self.packages),
             Route("/v1/packages/{name}", self.package),
-            Route("/metrics", metrics.answer),
-            Route("/openapi.json", self.describe),
-            Route("/asyncapi.json", self.describe_mqtt),
+            Route("/metrics", metrics.scrape),
+            Route("/openapi.json", self.openapi_document),
+            Route("/asyncapi.json", self.asyncapi_document),
         ]
 
     async def hub(self, _request: Request) -> Response:
@@ -176,10 +182,10 @@ class Api:
                 broker=self._info.broker,
                 version=self._info.version,
                 adopted=state.is_adopted,
-                asks_for=state.recovery.said,
-                schema=schemas.newest(),
+                asks_for=state.recovery.summary,
+                schema=schemas.newest_schema(),
                 learns_names=True,
-                box=self._desk.box,
+                box=self._desk.sealed_keys,
             )
         )
 
@@ -189,36 +195,38 @@ class Api:
 
     async def trust(self, request: Request) -> Response:
         """Return the trust documents, optionally only those after ``since``."""
-        since = requests.number(request, "since", 0)
-        stored = self._desk.state.shelf.trust_since(since)
+        since = requests.query_int(request, "since", 0)
+        stored = self._desk.state.cache.trust_since(since)
         body = envelope.bundle(each.envelope for each in stored)
         return Response(body, media_type=JSON)
 
     async def revocation(self, _request: Request) -> Response:
         """Return the revocation list; revoked devices cannot get it from the broker."""
-        stored = self._desk.state.shelf.get("revocation")
+        stored = self._desk.state.cache.get("revocation")
         body = envelope.bundle([stored.envelope] if stored else [])
         return Response(body, media_type=JSON)
 
-    async def post(self, request: Request) -> Response:
+    async def submit_documents(self, request: Request) -> Response:
         """Verify and store the posted documents."""
         address = self._admit(request)
         headers = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
         code, keys, certificate = (request.headers.get(each, "") for each in headers)
-        with self._bodies.hold(address) as hold:
-            body = await requests.body(request, envelope.BUNDLE_MAX, hold)
-            answer = await self._desk.post(body, code, keys, certificate)
+        with self._bodies.reserve(address) as hold:
+            body = await requests.read_body(request, envelope.BUNDLE_MAX, hold)
+            answer = await self._desk.submit(body, code, keys, certificate)
         if all(each.result == "accepted" for each in answer.results):
-            self._rate_limits.give_back(address)
+            self._rate_limits.refund(address)
         return requests.as_json(Results(results=answer.results), answer.status)
 
     async def documents(self, request: Request) -> Response:
         """Return the newest document of each stream, a bundle at a time."""
-        if requests.DEPLOYING in request.headers:
-            self._desk.agenda.is_deploying.set()
-        prefix, after = (requests.text(request, name) for name in ("prefix", "after"))
+        if requests.DEPLOYING_HEADER in request.headers:
+            self._desk.queue.deploy_started.set()
+        prefix, after = (
+            requests.query_text(request, name) for name in ("prefix", "after")
+        )
         await self._desk.roll_back()  # or edgectl would cache a lost revision
-        result, following = self._desk.state.shelf.page(prefix, after)
+        result, following = self._desk.state.cache.page(prefix, after)
         body = envelope.bundle(each.envelope for each in result)
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON, headers=headers)
@@ -233,17 +241,17 @@ class Api:
     async def session(self, request: Request) -> Response:
         """Exchange a signed challenge for a session token."""
         address = self._admit(request)
-        with self._bodies.hold(address) as hold:
-            body = await requests.body(request, SESSION_MAX, hold)
+        with self._bodies.reserve(address) as hold:
+            body = await requests.read_body(request, SESSION_MAX, hold)
         token = secrets.token_urlsafe(TOKEN_BYTES)
         ledger, now = self._desk.state.ledger, self._desk.clock()
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
-            self._desk.backlog.refuse(refused, now)
-            status = STATUSES.get(refused.reason, FORBIDDEN)
+            self._desk.backlog.record_refusal(refused, now)
+            status = HTTP_STATUSES.get(refused.reason, FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
-        self._rate_limits.give_back(address)
-        return requests.as_json(Token(token=token, expires_in=TOKEN_FOR))
+        self._rate_limits.refund(address)
+        return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
 
     async def nodes(self, request: Request) -> Response:
         """Return devices, by name."""
@@ -252,44 +260,46 @@ class Api:
 
     async def telemetry(self, request: Request) -> Response:
         """Return a device's metrics."""
-        name, keys = request.path_params["name"], requests.text(request, "keys")
+        name, keys = request.path_params["name"], requests.query_text(request, "keys")
         if name not in self._desk.state.ledger.names:
             problem = f"there is no device {name[:63]!r}"
             raise RequestError(NOT_FOUND, "not-found", problem)
         history = self._desk.history
         return await self._long_poll(
-            request, lambda: telemetry_rows.telemetry(history, name, keys)
+            request, lambda: telemetry_rows.device_metrics(history, name, keys)
         )
 
-    async def figures(self, request: Request) -> Response:
+    async def latest_metrics(self, request: Request) -> Response:
         """Return the latest metrics of devices, by name."""
-        (after, limit), keys = _page(request), requests.text(request, "keys")
+        (after, limit), keys = _page(request), requests.query_text(request, "keys")
         history = self._desk.history
-        result = self._pages.turn(
+        result = self._pages.page(
             after,
             self._desk.clock(),
-            lambda view: telemetry_rows.figures(view, history, keys, after, limit),
+            lambda view: telemetry_rows.latest_metrics(
+                view, history, keys, after, limit
+            ),
         )
         return requests.as_json(result)
 
     async def costs(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        result = telemetry_rows.costs(
+        result = telemetry_rows.cost_rows(
             self._view(), self._desk.history, self._desk.traffic
         )
         return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
         """Return replicas, of one deployment or of all."""
-        name = requests.text(request, "deployment")
+        name = requests.query_text(request, "deployment")
         return await self._long_poll(
-            request, lambda: Replicas(replicas=rows.replicas(self._view(), name))
+            request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
         )
 
     async def deployments(self, request: Request) -> Response:
         """Return a summary of each deployment."""
         return await self._long_poll(
-            request, lambda: Deployments(deployments=rows.deployments(self._view()))
+            request, lambda: Deployments(deployments=rows.deployment_rows(self._view()))
         )
 
     async def deployment(self, request: Request) -> Response:
@@ -300,8 +310,8 @@ class Api:
     async def revisions(self, request: Request) -> Response:
         """Return a deployment's stored revisions, oldest first."""
         name = request.path_params["name"]
-        lineage = self._desk.state.shelf.lineage
-        result = rollout_rows.revisions(lineage, name) if is_name(name) else ()
+        lineage = self._desk.state.cache.history
+        result = rollout_rows.revision_rows(lineage, name) if is_name(name) else ()
         if not result:
             raise _no_deployment(name)
         return requests.as_json(result)
@@ -311,7 +321,7 @@ class Api:
         name, version = request.path_params["name"], request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
         number = int(version) if is_number and len(version) <= VERSION_DIGITS else 0
-        result = self._desk.state.shelf.lineage.revision(name, number)
+        result = self._desk.state.cache.history.revision(name, number)
         if result is None:
             problem = f"{name[:63]!r} has no stored revision {version[:VERSION_DIGITS]}"
             raise RequestError(NOT_FOUND, "not-found", problem)
@@ -324,16 +334,17 @@ class Api:
 
     async def neighbours(self, request: Request) -> Response:
         """Return the mesh connectivity of one site or of all."""
-        site = requests.text(request, "site")
+        site = requests.query_text(request, "site")
         return await self._long_poll(
-            request, lambda: Neighbours(neighbours=rows.neighbours(self._view(), site))
+            request,
+            lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site)),
         )
 
     async def vouchers(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
         return await self._long_poll(
             request,
-            lambda: Vouchers(vouchers=enrolment.vouchers(self._desk.state.ledger)),
+            lambda: Vouchers(vouchers=enrolment.voucher_rows(self._desk.state.ledger)),
         )
 
     async def events(self, request: Request) -> Response:
@@ -342,16 +353,16 @@ class Api:
         Without ``after`` these are the newest events; with it, the next ones after that
         ID.
         """
-        is_following = bool(requests.text(request, "after"))
-        after = requests.number(request, "after", 0) if is_following else None
-        limit = min(requests.number(request, "limit", EVENTS_MAX), EVENTS_MAX)
-        query = requests.sought(request)
-        wait = min(requests.wait(request), WAIT_MAX)
+        is_following = bool(requests.query_text(request, "after"))
+        after = requests.query_int(request, "after", 0) if is_following else None
+        limit = min(requests.query_int(request, "limit", EVENTS_MAX), EVENTS_MAX)
+        query = requests.event_filter(request)
+        wait = min(requests.wait_seconds(request), LONG_POLL_MAX)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
-            latest = self._desk.changes.latest()
-            result = await self._desk.archive.events(after, max(limit, 1), query)
-            if result or not await self.poll.rest(latest, ends_at):
+            latest = self._desk.changes.next_change()
+            result = await self._desk.database.events(after, max(limit, 1), query)
+            if result or not await self.poll.sleep_until_change(latest, ends_at):
                 return requests.as_json(Events(events=result))
 
     async def alerts(self, request: Request) -> Response:
@@ -365,7 +376,7 @@ class Api:
 
     async def packages(self, _request: Request) -> Response:
         """List the device packages (public)."""
-        result = packages.listed(self._info.packages)
+        result = packages.list_packages(self._info.packages)
         return requests.as_json(Packages(packages=result))
 
     async def package(self, request: Request) -> Response:
@@ -377,15 +388,15 @@ class Api:
             raise RequestError(NOT_FOUND, "not-found", problem)
         return FileResponse(result, media_type="application/vnd.debian.binary-package")
 
-    async def describe(self, _request: Request) -> Response:
+    async def openapi_document(self, _request: Request) -> Response:
         """Return the OpenAPI description of this API."""
         return requests.as_json(openapi.describe(self._info.version))
 
-    async def describe_mqtt(self, _request: Request) -> Response:
+    async def asyncapi_document(self, _request: Request) -> Response:
         """Return the AsyncAPI description of the MQTT topics."""
         return requests.as_json(asyncapi.describe())
 
-    def guarded(self, endpoint: Endpoint) -> Endpoint:
+    def require_session(self, endpoint: Endpoint) -> Endpoint:
         """Wrap an endpoint so that it requires an operator session.
 
         The endpoint finds the operator's key in ``request.state.operator``. A
@@ -396,7 +407,7 @@ class Api:
         async def guarded(request: Request) -> Response:
             scheme, _, token = request.headers.get("authorization", "").partition(" ")
             state, now = self._desk.state, self._desk.clock()
-            reader = self._sessions.reader(token.strip(), state.ledger, now)
+            reader = self._sessions.find_session(token.strip(), state.ledger, now)
             if scheme.lower() != "bearer" or reader is None:
                 self._admit(request)
                 problem = "no valid session; sign a challenge to open one"
@@ -411,7 +422,7 @@ class Api:
 
     def _admit(self, request: Request) -> str:
         """Return the client's rate limit key; raise if it is over the limit."""
-        address = rates.sender(request.client.host if request.client else "")
+        address = rate_limits.sender_key(request.client.host if request.client else "")
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._desk.backlog.counters["request: too-many"] += 1
             problem = "too many requests were refused recently; wait a moment"
@@ -423,17 +434,19 @@ class Api:
 
     def _nodes(self, after: str, limit: int) -> Nodes:
         now = self._desk.clock()
-        return self._pages.turn(after, now, lambda view: rows.nodes(view, after, limit))
+        return self._pages.page(
+            after, now, lambda view: rows.node_page(view, after, limit)
+        )
 
     def _deployment(self, name: str) -> Status:
-        result = rows.deployment(self._view(), name) if is_name(name) else None
+        result = rows.deployment_status(self._view(), name) if is_name(name) else None
         if result is None:
             raise _no_deployment(name)
         return result
 
     def _rollout(self, name: str) -> RolloutRow:
-        snapshot = rollout_rows.view(self._desk.state, self._desk.clock())
-        result = rollout_rows.rollout(snapshot, name) if is_name(name) else None
+        snapshot = rollout_rows.take_snapshot(self._desk.state, self._desk.clock())
+        result = rollout_rows.rollout_row(snapshot, name) if is_name(name) else None
         if result is None:
             raise _no_deployment(name)
         return result
@@ -442,14 +455,16 @@ class Api:
         self, request: Request, render: Callable[[], object]
     ) -> Response:
         etag = request.headers.get("if-none-match", "")
-        wait = requests.wait(request) if etag else 0.0
-        return requests.tagged(await self.poll.answer(render, etag, wait), etag)
+        wait = requests.wait_seconds(request) if etag else 0.0
+        return requests.etag_response(
+            await self.poll.wait_for_change(render, etag, wait), etag
+        )
 
 
 def _page(request: Request) -> tuple[str, int]:
     """Return the pagination cursor and the page size."""
-    limit = min(requests.number(request, "limit", NODES_MAX), NODES_MAX)
-    return requests.text(request, "after"), max(limit, 1)
+    limit = min(requests.query_int(request, "limit", NODES_MAX), NODES_MAX)
+    return requests.query_text(request, "after"), max(limit, 1)
 
 
 def _no_deployment(name: str) -> RequestError:

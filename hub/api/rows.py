@@ -21,7 +21,7 @@ from edge.api.deployments import (
     FailureRow,
     Status,
     UnplacedRow,
-    log_row,
+    sealed_log_row,
 )
 from edge.api.nodes import (
     FactsRow,
@@ -33,49 +33,52 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.documents import schemas
-from edge.legible import few
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
-from edge.placement.left_behind import LeftBehind
-from hub.api import not_taken_over
-from hub.api.not_taken_over import Left
-from hub.fleet.devices import Standing
-from hub.fleet.neighbours import Contact
+from edge.placement.left_behind import LeftBehindVolume
+from edge.text_utils import join_some
+from hub.api import takeover_reasons
+from hub.api.takeover_reasons import TakeoverCandidates
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.neighbours import Connectivity
 from hub.store.state import FleetView
 
-GONE = frozenset({"dead", "leaving"})
+FAILOVER_STATES = frozenset({"dead", "leaving"})
 """Connection states in which neighbours take over a device's replicas."""
-UNKNOWN = {True: Contact(word="heard"), False: Contact(word="offline")}
+DEFAULT_CONNECTIVITY = {
+    True: Connectivity(state="heard"),
+    False: Connectivity(state="offline"),
+}
 """Whether a device reports → its connection state if no neighbour mentions it."""
-FIRST_FACTS = frozenset(Facts.__struct_fields__) - {
-    each.field for each in schemas.SINCE if each.shape is Facts
+FIRST_RELEASE_FACTS = frozenset(Facts.__struct_fields__) - {
+    each.field for each in schemas.FEATURE_SCHEMAS if each.shape is Facts
 }
 
 
-def nodes(view: FleetView, after: str, limit: int) -> Nodes:
+def node_page(view: FleetView, after: str, limit: int) -> Nodes:
     """Return up to ``limit`` devices whose names sort after ``after``."""
-    names = [name for name in view.standings if name > after]
+    names = [name for name in view.statuses if name > after]
     return Nodes(
-        nodes=tuple(node(view, view.standings[name]) for name in names[:limit]),
+        nodes=tuple(node_row(view, view.statuses[name]) for name in names[:limit]),
         next=names[limit - 1] if len(names) > limit else "",
     )
 
 
-def node(view: FleetView, device: Standing) -> NodeRow:
+def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     """Return the API row of a device."""
-    report = device.heard.report if device.heard else None
-    facts = device.heard.facts if device.heard else None
+    report = device.latest.report if device.latest else None
+    facts = device.latest.facts if device.latest else None
     member = view.ledger.members[device.device]
     document = view.ledger.nodes.get(device.device)
-    link = contact(view, device)
+    link = connectivity(view, device)
     issued = (each.issued_at for each in view.issued.get(device.name, ()))
     return NodeRow(
         name=device.name,
         id=device.device,
         site=device.site,
         labels=dict(sorted(device.labels.items())),
-        state=state(device, link),
+        state=device_state(device, link),
         address=report.address if report else "",
         revisions=_revisions(report.replicas if report else ()),
         last_seen=device.last_seen,
@@ -99,17 +102,17 @@ def node(view: FleetView, device: Standing) -> NodeRow:
         version=device.release,
         volumes=_volumes(device),
         former_slots=tuple(view.former_slots.get(device.name, ())),
-        features=schemas.features(report.schemas) if report else (),
+        features=schemas.reported_features(report.schemas) if report else (),
     )
 
 
-def _volumes(device: Standing) -> tuple[VolumeStatusRow, ...] | None:
+def _volumes(device: DeviceStatus) -> tuple[VolumeStatusRow, ...] | None:
     if device.volumes is None:
         return None
     return tuple(VolumeStatusRow(**structs.asdict(each)) for each in device.volumes)
 
 
-def neighbours(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
+def neighbour_rows(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
     """Return the mesh connectivity of one site or of all, sorted by name."""
     return tuple(
         NeighbourRow(
@@ -120,20 +123,20 @@ def neighbours(view: FleetView, site: str = "") -> tuple[NeighbourRow, ...]:
             path=peer.path,
             has_hub=peer.has_hub,
             reason=peer.reason,
-            at=device.heard.at,
+            at=device.latest.received_at,
         )
-        for name, device in sorted(view.standings.items())
-        if device.heard and site in {"", device.site} and not device.is_revoked
-        for peer in sorted(device.heard.report.neighbours, key=lambda e: e.name)
+        for name, device in sorted(view.statuses.items())
+        if device.latest and site in {"", device.site} and not device.is_revoked
+        for peer in sorted(device.latest.report.neighbours, key=lambda e: e.name)
     )
 
 
 def _facts(facts: Facts) -> FactsRow:
     """Return only the first release's fields: its `edgectl` rejects any other."""
-    return FactsRow(**{name: getattr(facts, name) for name in FIRST_FACTS})
+    return FactsRow(**{name: getattr(facts, name) for name in FIRST_RELEASE_FACTS})
 
 
-def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
+def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     """Return the replicas of one deployment or of all, by slot."""
     prefix, candidates = (
         f"{deployment}/" if deployment else "",
@@ -141,7 +144,7 @@ def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     )
     rows = [
         row
-        for device in view.standings.values()
+        for device in view.statuses.values()
         if not device.is_revoked
         for row in _on_node(view, device, prefix, candidates)
     ]
@@ -156,7 +159,7 @@ def replicas(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
 
 
 def _with_left_behind(
-    rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehind]
+    rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehindVolume]
 ) -> list[ReplicaRow]:
     """Set ``data_left_on`` on the replicas that run without their data."""
     nodes: dict[tuple[str, str], str] = {(e.slot, e.runs_on): e.node for e in volumes}
@@ -168,9 +171,9 @@ def _with_left_behind(
     ]
 
 
-def deployment(view: FleetView, name: str) -> Status | None:
+def deployment_status(view: FleetView, name: str) -> Status | None:
     """Return a deployment's status, or None if it never existed."""
-    stored = view.shelf.get(f"deployment/{name}")
+    stored = view.cache.get(f"deployment/{name}")
     if stored is None:
         return None
     return Status(
@@ -180,37 +183,37 @@ def deployment(view: FleetView, name: str) -> Status | None:
         deleted=name not in view.ledger.deployments,
         expected=tuple(_expected(view, name)),
         unplaced=tuple(_unplaced_row(each) for each in _failures(view.placement, name)),
-        replicas=replicas(view, name),
+        replicas=replica_rows(view, name),
         failures=tuple(_failing(view, name, stored.counter[0])),
     )
 
 
 def _failing(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
     """Yield the failures that devices report for a revision of a deployment."""
-    for device in view.standings.values():
-        if device.heard is None or device.is_revoked:
+    for device in view.statuses.values():
+        if device.latest is None or device.is_revoked:
             continue
-        for failure in device.heard.report.failures:
+        for failure in device.latest.report.failures:
             if (failure.deployment, failure.version) == (name, version):
                 yield FailureRow(
                     slot=failure.slot,
                     node=device.name,
                     reason=failure.reason,
-                    log=log_row(failure.sealed_log),
+                    log=sealed_log_row(failure.sealed_log),
                 )
 
 
-def deployments(view: FleetView) -> tuple[DeploymentRow, ...]:
+def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
     """Return a summary row for each deployment."""
     healthy: Counter[tuple[str, int]] = Counter()
     expected: Counter[str] = Counter()
-    for device in view.standings.values():
+    for device in view.statuses.values():
         if device.is_revoked:
             continue
         assignment = view.assignments.get(device.device)
         for place in assignment.replicas if assignment else ():
             expected[place.deployment] += 1
-        if not _is_unreachable(device, contact(view, device)):
+        if not _is_unreachable(device, connectivity(view, device)):
             for slot, status in _reported(device).items():
                 healthy[deployment_of(slot), status.version] += status.healthy
     return tuple(
@@ -226,25 +229,27 @@ def deployments(view: FleetView) -> tuple[DeploymentRow, ...]:
     )
 
 
-def _reported(device: Standing) -> dict[str, ReplicaStatus]:
-    heard = device.heard
+def _reported(device: DeviceStatus) -> dict[str, ReplicaStatus]:
+    heard = device.latest
     return {each.slot: each for each in heard.report.replicas} if heard else {}
 
 
-def _is_unreachable(device: Standing, link: Contact) -> bool:
-    return not device.is_reporting or link.word == "dead"
+def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
+    return not device.is_reporting or link.state == "dead"
 
 
-def state(device: Standing, link: Contact) -> str:
+def device_state(device: DeviceStatus, link: Connectivity) -> str:
     """Return a device's state; revoked and pending override its connectivity."""
     own = device.state
-    is_settled = link.word == "heard" or own in {"revoked", "pending"}
-    return own if is_settled else link.word
+    is_settled = link.state == "heard" or own in {"revoked", "pending"}
+    return own if is_settled else link.state
 
 
-def contact(view: FleetView, device: Standing) -> Contact:
+def connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
     """Return a device's connection state and the evidence for it."""
-    return view.links.get(device.name) or UNKNOWN[device.is_reporting]
+    return (
+        view.connectivity.get(device.name) or DEFAULT_CONNECTIVITY[device.is_reporting]
+    )
 
 
 def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
@@ -257,13 +262,16 @@ def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
 
 
 def _on_node(
-    view: FleetView, device: Standing, prefix: str, candidates: Mapping[str, Left]
+    view: FleetView,
+    device: DeviceStatus,
+    prefix: str,
+    candidates: Mapping[str, TakeoverCandidates],
 ) -> Iterator[ReplicaRow]:
     assignment = view.assignments.get(device.device)
-    report = device.heard.report if device.heard else None
+    report = device.latest.report if device.latest else None
     wanted = {each.slot: each for each in assignment.replicas} if assignment else {}
     reported = _reported(device)
-    link = contact(view, device)
+    link = connectivity(view, device)
     is_unreachable = _is_unreachable(device, link)
     alarm = view.alarms.get(device.device, "")
     for slot in {**reported, **wanted}:
@@ -293,7 +301,7 @@ def _on_node(
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
-            is_gone = link.word in GONE
+            is_gone = link.state in FAILOVER_STATES
             stuck = (
                 _takeover_problem(candidates[device.site], Slot(slot))
                 if is_gone
@@ -319,40 +327,51 @@ def _waiting(place: ReplicaPlace) -> ReplicaStatus:
     )
 
 
-def _mark_unknown(row: ReplicaRow, link: Contact, stuck: str) -> ReplicaRow:
-    connection = "offline" if link.word == "heard" else link.word
+def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow:
+    connection = "offline" if link.state == "heard" else link.state
     reason = f"{row.node} is {connection}; it was {row.state} when last heard from"
     reason += f"; no device can take it over: {stuck}" if stuck else ""
     return structs.replace(row, state="unknown", healthy=False, reason=reason)
 
 
-def _takeover_candidates(view: FleetView) -> dict[str, Left]:
+def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
     """Return the remaining devices of each site with a down or drained device."""
-    gone = {name for name, link in view.links.items() if link.word in GONE}
-    remaining: dict[str, list[Standing]] = {
+    gone = {
+        name
+        for name, link in view.connectivity.items()
+        if link.state in FAILOVER_STATES
+    }
+    remaining: dict[str, list[DeviceStatus]] = {
         device.site: []
-        for name, device in view.standings.items()
+        for name, device in view.statuses.items()
         if name in gone or device.scheduling == "drained"
     }
-    for name, device in view.standings.items() if remaining else ():
+    for name, device in view.statuses.items() if remaining else ():
         is_online = device.is_reporting and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
-    inputs = not_taken_over.TakeoverInput(
+    inputs = takeover_reasons.TakeoverInput(
         deployments=view.ledger.deployments,
         assignments=view.assignments,
         sealed=view.sealed,
     )
-    return {site: Left(neighbours, inputs) for site, neighbours in remaining.items()}
+    return {
+        site: TakeoverCandidates(neighbours, inputs)
+        for site, neighbours in remaining.items()
+    }
 
 
-def _takeover_problem(candidates: Left, slot: Slot, drained: str = "") -> str:
+def _takeover_problem(
+    candidates: TakeoverCandidates, slot: Slot, drained: str = ""
+) -> str:
     """Return why no candidate can take over a slot, or "" if one can.
 
     ``drained`` names the device that has the slot, if that device is still running.
     """
     reasons = sorted(candidates.reasons(slot, is_drained=bool(drained)).items())
-    return few((f"{n}: {why}" for n, why in reasons if n != drained), joint="; ")
+    return join_some(
+        (f"{n}: {why}" for n, why in reasons if n != drained), separator="; "
+    )
 
 
 def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
@@ -375,7 +394,7 @@ def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
 
 
 def _expected(view: FleetView, name: str) -> Iterator[Expected]:
-    for device in view.standings.values():
+    for device in view.statuses.values():
         assignment = view.assignments.get(device.device)
         if assignment is None or device.is_revoked:
             continue

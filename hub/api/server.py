@@ -25,16 +25,16 @@ import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.errors import ConfigError
-from hub.api.connections.entrance import Entrance, IsHub
-from hub.api.requests import BODY_WITHIN
-from hub.fleet.rates import Crowd
+from hub.api.connections.listener import IsHubAddress, TlsListener
+from hub.api.requests import BODY_TIMEOUT
+from hub.fleet.rate_limits import ConnectionLimits
 
-IDLE_FOR = 75
+KEEPALIVE_TIMEOUT = 75
 """Seconds a connection may be idle: edgectl keeps one open between two commands."""
-GOODBYE_WITHIN = 1
+SHUTDOWN_TIMEOUT = 1
 """Seconds for requests to finish when the hub shuts down."""
 HEAD_MAX = 16 * 1024  # bytes of a request's line and headers
-CROWD = Crowd()
+DEFAULT_LIMITS = ConnectionLimits()
 BACKLOG = 1024  # connections the kernel holds while the loop is busy
 
 
@@ -50,7 +50,7 @@ class _TimeoutProtocol(H11Protocol):
 
     def __init__(self, server: "_Server", closed: asyncio.Event, caller: str) -> None:
         super().__init__(server.config, server.server_state, app_state={})
-        self._request_timeout = server.crowd.silent_for
+        self._request_timeout = server.crowd.header_timeout
         self._closed = closed
         self._caller = caller
         self._awaited: object = None  # the h11 client state being waited on
@@ -84,14 +84,14 @@ class _TimeoutProtocol(H11Protocol):
             self._deadline.cancel()
         self._awaited, self._deadline = state, None
         if state is not None:  # the rest of a body that was refused may be large
-            timeout = BODY_WITHIN if state is h11.SEND_BODY else self._request_timeout
+            timeout = BODY_TIMEOUT if state is h11.SEND_BODY else self._request_timeout
             self._deadline = self.loop.call_later(timeout, self.transport.abort)
 
 
 class _Server(uvicorn.Server):
     """Uvicorn's server without signal handling, and with a readiness event."""
 
-    def __init__(self, config: uvicorn.Config, crowd: Crowd) -> None:
+    def __init__(self, config: uvicorn.Config, crowd: ConnectionLimits) -> None:
         super().__init__(config)
         self.crowd = crowd
         self.ready = asyncio.Event()
@@ -132,9 +132,9 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
     listening: socket.socket,
     context: ssl.SSLContext,
     counters: Counter[str],
-    crowd: Crowd = CROWD,
+    crowd: ConnectionLimits = DEFAULT_LIMITS,
     *,
-    is_hub: IsHub | None = None,
+    is_hub: IsHubAddress | None = None,
 ) -> AsyncIterator[None]:
     """Serve while the context is open; ``counters`` counts refused connections."""
     config = uvicorn.Config(
@@ -148,12 +148,12 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
         server_header=False,
         proxy_headers=False,
         h11_max_incomplete_event_size=HEAD_MAX,
-        limit_concurrency=crowd.served_max,
-        timeout_keep_alive=IDLE_FOR,
-        timeout_graceful_shutdown=GOODBYE_WITHIN,
+        limit_concurrency=crowd.requests_max,
+        timeout_keep_alive=KEEPALIVE_TIMEOUT,
+        timeout_graceful_shutdown=SHUTDOWN_TIMEOUT,
     )
     server = _Server(config, crowd)
-    listener = Entrance(context, crowd, counters, is_hub)
+    listener = TlsListener(context, crowd, counters, is_hub)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()

@@ -21,8 +21,8 @@ from edge.documents import Session
 from edge.errors import WireError
 from edge.trust import Ledger, Refused, authority
 
-NONCE_FOR = 60.0
-TOKEN_FOR = 900.0  # fifteen minutes; edgectl renews it without a prompt
+NONCE_TTL = 60.0
+TOKEN_TTL = 900.0  # fifteen minutes; edgectl renews it without a prompt
 TOKENS_MAX = 1024
 RANDOM_BYTES = 16
 EXPIRY_BYTES = 8
@@ -30,7 +30,7 @@ PROOF_BYTES = 16
 NONCE_BYTES = RANDOM_BYTES + EXPIRY_BYTES + PROOF_BYTES
 
 
-class Reader(Struct, frozen=True, kw_only=True):
+class OperatorSession(Struct, frozen=True, kw_only=True):
     """An operator's session."""
 
     key: str
@@ -45,11 +45,11 @@ class Sessions:
     hub: str
     """The hub's public key."""
     answered: dict[str, float] = field(default_factory=dict)
-    readers: dict[str, Reader] = field(default_factory=dict)
+    sessions: dict[str, OperatorSession] = field(default_factory=dict)
 
     def challenge(self, random: bytes, now: float) -> str:
         """Return a single-use nonce that is valid for a minute."""
-        expiry = int(now + NONCE_FOR).to_bytes(EXPIRY_BYTES)
+        expiry = int(now + NONCE_TTL).to_bytes(EXPIRY_BYTES)
         body = random[:RANDOM_BYTES] + expiry
         return sealing.to_text(body + self._proof(body))
 
@@ -63,7 +63,7 @@ class Sessions:
             document = documents.parse(sealed.payload_type, sealed.body)
         except WireError as error:
             return Refused(reason="malformed", problem=str(error))
-        operators = authority.operators(ledger, signers, now)
+        operators = authority.valid_operators(ledger, signers, now)
         if isinstance(operators, Refused):
             return operators
         refused = self._refusal(document, ledger, now)
@@ -71,9 +71,11 @@ class Sessions:
             self._remember(token, operators[0].key, now)
         return refused
 
-    def reader(self, token: str, ledger: Ledger, now: float) -> Reader | None:
+    def find_session(
+        self, token: str, ledger: Ledger, now: float
+    ) -> OperatorSession | None:
         """Return a token's session, or None if the token is not valid."""
-        reader = self.readers.get(_digest(token))
+        reader = self.sessions.get(_digest(token))
         if reader is None or reader.ends_at <= now:
             return None
         return reader if is_operator(reader.key, ledger) else None
@@ -107,14 +109,14 @@ class Sessions:
             return False
         ends_at = float(int.from_bytes(body[RANDOM_BYTES:]))
         self.answered[nonce] = ends_at
-        return now < ends_at <= now + NONCE_FOR + 1.0
+        return now < ends_at <= now + NONCE_TTL + 1.0
 
     def _remember(self, token: str, key: str, now: float) -> None:
-        live = {key: each for key, each in self.readers.items() if each.ends_at > now}
+        live = {key: each for key, each in self.sessions.items() if each.ends_at > now}
         while len(live) >= TOKENS_MAX:
             del live[next(iter(live))]
-        live[_digest(token)] = Reader(key=key, ends_at=now + TOKEN_FOR)
-        self.readers = live
+        live[_digest(token)] = OperatorSession(key=key, ends_at=now + TOKEN_TTL)
+        self.sessions = live
 
     def _proof(self, body: bytes) -> bytes:
         return hmac.digest(self.secret, body, "sha256")[:PROOF_BYTES]

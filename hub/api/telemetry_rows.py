@@ -5,30 +5,30 @@ from collections.abc import Iterable, Mapping
 from edge.api.cost import Costs
 from edge.api.telemetry import Figures, FiguresRow, Telemetry
 from hub.api import rows
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from hub.store.state import FleetView
 from hub.telemetry import cost
-from hub.telemetry.cost import Traffic
-from hub.telemetry.history import KEYS_MAX, History
+from hub.telemetry.cost import MqttTraffic
+from hub.telemetry.history import KEYS_MAX, MetricsHistory
 
 SERIES_MAX = 32
 """Metrics whose 24-hour history fits in one response: half a megabyte."""
 
 
-def telemetry(history: History, node: str, keys: str) -> Telemetry:
+def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
     """Return the latest metrics, and a day's history of the comma-separated keys."""
     requested = dict.fromkeys(key for key in keys.split(",") if key)
-    series = history.day(node, list(requested)[:SERIES_MAX])
+    series = history.last_day(node, list(requested)[:SERIES_MAX])
     return Telemetry(
         node=node,
-        at=history.heard_at(node),
+        at=history.last_measured_at(node),
         latest=dict(sorted(history.latest(node).items())),
         series={key: points for key, points in series.items() if points},
     )
 
 
-def figures(
-    view: FleetView, history: History, keys: str, after: str, limit: int
+def latest_metrics(
+    view: FleetView, history: MetricsHistory, keys: str, after: str, limit: int
 ) -> Figures:
     """Return the latest metrics of the devices after ``after``, by name.
 
@@ -37,18 +37,18 @@ def figures(
     wanted = frozenset(list(filter(None, keys.split(",")))[:KEYS_MAX])
     devices = [
         device
-        for name, device in view.standings.items()
+        for name, device in view.statuses.items()
         if name > after and not device.is_revoked
     ]
 
-    def row(status: Standing) -> FiguresRow:
+    def row(status: DeviceStatus) -> FiguresRow:
         name = status.name
-        latest, speeds = history.latest(name), history.speeds(name)
+        latest, speeds = history.latest(name), history.rates(name)
         return FiguresRow(
             node=name,
             site=status.site,
-            state=rows.state(status, rows.contact(view, status)),
-            at=history.heard_at(name),
+            state=rows.device_state(status, rows.connectivity(view, status)),
+            at=history.last_measured_at(name),
             latest={key: latest[key] for key in sorted(_select_keys(latest, wanted))},
             speeds={key: speeds[key] for key in sorted(_select_keys(speeds, wanted))},
         )
@@ -63,13 +63,13 @@ def _select_keys(values: Mapping[str, float], wanted: frozenset[str]) -> Iterabl
     return wanted & values.keys() if wanted else values
 
 
-def costs(view: FleetView, history: History, traffic: Traffic) -> Costs:
+def cost_rows(view: FleetView, history: MetricsHistory, traffic: MqttTraffic) -> Costs:
     """Return the network traffic and flash writes of each unrevoked device."""
     return Costs(
         counted_at=traffic.since,
         nodes=tuple(
-            cost.row(history, traffic, name, each.site)
-            for name, each in view.standings.items()
+            cost.cost_row(history, traffic, name, each.site)
+            for name, each in view.statuses.items()
             if not each.is_revoked
         ),
     )

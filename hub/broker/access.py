@@ -18,49 +18,51 @@ from msgspec import Struct, field
 
 from edge import files, tls
 from edge.errors import TrustError, Unreachable
-from edge.mqtt.dial import Judge
-from edge.trust.devices import VIEWER_PREFIX
+from edge.mqtt.dial import CertificateCheck
+from edge.trust.device_rules import VIEWER_PREFIX
 from hub.broker import mosquitto
-from hub.broker.mosquitto import Material, Mosquitto
-from hub.intake.writer import Desk
+from hub.broker.mosquitto import BrokerCredentials, Mosquitto
+from hub.intake.writer import StateWriter
 from hub.keys import authority, enrolment
-from hub.keys.enrolment import Issued
-from hub.store.state import State
+from hub.keys.enrolment import IssuedCertificate
+from hub.store.state import HubState
 
-RENEWED_EVERY = 24 * 3600.0
-AGAIN_AFTER = 1.0
+CRL_RENEW_INTERVAL = 24 * 3600.0
+RETRY_DELAY = 1.0
 """Seconds before a failed eviction is retried."""
-TOLD_WITHIN = 2.0
+NOTIFY_TIMEOUT = 2.0
 """Seconds allowed for delivering a revocation before the connection is closed."""
-EVICT_VIEWERS_EVERY = 300.0
+VIEWER_EVICT_INTERVAL = 300.0
 """Seconds between evictions of revoked dashboards at an external broker. Reloading its
 revocation list does not close a connection that was opened just before."""
 CRL = "crl.pem"
 
 
-class Door(Struct, frozen=True, kw_only=True):
+class BrokerEndpoint(Struct, frozen=True, kw_only=True):
     """How the hub reaches the broker; ``mosquitto`` is set for the built-in one."""
 
     host: str
     port: int
-    judge: Judge
+    verify: CertificateCheck
     mosquitto: Mosquitto | None = None
 
 
-def material(writer: Desk, state: State, now: float) -> Material:
+def broker_credentials(
+    writer: StateWriter, state: HubState, now: float
+) -> BrokerCredentials:
     """Return the certificates, CRL and dashboard names for the built-in broker."""
     hub_keys = writer.identity
     serials = state.revoked_serials(now)
-    return Material(
+    return BrokerCredentials(
         ca=hub_keys.ca_pem,
         certificate=hub_keys.server,
         key=hub_keys.server_key,
         crl=authority.crl(hub_keys.ca, serials, now, number=int(now)),
-        viewers=viewers(state, now),
+        viewers=valid_viewers(state, now),
     )
 
 
-def viewers(state: State, now: float) -> tuple[str, ...]:
+def valid_viewers(state: HubState, now: float) -> tuple[str, ...]:
     """Return the dashboards that hold a valid certificate."""
     return tuple(
         subject.removeprefix(VIEWER_PREFIX)
@@ -73,73 +75,82 @@ def viewers(state: State, now: float) -> tuple[str, ...]:
     )
 
 
-class Admission(Struct, kw_only=True):
+class AccessController(Struct, kw_only=True):
     """Keeps the broker's CRL current and evicts revoked clients."""
 
-    desk: Desk
-    door: Door
+    writer: StateWriter
+    endpoint: BrokerEndpoint
     folder: Path
     evicted: set[str] = field(default_factory=set)
     evicted_serials: set[int] = field(default_factory=set)
     """Revoked dashboard certificates whose name was evicted since."""
-    missed: set[str] = field(default_factory=set)
+    failed_names: set[str] = field(default_factory=set)
     """Names whose eviction failed; the event for each is emitted once."""
-    shown: tuple[object, ...] = ()
+    applied_key: tuple[object, ...] = ()
     """Identifies the credentials last given to the broker, and the day."""
 
     async def run(self) -> None:
         """Reconcile after each revocation or new dashboard, and periodically."""
-        due = self.desk.agenda.to_admit
+        due = self.writer.queue.access_due
         due.set()
-        interval = RENEWED_EVERY if self.door.mosquitto else EVICT_VIEWERS_EVERY
+        interval = (
+            CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
+        )
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(interval):
                     await due.wait()
             due.clear()
-            if await self.look():
+            if await self.reconcile():
                 due.set()
-            await asyncio.sleep(AGAIN_AFTER if due.is_set() else 0)
+            await asyncio.sleep(RETRY_DELAY if due.is_set() else 0)
 
-    async def look(self) -> frozenset[str]:
+    async def reconcile(self) -> frozenset[str]:
         """Update the CRL and evict revoked clients; return the names that failed."""
-        intruders, self.desk.agenda.intruders = self.desk.agenda.intruders, set()
+        intruders, self.writer.queue.revoked_online = (
+            self.writer.queue.revoked_online,
+            set(),
+        )
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation
-            self.desk.agenda.publish_to_connected(name)
-        async with self.desk.settled() as state:
-            now = self.desk.clock()
+            self.writer.queue.publish_to_connected(name)
+        async with self.writer.committed_state() as state:
+            now = self.writer.clock()
             to_evict = [
                 name
                 for name in enrolment.revoked_names(state.ledger)
                 if name not in self.evicted
             ]
             serials = state.revoked_serials(now)
-            today = int(now // RENEWED_EVERY)
-            server = self.desk.identity.server
-            valid, revoked = viewers(state, now), state.revoked_viewers(now)
+            today = int(now // CRL_RENEW_INTERVAL)
+            server = self.writer.identity.server
+            valid, revoked = valid_viewers(state, now), state.revoked_viewers(now)
             key = (serials, valid, today, server)
-            credentials = material(self.desk, state, now) if key != self.shown else None
+            credentials = (
+                broker_credentials(self.writer, state, now)
+                if key != self.applied_key
+                else None
+            )
         if to_evict:
             # Deliver the revocation first: only the device itself can stop its
             # workloads.
             with suppress(TimeoutError):
-                async with asyncio.timeout(TOLD_WITHIN):
-                    await self.desk.agenda.fleet_told.wait()
+                async with asyncio.timeout(NOTIFY_TIMEOUT):
+                    await self.writer.queue.fleet_published.wait()
         if credentials is not None:
             await self._apply(credentials)
-            self.shown = key
+            self.applied_key = key
         results = await asyncio.gather(*(self._evict(name, now) for name in to_evict))
         failed = {n for n, done in zip(to_evict, results, strict=True) if not done}
         return frozenset(failed | await self._evict_viewers(revoked, valid, now))
 
-    async def _apply(self, credentials: Material) -> None:
+    async def _apply(self, credentials: BrokerCredentials) -> None:
         files.write(self.folder / CRL, credentials.crl)
-        if self.door.mosquitto is not None:
-            await self.door.mosquitto.reload(credentials)
+        if self.endpoint.mosquitto is not None:
+            await self.endpoint.mosquitto.reload(credentials)
 
     async def _evict_viewers(
-        self, revoked: list[Issued], valid: tuple[str, ...], now: float
+        self, revoked: list[IssuedCertificate], valid: tuple[str, ...], now: float
     ) -> set[str]:
         """Disconnect revoked dashboards; return the subjects for which that failed.
 
@@ -150,7 +161,7 @@ class Admission(Struct, kw_only=True):
             serials = {each.serial for each in revoked if each.subject == subject}
             name = subject.removeprefix(VIEWER_PREFIX)
             is_new = not serials <= self.evicted_serials
-            may_be_back = self.door.mosquitto is None and name not in valid
+            may_be_back = self.endpoint.mosquitto is None and name not in valid
             if not (is_new or may_be_back):
                 continue
             if not await self._disconnect(subject, now):
@@ -158,32 +169,32 @@ class Admission(Struct, kw_only=True):
             elif is_new:
                 self.evicted_serials |= serials
                 text = "disconnected the client of a revoked MQTT certificate"
-                self.desk.tell("access", name, text)
+                self.writer.emit_event("access", name, text)
         return failed
 
     async def _evict(self, name: str, now: float) -> bool:
         if not await self._disconnect(name, now):
             return False
         self.evicted.add(name)
-        self.desk.tell("revoked", name, "disconnected from the broker")
+        self.writer.emit_event("revoked", name, "disconnected from the broker")
         # The eviction publishes its last will; clear its retained messages again.
-        self.desk.agenda.publish_again(name)
+        self.writer.queue.republish(name)
         return True
 
     async def _disconnect(self, name: str, now: float) -> bool:
-        credentials = authority.issue_eviction(self.desk.identity.ca, name, now)
+        credentials = authority.issue_eviction(self.writer.identity.ca, name, now)
         context = tls.identified_context(
-            self.desk.identity.ca_pem, credentials.certificate, credentials.key
+            self.writer.identity.ca_pem, credentials.certificate, credentials.key
         )
-        endpoint = self.door
+        endpoint = self.endpoint
         try:
             await mosquitto.evict(
-                endpoint.host, endpoint.port, name, tls=context, judge=endpoint.judge
+                endpoint.host, endpoint.port, name, tls=context, judge=endpoint.verify
             )
         except (Unreachable, TrustError) as error:
-            self.desk.backlog.counters["eviction: failed"] += 1
-            if name not in self.missed:
-                self.missed.add(name)
-                self.desk.tell("failed", name, str(error))
+            self.writer.backlog.counters["eviction: failed"] += 1
+            if name not in self.failed_names:
+                self.failed_names.add(name)
+                self.writer.emit_event("failed", name, str(error))
             return False
         return True

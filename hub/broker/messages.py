@@ -24,47 +24,66 @@ from edge.documents import Assignment, Report, schemas
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
-from hub.fleet.devices import Standing
-from hub.fleet.envelopes import COMMA, Kept, Shelf, fitting
-from hub.fleet.retained import Wanted
-from hub.rollouts.health_reports import Brought
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.document_cache import (
+    SEPARATOR_BYTES,
+    CachedDocument,
+    DocumentCache,
+    fit_in_bundle,
+)
+from hub.fleet.retained import RetainedMessage
+from hub.rollouts.health_reports import DeviceEvidence
 
-TRUST_KEPT = 8
+RETAINED_TRUST_DOCUMENTS = 8
 """A device that missed more trust documents than this fetches them over HTTPS."""
-FIRST, SECOND, SECRETS, PLAN, DESIRED, LATER, LAST = range(7)
-ENDED_FOR = 3600.0
+(
+    RANK_FIRST,
+    RANK_SECOND,
+    RANK_SECRETS,
+    RANK_PLAN,
+    RANK_DESIRED,
+    RANK_LATER,
+    RANK_LAST,
+) = range(7)
+RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
-DEPLOYMENT = "deployment/"
-NOTHING = Brought()
+DEPLOYMENT_PREFIX = "deployment/"
+NO_EVIDENCE = DeviceEvidence()
 
 
-def for_fleet(fleet: FleetName, cache: Shelf, schema: int) -> tuple[Wanted, ...]:
+def for_fleet(
+    fleet: FleetName, cache: DocumentCache, schema: int
+) -> tuple[RetainedMessage, ...]:
     """Return the fleet-wide messages: report schema, trust, revocation and beacon.
 
     ``schema`` is the highest schema number that the hub and all devices support.
     """
     return (
-        Wanted(topic=topics.reads(fleet), text=schemas.notice(schema), rank=FIRST),
-        Wanted(
-            topic=topics.trust(fleet),
-            documents=cache.newest_trust(TRUST_KEPT),
-            rank=FIRST,
+        RetainedMessage(
+            topic=topics.reads(fleet),
+            text=schemas.encode_notice(schema),
+            rank=RANK_FIRST,
         ),
-        Wanted(
+        RetainedMessage(
+            topic=topics.trust(fleet),
+            documents=cache.newest_trust(RETAINED_TRUST_DOCUMENTS),
+            rank=RANK_FIRST,
+        ),
+        RetainedMessage(
             topic=topics.revocation(fleet),
             documents=_cached_documents(cache, ["revocation"]),
-            rank=SECOND,
+            rank=RANK_SECOND,
         ),
-        Wanted(
+        RetainedMessage(
             topic=topics.beacon(fleet),
             documents=_cached_documents(cache, ["beacon"]),
-            rank=LAST,
+            rank=RANK_LAST,
         ),
     )
 
 
-def for_latecomer(
-    fleet: FleetName, node: NodeName, cache: Shelf, schema: int
+def for_reconnected_node(
+    fleet: FleetName, node: NodeName, cache: DocumentCache, schema: int
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the fleet-wide messages as (topic, payload), addressed to one device.
 
@@ -72,7 +91,7 @@ def for_latecomer(
     The beacon is omitted: the next one is published anyway.
     """
     for documents in (
-        cache.newest_trust(TRUST_KEPT),
+        cache.newest_trust(RETAINED_TRUST_DOCUMENTS),
         _cached_documents(cache, ["revocation"]),
     ):
         if documents:
@@ -80,57 +99,61 @@ def for_latecomer(
                 topics.desired(fleet, node),
                 envelope.bundle(e.envelope for e in documents),
             )
-    notice = Question(streams=(), schema=schema, hub=schemas.newest())
+    notice = Question(streams=(), schema=schema, hub=schemas.newest_schema())
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
-def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[Wanted, ...]:
+def for_dashboards(
+    fleet: FleetName, alerts: Alerts, now: float
+) -> tuple[RetainedMessage, ...]:
     """Return the alerts as plain JSON; a resolved alert is cleared after an hour."""
     return tuple(
-        Wanted(
+        RetainedMessage(
             topic=topics.alert(fleet, each.id),
             text=msgspec.json.encode(each) if is_shown else b"",
-            rank=LAST,
+            rank=RANK_LAST,
         )
         for each in (*alerts.alerts, *alerts.ended)
-        for is_shown in (not each.ended_at or now - each.ended_at < ENDED_FOR,)
+        for is_shown in (not each.ended_at or now - each.ended_at < RESOLVED_ALERT_TTL,)
     )
 
 
 def for_node(
     fleet: FleetName,
-    cache: Shelf,
-    status: Standing,
+    cache: DocumentCache,
+    status: DeviceStatus,
     assignment: Assignment | None,
-    evidence: Brought = NOTHING,
-) -> tuple[Wanted, ...]:
+    evidence: DeviceEvidence = NO_EVIDENCE,
+) -> tuple[RetainedMessage, ...]:
     """Return the retained messages for one device's topics."""
     if status.is_revoked:
         return _cleared_topics(fleet, status.name)
-    report = status.heard.report if status.heard else None
-    held = held_by(report)
+    report = status.latest.report if status.latest else None
+    held = held_documents(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
     streams = _needed_streams(status.device, sorted(assigned), report)
     ended = (owner for owner in _owners(held) if _is_deleted(cache, owner))
     streams = dict.fromkeys((*streams, *ended))
-    documents = with_ways_back(cache, _cached_documents(cache, streams))
+    documents = with_rollback_revisions(cache, _cached_documents(cache, streams))
     return (
         _secrets(fleet, cache, status, set(assigned), held),
         _desired(
             topics.desired(fleet, status.name),
-            [*status.readable(documents), *evidence.documents],
+            [*status.filter_readable(documents), *evidence.documents],
             cache.get(f"assignment/{status.device}"),
-            (held, evidence.spare),
+            (held, evidence.surplus),
         ),
     )
 
 
-def held_by(report: Report | None) -> dict[str, Held]:
+def held_documents(report: Report | None) -> dict[str, Held]:
     """Return the documents that a report lists, by stream."""
     return {each.stream: each for each in report.held} if report else {}
 
 
-def lacking(documents: Iterable[Kept], held: Mapping[str, Held]) -> Iterator[Kept]:
+def missing_documents(
+    documents: Iterable[CachedDocument], held: Mapping[str, Held]
+) -> Iterator[CachedDocument]:
     """Yield the documents that ``held`` lacks or has in an older version."""
     for document in documents:
         listed = held.get(document.stream)
@@ -138,17 +161,19 @@ def lacking(documents: Iterable[Kept], held: Mapping[str, Held]) -> Iterator[Kep
             yield document
 
 
-def with_ways_back(cache: Shelf, documents: Iterable[Kept]) -> Iterator[Kept]:
+def with_rollback_revisions(
+    cache: DocumentCache, documents: Iterable[CachedDocument]
+) -> Iterator[CachedDocument]:
     """Yield the documents, with each deployment preceded by its rollback revision.
 
     The order matters: a device that has the newer revision rejects the older one.
     """
     for document in documents:
-        fallback = cache.way_back(document)
+        fallback = cache.rollback_revision(document)
         yield from (fallback, document) if fallback else (document,)
 
 
-def kept_for(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
+def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
     """Return the topics on which the broker retains messages for or from a device."""
     builders = (
         topics.secrets,
@@ -161,8 +186,11 @@ def kept_for(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
     return tuple(build(fleet, name) for build in builders)
 
 
-def _cleared_topics(fleet: FleetName, name: NodeName) -> tuple[Wanted, ...]:
-    return tuple(Wanted(topic=topic, rank=FIRST) for topic in kept_for(fleet, name))
+def _cleared_topics(fleet: FleetName, name: NodeName) -> tuple[RetainedMessage, ...]:
+    return tuple(
+        RetainedMessage(topic=topic, rank=RANK_FIRST)
+        for topic in retained_topics(fleet, name)
+    )
 
 
 def _needed_streams(
@@ -173,36 +201,38 @@ def _needed_streams(
     running = [each.deployment for each in report.replicas] if report else []
     streams = [
         f"node/{device}",
-        *(f"{DEPLOYMENT}{name}" for name in assigned),
-        *sorted({f"{DEPLOYMENT}{name}" for name in running}),
-        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT)),
+        *(f"{DEPLOYMENT_PREFIX}{name}" for name in assigned),
+        *sorted({f"{DEPLOYMENT_PREFIX}{name}" for name in running}),
+        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),
     ]
     return dict.fromkeys(streams)
 
 
 def _desired(
     topic: str,
-    documents: Iterable[Kept],
-    last: Kept | None,
+    documents: Iterable[CachedDocument],
+    last: CachedDocument | None,
     has: tuple[Mapping[str, Held], frozenset[str]],
-) -> Wanted:
+) -> RetainedMessage:
     """Build the message; ``has`` is the held documents and possibly held digests."""
     held, maybe_held = has
     tail = (last,) if last else ()
-    reserved = sum(len(each.envelope) + COMMA for each in tail)
-    missing = fitting(lacking(documents, held), reserved, len(tail))
+    reserved = sum(len(each.envelope) + SEPARATOR_BYTES for each in tail)
+    missing = fit_in_bundle(missing_documents(documents, held), reserved, len(tail))
     spare = maybe_held.union(each.digest for each in held.values())
-    return Wanted(topic=topic, documents=(*missing, *tail), spare=spare, rank=DESIRED)
+    return RetainedMessage(
+        topic=topic, documents=(*missing, *tail), surplus=spare, rank=RANK_DESIRED
+    )
 
 
 def _secrets(
     fleet: FleetName,
-    cache: Shelf,
-    status: Standing,
+    cache: DocumentCache,
+    status: DeviceStatus,
     assigned: set[str],
     held: Mapping[str, Held],
-) -> Wanted:
-    def order(document: Kept) -> tuple[bool, str]:
+) -> RetainedMessage:
+    def order(document: CachedDocument) -> tuple[bool, str]:
         return document.stream.split("/")[1] not in assigned, document.stream
 
     sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
@@ -211,12 +241,12 @@ def _secrets(
         for document in sealed
         if not _is_deleted(cache, _owner(document.stream))
     ]
-    return Wanted(
+    return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
-        documents=fitting(lacking(sorted(current, key=order), held)),
+        documents=fit_in_bundle(missing_documents(sorted(current, key=order), held)),
         # Secrets of deleted deployments must not be delivered again on a reconnect.
-        spare=frozenset(held[e.stream].digest for e in current if e.stream in held),
-        rank=SECRETS,
+        surplus=frozenset(held[e.stream].digest for e in current if e.stream in held),
+        rank=RANK_SECRETS,
     )
 
 
@@ -226,15 +256,17 @@ def _owners(held: Iterable[str]) -> tuple[str, ...]:
 
 
 def _owner(secret: str) -> str:
-    return f"{DEPLOYMENT}{secret.split('/')[1]}"
+    return f"{DEPLOYMENT_PREFIX}{secret.split('/')[1]}"
 
 
-def _is_deleted(cache: Shelf, stream: str) -> bool:
+def _is_deleted(cache: DocumentCache, stream: str) -> bool:
     """Return whether a deployment was deleted; an unknown one still gets secrets."""
     deployment = cache.get(stream)
     return deployment is not None and deployment.is_end
 
 
-def _cached_documents(cache: Shelf, streams: Iterable[str]) -> tuple[Kept, ...]:
+def _cached_documents(
+    cache: DocumentCache, streams: Iterable[str]
+) -> tuple[CachedDocument, ...]:
     documents = (cache.get(stream) for stream in streams)
     return tuple(document for document in documents if document)

@@ -25,46 +25,52 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files, legible
+from edge import files, text_utils
 from edge.errors import ConfigError, StoreError, Unreachable
 from edge.mqtt import connection, dial
-from edge.mqtt.connection import Connection
-from edge.mqtt.dial import Judge, Way
+from edge.mqtt.connection import MqttConnection
+from edge.mqtt.dial import CertificateCheck, DialTarget
 from edge.names import FleetName
-from hub.broker import child, mosquitto_config
+from hub.broker import child_process, mosquitto_config
 from hub.broker.mosquitto_config import (
-    ACL,
-    CA,
-    CERTIFICATE,
-    CONFIG,
-    CRL,
-    DATABASE,
-    KEY,
-    STATE,
+    ACL_FILE,
+    CA_FILE,
+    CERT_FILE,
+    CONFIG_FILE,
+    CRL_FILE,
+    DATABASE_FILE,
+    KEY_FILE,
+    STATE_FOLDER,
 )
 from hub.broker.mosquitto_config import BrokerSettings as Config
 
 PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
-RECORD = "pid"
-READY = "running"  # the last word of "mosquitto version 2.0.11 running"
-RELOADED = "Reloading config."
-DATABASE_TROUBLE = "open database"  # "Error: Couldn't open database."
+PID_FILE = "pid"
+READY_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
+RELOADED_LINE = "Reloading config."
+DATABASE_ERROR = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
-SENT = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
-LINES_KEPT, LINE_MAX = 50, 512
-ASIDE = f"{DATABASE}.corrupt-"
-ASIDE_KEPT = 3
-RESTART_FIRST, RESTART_LAST = 0.1, 10.0
-LONG_LIFE = 30.0  # seconds of uptime that reset the restart delay
-RELOAD_WITHIN = 2.0
-EVICT_WITHIN = 2.0  # seconds per step; a revocation may take five in total
-DESCRIPTORS_SPARE = 200  # open files in addition to the connections
+EXTERNAL_SIGNALS = {
+    signal.SIGTERM,
+    signal.SIGINT,
+    signal.SIGHUP,
+    signal.SIGKILL,
+    signal.SIGUSR1,
+}
+LOG_LINES_MAX, LINE_MAX = 50, 512
+CORRUPT_PREFIX = f"{DATABASE_FILE}.corrupt-"
+CORRUPT_FILES_MAX = 3
+RESTART_DELAY_MIN, RESTART_DELAY_MAX = 0.1, 10.0
+BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
+RELOAD_TIMEOUT = 2.0
+EVICT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
+SPARE_DESCRIPTORS = 200  # open files in addition to the connections
 FILE_MAX = 16 * 1024 * 1024  # a revocation list of 400,000 certificates
-OWNER_READS, GROUP_READS = 0o600, 0o640
-GROUP_ENTERS, OWNER_ONLY = 0o750, 0o700
+PRIVATE_FILE_MODE, GROUP_FILE_MODE = 0o600, 0o640
+GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
 
 
-class Supervision(Struct, frozen=True, kw_only=True):
+class SupervisorConfig(Struct, frozen=True, kw_only=True):
     """How to run the built-in broker: its configuration, fleet and command."""
 
     config: Config
@@ -76,7 +82,7 @@ class Supervision(Struct, frozen=True, kw_only=True):
     """
 
 
-class Material(Struct, frozen=True, kw_only=True):
+class BrokerCredentials(Struct, frozen=True, kw_only=True):
     """Reloadable broker data: PEM certificates, key and CRL, and dashboard names."""
 
     ca: bytes
@@ -95,21 +101,23 @@ class Mosquitto:
 
     def __init__(
         self,
-        settings: Supervision,
-        credentials: Material,
+        settings: SupervisorConfig,
+        credentials: BrokerCredentials,
         *,
         log: Callable[[str], None] = lambda _: None,
     ) -> None:
         self.ready = asyncio.Event()
-        self.lines: deque[str] = deque(maxlen=LINES_KEPT)
+        self.lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
         self.starts = 0
-        self.aside = 0
+        self.corrupt_count = 0
         self._settings = settings
         self._credentials = credentials
         self._log = log
         self._folder = Path(settings.config.folder)
         self._account = ""
-        if settings.command == (PROGRAM,) and child.has_account(ACCOUNT, self._folder):
+        if settings.command == (PROGRAM,) and child_process.can_use_account(
+            ACCOUNT, self._folder
+        ):
             self._account = ACCOUNT
         self._reloaded = asyncio.Event()
         self._process: asyncio.subprocess.Process | None = None
@@ -129,22 +137,26 @@ class Mosquitto:
         `StoreError` if its folder cannot be written at the first start.
         """
         loop = asyncio.get_running_loop()
-        delay = RESTART_FIRST
-        await child.end_orphan(self._folder / RECORD)
+        delay = RESTART_DELAY_MIN
+        await child_process.stop_orphan(self._folder / PID_FILE)
         self._write_files()
         try:
             while True:
                 started = loop.time()
                 await self._run_once()
-                delay = RESTART_FIRST if loop.time() - started > LONG_LIFE else delay
+                delay = (
+                    RESTART_DELAY_MIN
+                    if loop.time() - started > BACKOFF_RESET_AFTER
+                    else delay
+                )
                 self._log_line(f"exited; restarting in {delay:g} s")
                 await asyncio.sleep(delay)
-                delay = min(delay * 2, RESTART_LAST)
+                delay = min(delay * 2, RESTART_DELAY_MAX)
         finally:
             if self._process is not None:
-                await child.end(self._process)
+                await child_process.stop_process(self._process)
 
-    async def reload(self, credentials: Material) -> None:
+    async def reload(self, credentials: BrokerCredentials) -> None:
         """Load new certificates, revocation list and dashboards without a restart.
 
         Connected clients stay (`evict` them); new connections are checked against the
@@ -156,7 +168,7 @@ class Mosquitto:
         self._reloaded.clear()
         if self._signal(signal.SIGHUP) and self.ready.is_set():
             with suppress(TimeoutError):
-                async with asyncio.timeout(RELOAD_WITHIN):
+                async with asyncio.timeout(RELOAD_TIMEOUT):
                     await self._reloaded.wait()
 
     def save(self) -> None:
@@ -168,7 +180,7 @@ class Mosquitto:
         self._process = process = await self._start()
         self.starts += 1
         with suppress(StoreError):  # disk full; the kernel still ties it to the hub
-            child.remember(self._folder / RECORD, process.pid)
+            child_process.write_pid_file(self._folder / PID_FILE, process.pid)
         try:
             if process.stderr is not None:
                 await self._read_output(process.stderr)
@@ -184,10 +196,15 @@ class Mosquitto:
 
     async def _start(self) -> asyncio.subprocess.Process:
         program, *arguments = self._settings.command
-        argv = (child.find(program), *arguments, "-c", str(self._folder / CONFIG))
+        argv = (
+            child_process.find_program(program),
+            *arguments,
+            "-c",
+            str(self._folder / CONFIG_FILE),
+        )
         try:
             process = await asyncio.create_subprocess_exec(
-                *child.tied(argv, self._account),
+                *child_process.tie_to_parent(argv, self._account),
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
@@ -195,7 +212,9 @@ class Mosquitto:
         except OSError as error:
             raise ConfigError(f"cannot start the broker: {error}") from error
         connections = self._settings.config.limits.connections_max
-        child.raise_descriptors(process.pid, connections + DESCRIPTORS_SPARE)
+        child_process.raise_open_file_limit(
+            process.pid, connections + SPARE_DESCRIPTORS
+        )
         return process
 
     async def _read_output(self, output: asyncio.StreamReader) -> None:
@@ -210,14 +229,14 @@ class Mosquitto:
             self._handle_line(line.decode("utf-8", "replace").rstrip())
 
     def _handle_line(self, line: str) -> None:
-        if line.endswith(READY):
+        if line.endswith(READY_SUFFIX):
             self.ready.set()
-        if line == RELOADED:
+        if line == RELOADED_LINE:
             self._reloaded.set()
         self._log_line(line)
 
     def _log_line(self, line: str) -> None:
-        clean = legible.plain(line[:LINE_MAX])
+        clean = text_utils.replace_unprintable(line[:LINE_MAX])
         self.lines.append(clean)
         self._log(clean)
 
@@ -231,17 +250,19 @@ class Mosquitto:
         """Write the broker's changed files, and make them readable by its account."""
         credentials, config = self._credentials, self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
-        config_text = mosquitto_config.config(replace(config, keeps_root=keeps_root))
-        rules = mosquitto_config.acl(self._settings.fleet, credentials.viewers)
+        config_text = mosquitto_config.render_config(
+            replace(config, keeps_root=keeps_root)
+        )
+        rules = mosquitto_config.render_acl(self._settings.fleet, credentials.viewers)
         try:
             self._make_folders()
             for name, content in (
-                (CA, credentials.ca),
-                (CERTIFICATE, credentials.certificate),
-                (KEY, credentials.key),
-                (CRL, credentials.crl),
-                (ACL, rules.encode()),
-                (CONFIG, config_text.encode()),
+                (CA_FILE, credentials.ca),
+                (CERT_FILE, credentials.certificate),
+                (KEY_FILE, credentials.key),
+                (CRL_FILE, credentials.crl),
+                (ACL_FILE, rules.encode()),
+                (CONFIG_FILE, config_text.encode()),
             ):
                 self._write(self._folder / name, content)
         except OSError as error:
@@ -251,45 +272,56 @@ class Mosquitto:
 
     def _make_folders(self) -> None:
         for folder, mode in (
-            (self._folder, GROUP_ENTERS if self._account else OWNER_ONLY),
-            (self._folder / STATE, OWNER_ONLY),
+            (self._folder, GROUP_FOLDER_MODE if self._account else PRIVATE_FOLDER_MODE),
+            (self._folder / STATE_FOLDER, PRIVATE_FOLDER_MODE),
         ):
-            folder.mkdir(mode=OWNER_ONLY, parents=True, exist_ok=True)
+            folder.mkdir(mode=PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             folder.chmod(mode)
-            child.give(folder, self._account, whole=folder.name == STATE)
+            child_process.grant_access(
+                folder, self._account, as_owner=folder.name == STATE_FOLDER
+            )
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=FILE_MAX) != content:
             files.write(
-                path, content, mode=GROUP_READS if self._account else OWNER_READS
+                path,
+                content,
+                mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE,
             )
-        child.give(path, self._account, whole=False)
+        child_process.grant_access(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:
         """Return whether an exit during start-up was likely caused by its database."""
-        crashed = code < 0 and -code not in SENT
-        return crashed or any(DATABASE_TROUBLE in line for line in self.lines)
+        crashed = code < 0 and -code not in EXTERNAL_SIGNALS
+        return crashed or any(DATABASE_ERROR in line for line in self.lines)
 
     def _move_database(self) -> None:
         """Move the unloadable database aside, keeping the newest few for diagnosis."""
-        database = self._folder / STATE / DATABASE
+        database = self._folder / STATE_FOLDER / DATABASE_FILE
         if not database.exists():
             return
         older = sorted(
-            int(path.name.removeprefix(ASIDE))
-            for path in database.parent.glob(f"{ASIDE}*")
-            if path.name.removeprefix(ASIDE).isdigit()
+            int(path.name.removeprefix(CORRUPT_PREFIX))
+            for path in database.parent.glob(f"{CORRUPT_PREFIX}*")
+            if path.name.removeprefix(CORRUPT_PREFIX).isdigit()
         )
         number = older[-1] + 1 if older else 1
-        database.rename(database.with_name(f"{ASIDE}{number}"))
-        for old in older[: -ASIDE_KEPT + 1]:
-            files.remove(database.with_name(f"{ASIDE}{old}"))
-        self.aside += 1
-        self._log_line(f"cannot load its database: moved aside as {ASIDE}{number}")
+        database.rename(database.with_name(f"{CORRUPT_PREFIX}{number}"))
+        for old in older[: -CORRUPT_FILES_MAX + 1]:
+            files.remove(database.with_name(f"{CORRUPT_PREFIX}{old}"))
+        self.corrupt_count += 1
+        self._log_line(
+            f"cannot load its database: moved aside as {CORRUPT_PREFIX}{number}"
+        )
 
 
 async def evict(
-    host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: Judge | None = None
+    host: str,
+    port: int,
+    name: str,
+    *,
+    tls: ssl.SSLContext,
+    judge: CertificateCheck | None = None,
 ) -> None:
     """Make any broker close the connection of ``name`` and drop its session.
 
@@ -298,16 +330,20 @@ async def evict(
     or the client reconnects. Raises `Unreachable` or `TrustError`.
     """
     stream = await dial.open_socket(
-        host, Way(host, port), tls=tls, judge=judge, within=EVICT_WITHIN
+        host,
+        DialTarget(host, port),
+        tls=tls,
+        check_certificate=judge,
+        within=EVICT_TIMEOUT,
     )
-    settings = connection.Settings(
-        host=host, port=port, client_id=name, answer_within=EVICT_WITHIN
+    settings = connection.MqttSettings(
+        host=host, port=port, client_id=name, response_timeout=EVICT_TIMEOUT
     )
-    client = Connection(settings, stream, lambda _, __: True)
+    client = MqttConnection(settings, stream, lambda _, __: True)
     try:
-        if await client.greet() is None:
+        if await client.connect() is None:
             reason = client.ended.result().reason
             raise Unreachable(f"cannot close the connection of {name}: {reason}")
-        await client.leave(with_will=False)
+        await client.disconnect(with_will=False)
     finally:
         client.end("cannot stay connected: closed by the hub")

@@ -22,11 +22,14 @@ from msgspec import Struct
 from edge import names, topics
 from edge.errors import ConfigError
 from edge.names import FleetName
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 
-CA, CERTIFICATE, KEY = "ca.pem", "server.pem", "server.key"
-CRL, ACL, CONFIG = "crl.pem", "acl", "mosquitto.conf"
-STATE, DATABASE = "state", "mosquitto.db"  # the only folder the broker writes to
+CA_FILE, CERT_FILE, KEY_FILE = "ca.pem", "server.pem", "server.key"
+CRL_FILE, ACL_FILE, CONFIG_FILE = "crl.pem", "acl", "mosquitto.conf"
+STATE_FOLDER, DATABASE_FILE = (
+    "state",
+    "mosquitto.db",
+)  # the only folder the broker writes to
 MIB = 1024 * 1024
 
 TEMPLATE = """\
@@ -70,7 +73,7 @@ use_username_as_clientid true
 """
 
 # Relative to ``edge/v1/<fleet>/``; %u is the CN of the client's certificate.
-DEVICE_READS = (
+DEVICE_READ_TOPICS = (
     "fleet/#",
     "nodes/%u/desired",
     "nodes/%u/plan",
@@ -79,7 +82,7 @@ DEVICE_READS = (
     "nodes/%u/call",
     "nodes/%u/mesh/#",
 )
-DEVICE_WRITES = (
+DEVICE_WRITE_TOPICS = (
     "nodes/%u/report",
     "nodes/%u/status",
     "nodes/%u/event",
@@ -90,10 +93,15 @@ DEVICE_WRITES = (
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )
-VIEWER_READS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
+VIEWER_READ_TOPICS = (
+    "nodes/+/status",
+    "nodes/+/versions",
+    "nodes/+/telemetry/#",
+    "alerts/+",
+)
 
 
-class Limits(Struct, frozen=True, kw_only=True):
+class BrokerLimits(Struct, frozen=True, kw_only=True):
     """A broker's resource limits; the defaults fit 10,000 devices in 512 MiB."""
 
     connections_max: int = 12_000
@@ -110,7 +118,7 @@ class Limits(Struct, frozen=True, kw_only=True):
     queued_bytes_max: int = 128 * MIB
     memory_max: int = 512 * MIB
     """Total bytes of messages; above this, a client that publishes is disconnected."""
-    save_every: int = 300
+    save_interval: int = 300
     """Seconds between saves of the retained messages.
 
     Saving is only a convenience: hub and devices republish whatever a killed broker
@@ -128,37 +136,37 @@ class BrokerSettings(Struct, frozen=True, kw_only=True):
     """One address to listen on; all of them when empty."""
     keeps_root: bool = False
     """Keep running as root, because no other account can access the folder."""
-    limits: Limits = Limits()
+    limits: BrokerLimits = BrokerLimits()
 
 
-def config(settings: BrokerSettings) -> str:
+def render_config(settings: BrokerSettings) -> str:
     """Render ``mosquitto.conf``; raise `ConfigError` for an unrepresentable value."""
     limits = settings.limits
     return TEMPLATE.format(
         account="user root\n" if settings.keeps_root else "",
         folder=_check_single_line(settings.folder, "folder"),
-        acl=ACL,
+        acl=ACL_FILE,
         packet_max=limits.packet_max,
         keepalive_max=limits.keepalive_max,
         queued_max=limits.queued_max,
         queued_bytes_max=limits.queued_bytes_max,
         memory_max=limits.memory_max,
-        save_every=limits.save_every,
-        state=STATE,
-        database=DATABASE,
+        save_every=limits.save_interval,
+        state=STATE_FOLDER,
+        database=DATABASE_FILE,
         port=settings.port,
         address=f" {_check_single_line(settings.address, 'address')}"
         if settings.address
         else "",
         connections_max=limits.connections_max,
-        ca=CA,
-        certificate=CERTIFICATE,
-        key=KEY,
-        crl=CRL,
+        ca=CA_FILE,
+        certificate=CERT_FILE,
+        key=KEY_FILE,
+        crl=CRL_FILE,
     )
 
 
-def acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
+def render_acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
     """Render the ACL for a fleet and its dashboards (names without ``view.``).
 
     Patterns apply to every user. For the hub and dashboards they only grant topics
@@ -170,10 +178,10 @@ def acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
     lines += [f"topic write {discovery}"]
     for viewer in sorted(set(viewers)):
         lines += ["", f"user {VIEWER_PREFIX}{_check_name(viewer, 'dashboard')}"]
-        lines += [f"topic read {root}{topic}" for topic in VIEWER_READS]
+        lines += [f"topic read {root}{topic}" for topic in VIEWER_READ_TOPICS]
         lines += [f"topic read {discovery}"]
-    lines += ["", *(f"pattern read {root}{topic}" for topic in DEVICE_READS)]
-    lines += [f"pattern write {root}{topic}" for topic in DEVICE_WRITES]
+    lines += ["", *(f"pattern read {root}{topic}" for topic in DEVICE_READ_TOPICS)]
+    lines += [f"pattern write {root}{topic}" for topic in DEVICE_WRITE_TOPICS]
     return "\n".join(lines) + "\n"
 
 

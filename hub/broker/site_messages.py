@@ -19,55 +19,69 @@ from edge.documents import Plan
 from edge.names import FleetName, deployment_of
 from edge.trust import Ledger
 from hub.broker import messages
-from hub.fleet.devices import Standing
-from hub.fleet.envelopes import COMMA, Kept, Shelf, fitting, told_of
-from hub.fleet.retained import Wanted
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.document_cache import (
+    SEPARATOR_BYTES,
+    CachedDocument,
+    DocumentCache,
+    fit_in_bundle,
+    member_streams,
+)
+from hub.fleet.retained import RetainedMessage
 
 LARGE = 60
 """Site size, in devices, above which the broker retains only the plan itself."""
-SPARE_MAX = 10
+SURPLUS_MAX = 10
 """Documents that may stay retained with a plan although the device has them.
 
 Each costs a kilobyte of broker memory, and of traffic on every new connection.
 """
-Bases = Mapping[str, frozenset[str]]
+PlanDependencies = Mapping[str, frozenset[str]]
 """Digest of a plan → digests of the documents it depends on."""
 
 
-class Library(Struct, frozen=True, kw_only=True):
+class PlanDocuments(Struct, frozen=True, kw_only=True):
     """The documents to build plan messages from, and earlier plans' dependencies."""
 
     fleet: FleetName
     ledger: Ledger
-    shelf: Shelf
-    bases: Bases
+    cache: DocumentCache
+    dependencies: PlanDependencies
 
 
-def wanted(source: Library, status: Standing, plan: Plan | None) -> Wanted:
+def plan_message(
+    source: PlanDocuments, status: DeviceStatus, plan: Plan | None
+) -> RetainedMessage:
     """Return a device's retained plan message; empty if no plan lists the device."""
     topic = topics.plan(source.fleet, status.name)
-    signed_plan = source.shelf.get(f"plan/{status.site}")
+    signed_plan = source.cache.get(f"plan/{status.site}")
     is_named = plan and any(each.device == status.device for each in plan.members)
     if plan is None or signed_plan is None or not is_named:
-        return Wanted(topic=topic, rank=messages.PLAN)
-    held = messages.held_by(status.heard.report if status.heard else None)
+        return RetainedMessage(topic=topic, rank=messages.RANK_PLAN)
+    held = messages.held_documents(status.latest.report if status.latest else None)
     listed = held.get(plan.stream)
     has_digests = (
-        source.bases.get(listed.digest, frozenset()) if listed else frozenset()
+        source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
     )
     is_listed = listed is not None and listed.digest == signed_plan.digest
-    streams = () if is_listed and has_digests else told_of(source.ledger, plan)
-    candidates = status.readable(_possibly_missing(source, plan, streams, has_digests))
-    missing = tuple(messages.lacking(candidates, held))
-    fitted = fitting(iter(missing), len(signed_plan.envelope) + COMMA, 1)
+    streams = () if is_listed and has_digests else member_streams(source.ledger, plan)
+    candidates = status.filter_readable(
+        _possibly_missing(source, plan, streams, has_digests)
+    )
+    missing = tuple(messages.missing_documents(candidates, held))
+    fitted = fit_in_bundle(
+        iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1
+    )
     is_retained = len(plan.members) <= LARGE and fitted == missing
-    return Wanted(
+    return RetainedMessage(
         topic=topic,
         documents=(*missing, signed_plan) if is_retained else (signed_plan,),
-        ahead=() if is_retained else missing,
-        spare=frozenset(each.digest for each in held.values()) | has_digests,
-        spare_max=SPARE_MAX if is_retained else math.inf,
-        rank=messages.PLAN if _is_strict(source.ledger, plan) else messages.LATER,
+        unretained=() if is_retained else missing,
+        surplus=frozenset(each.digest for each in held.values()) | has_digests,
+        surplus_max=SURPLUS_MAX if is_retained else math.inf,
+        rank=messages.RANK_PLAN
+        if _is_strict(source.ledger, plan)
+        else messages.RANK_LATER,
     )
 
 
@@ -95,11 +109,11 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
 
 
 def _possibly_missing(
-    source: Library,
+    source: PlanDocuments,
     plan: Plan,
     member_streams: Iterable[str],
     has_digests: frozenset[str],
-) -> Iterator[Kept]:
+) -> Iterator[CachedDocument]:
     """Yield the documents a device may lack; the caller filters them by its report.
 
     ``member_streams`` identify the plan's devices; a change there causes a new plan.
@@ -112,10 +126,10 @@ def _possibly_missing(
             f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)
         ),
     )
-    documents = (source.shelf.get(stream) for stream in streams)
+    documents = (source.cache.get(stream) for stream in streams)
     new = (
         document
         for document in documents
         if document is not None and document.digest not in has_digests
     )
-    return messages.with_ways_back(source.shelf, new)
+    return messages.with_rollback_revisions(source.cache, new)

@@ -17,13 +17,13 @@ CALLS_MAX = 1024
 
 Full mailboxes take 512 MiB in total; ones that are being read take a few MiB.
 """
-BOX_MAX = 512 * 1024
+MAILBOX_MAX = 512 * 1024
 """Bytes per mailbox: more than a device may have in flight."""
-FORGOTTEN_AFTER = 90.0
+IDLE_TIMEOUT = 90.0
 """Seconds without a fetch until a call is abandoned; a poll waits at most 60."""
-YOUNG = 3.0
+RECONNECT_GRACE = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
-TO_DEVICES_MAX = 64
+OUTGOING_QUEUE_MAX = 64
 GONE, BUSY = 404, 503
 
 
@@ -33,16 +33,16 @@ class Mailbox:
 
     node: str
     opened_at: float
-    asked_at: float
+    fetched_at: float
     waiting: deque[bytes] = field(default_factory=deque)
     last: int = 0
     """The sequence number of the newest frame."""
     size: int = 0
-    news: asyncio.Event = field(default_factory=asyncio.Event)
+    has_frames: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 @dataclass(frozen=True, slots=True)
-class Outgoing:
+class OutgoingFrame:
     """A frame for a device."""
 
     node: str
@@ -54,7 +54,9 @@ class Mailboxes:
 
     def __init__(self) -> None:
         self.boxes: dict[bytes, Mailbox] = {}
-        self.to_devices: asyncio.Queue[Outgoing] = asyncio.Queue(TO_DEVICES_MAX)
+        self.to_devices: asyncio.Queue[OutgoingFrame] = asyncio.Queue(
+            OUTGOING_QUEUE_MAX
+        )
 
     def open(self, call: bytes, node: str, now: float) -> None:
         """Create a call's mailbox; raise `RequestError` if there are too many calls."""
@@ -66,22 +68,22 @@ class Mailboxes:
         if len(self.boxes) >= CALLS_MAX:
             problem = f"{CALLS_MAX} remote calls are already open; try again later"
             raise RequestError(BUSY, "busy", problem)
-        self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, asked_at=now))
+        self.boxes.setdefault(call, Mailbox(node=node, opened_at=now, fetched_at=now))
 
     def close(self, call: bytes) -> None:
         """Remove a call's mailbox and wake any request that waits on it."""
         mailbox = self.boxes.pop(call, None)
         if mailbox is not None:
-            mailbox.news.set()
+            mailbox.has_frames.set()
 
-    def leave(self, node: str, now: float) -> None:
+    def close_device_calls(self, node: str, now: float) -> None:
         """Close the calls of a device that disconnected or reconnected.
 
         Frames may have been lost. Calls that have just started stay open, because they
         may use the new connection.
         """
         for call, mailbox in list(self.boxes.items()):
-            if mailbox.node == node and now - mailbox.opened_at > YOUNG:
+            if mailbox.node == node and now - mailbox.opened_at > RECONNECT_GRACE:
                 self.close(call)
 
     def find(self, call: bytes, node: str) -> Mailbox:
@@ -98,24 +100,24 @@ class Mailboxes:
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
             return False
-        if mailbox.size + len(payload) > BOX_MAX:
+        if mailbox.size + len(payload) > MAILBOX_MAX:
             self.close(call)
             return False
         mailbox.waiting.append(payload)
         mailbox.last += 1
         mailbox.size += len(payload)
-        mailbox.news.set()
+        mailbox.has_frames.set()
         return True
 
     def fetch(self, mailbox: Mailbox, after: int, now: float) -> tuple[bytes, ...]:
         """Return the frames after ``after``, and discard the acknowledged ones."""
-        mailbox.asked_at = now
+        mailbox.fetched_at = now
         while mailbox.waiting and mailbox.last - len(mailbox.waiting) < after:
             mailbox.size -= len(mailbox.waiting.popleft())
         if not mailbox.waiting:
-            mailbox.news.clear()
+            mailbox.has_frames.clear()
         return tuple(mailbox.waiting)
 
 
 def _is_abandoned(mailbox: Mailbox, now: float) -> bool:
-    return not 0.0 <= now - mailbox.asked_at < FORGOTTEN_AFTER
+    return not 0.0 <= now - mailbox.fetched_at < IDLE_TIMEOUT

@@ -21,12 +21,12 @@ from hub.settings import Settings
 CERTIFICATE, KEY = "dashboard.pem", "dashboard.key"
 """Files in the hub's folder."""
 FILE_MAX = 64 * 1024  # bytes; a chain of four has about 8,000
-LOOK_EVERY = 30.0
+RELOAD_INTERVAL = 30.0
 """Seconds between checks for a renewed certificate."""
 PORT = 443
 
 
-def take(folder: Path, certificate: Path, key: Path, now: float) -> float:
+def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
     """Copy a certificate and its key into the hub's folder; return its expiry.
 
     Raises `ConfigError` and changes nothing if browsers could not use them.
@@ -55,9 +55,9 @@ async def serve(
         if problem != logged:
             log(f"{problem}; the shared dashboard is off until then")
         logged = problem
-        await asyncio.sleep(LOOK_EVERY)
+        await asyncio.sleep(RELOAD_INTERVAL)
     port = urlsplit(settings.dashboard).port or PORT
-    listening = server.bind(settings.api.host, port)
+    listening = server.bind(settings.api_address.host, port)
     async with server.serving(application, listening, context, counters):
         log(f"serving the dashboard at {settings.dashboard}")
         await _reload_on_change(context, settings.state, log)
@@ -69,7 +69,7 @@ async def _reload_on_change(
     """Reload the certificate when its files change; keep the old one on error."""
     loaded = _mtimes(folder)
     while True:
-        await asyncio.sleep(LOOK_EVERY)
+        await asyncio.sleep(RELOAD_INTERVAL)
         current = _mtimes(folder)
         if current != loaded:
             loaded = current

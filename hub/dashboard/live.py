@@ -11,21 +11,21 @@ import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
-from hub.api.polling import LOOK_EVERY, REST, Poll
+from hub.api.polling import PAUSE_FACTOR, REFRESH_INTERVAL, LongPoller
 
-EVERY = 1.0
+RENDER_INTERVAL_MIN = 1.0
 """Seconds between two renders of a page; people cannot read faster."""
-FOLLOWERS_MAX = 500
+SUBSCRIBERS_MAX = 500
 """Concurrent browsers. Each holds one connection, or two with a proxy in front."""
-QUIET = b": nothing new\n\n"
+KEEPALIVE_EVENT = b": nothing new\n\n"
 """Sent periodically, so that each end notices when the other is gone."""
 
-GONE = b"event: gone\ndata: the page\n\n"
+GONE_EVENT = b"event: gone\ndata: the page\n\n"
 """The final event when a page no longer exists, such as a deleted deployment's."""
 
-Parts = Mapping[str, str]
+PageParts = Mapping[str, str]
 """Element ID → its HTML; empty if the page no longer exists."""
-Look = Callable[[str, str], Awaitable[Parts]]
+RenderParts = Callable[[str, str], Awaitable[PageParts]]
 """Renders the live parts of the page for a path and query."""
 
 
@@ -33,49 +33,49 @@ Look = Callable[[str, str], Awaitable[Parts]]
 class LivePage:
     """The render state of one page and query, shared by all its viewers."""
 
-    round: int = 0
+    generation: int = 0
     """How many times the page has been rendered."""
     parts: dict[str, tuple[int, str]] = field(default_factory=dict)
     """Element ID → the generation in which it last changed, and its HTML."""
-    followers: int = 0
-    made_at: float = -math.inf
+    subscribers: int = 0
+    rendered_at: float = -math.inf
     changed: asyncio.Event | None = None
     """Set when the fleet has changed since the last render."""
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    def is_old(self, now: float) -> bool:
+    def is_stale(self, now: float) -> bool:
         """Return whether to render again; timeouts change states without an event."""
         has_changed = self.changed is None or self.changed.is_set()
-        return has_changed or now >= self.made_at + LOOK_EVERY
+        return has_changed or now >= self.rendered_at + REFRESH_INTERVAL
 
-    def take(self, parts: Parts) -> None:
+    def update(self, parts: PageParts) -> None:
         """Store a new render of the page."""
-        self.round += 1
+        self.generation += 1
         self.parts = {
             name: (self._changed_in(name, element), element)
             for name, element in parts.items()
         }
 
-    def since(self, generation: int) -> bytes:
+    def events_since(self, generation: int) -> bytes:
         """Return the parts that changed after a generation, as SSE events."""
         new = (element for at, element in self.parts.values() if at > generation)
-        return b"".join(event(element) for element in new) or QUIET
+        return b"".join(format_sse(element) for element in new) or KEEPALIVE_EVENT
 
     def _changed_in(self, name: str, element: str) -> int:
         at, before = self.parts.get(name, (0, ""))
-        return at if before == element else self.round
+        return at if before == element else self.generation
 
 
-def event(element: str) -> bytes:
+def format_sse(element: str) -> bytes:
     """Format an element as a server-sent event, with one data field per line."""
     lines = "".join(f"data: {line}\n" for line in element.splitlines())
     return f"event: part\n{lines}\n".encode()
 
 
-class Live:
+class LiveUpdates:
     """Streams updates for all pages that are open in a browser."""
 
-    def __init__(self, poll: Poll, render: Look) -> None:
+    def __init__(self, poll: LongPoller, render: RenderParts) -> None:
         """``poll`` signals fleet changes and the hub's shutdown."""
         self._poll = poll
         self._render = render
@@ -86,9 +86,9 @@ class Live:
     @property
     def is_full(self) -> bool:
         """Return whether the subscriber limit is reached."""
-        return sum(each.followers for each in self._views.values()) >= FOLLOWERS_MAX
+        return sum(each.subscribers for each in self._views.values()) >= SUBSCRIBERS_MAX
 
-    async def follow(
+    async def subscribe(
         self, path: str, query: str, is_authorised: Callable[[], bool] = lambda: True
     ) -> AsyncGenerator[bytes, None]:
         """Yield a page's changes until the browser disconnects or the hub stops.
@@ -97,32 +97,32 @@ class Live:
         """
         key, sent = (path, query), 0
         view = self._views.setdefault(key, LivePage())
-        view.followers += 1
+        view.subscribers += 1
         try:
             while is_authorised():
                 await self._refresh(view, path, query)
                 if not view.parts:
-                    yield GONE
+                    yield GONE_EVENT
                     return
-                yield view.since(sent)
-                sent = view.round
+                yield view.events_since(sent)
+                sent = view.generation
                 assert view.changed is not None  # noqa: S101 - it was refreshed
-                await self._poll.rest(view.changed, math.inf)
+                await self._poll.sleep_until_change(view.changed, math.inf)
                 if self._poll.is_closing:
                     return
         finally:
-            view.followers -= 1
-            if not view.followers:
+            view.subscribers -= 1
+            if not view.subscribers:
                 self._views.pop(key, None)
 
     async def _refresh(self, view: LivePage, path: str, query: str) -> None:
         """Render a stale page again; the first subscriber does it for all."""
         clock = asyncio.get_running_loop().time
-        async with view.turn:
-            if not view.is_old(clock()):
+        async with view.lock:
+            if not view.is_stale(clock()):
                 return
-            begins_at = max(view.made_at + EVERY, self._free_at)
+            begins_at = max(view.rendered_at + RENDER_INTERVAL_MIN, self._free_at)
             await asyncio.sleep(max(begins_at - clock(), 0.0))
-            view.changed, view.made_at = self._poll.changes.latest(), clock()
-            view.take(await self._render(path, query))
-            self._free_at = clock() + (clock() - view.made_at) * REST
+            view.changed, view.rendered_at = self._poll.changes.next_change(), clock()
+            view.update(await self._render(path, query))
+            self._free_at = clock() + (clock() - view.rendered_at) * PAUSE_FACTOR

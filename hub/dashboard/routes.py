@@ -20,12 +20,12 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages as web
-from hub.api.polling import LOOK_EVERY, REST, REST_MAX, Poll
+from hub.api.polling import PAUSE_FACTOR, REFRESH_INTERVAL, SLEEP_MAX, LongPoller
 from hub.api.requests import BAD_REQUEST, NOT_FOUND, NOT_MODIFIED, OK, UNAVAILABLE
 from hub.api.routes import Endpoint
-from hub.dashboard.live import Live, Parts
-from hub.dashboard.pages import Shown
-from hub.intake.wakeups import Changes
+from hub.dashboard.live import LiveUpdates, PageParts
+from hub.dashboard.pages import RenderedPage
+from hub.intake.work_queue import ChangeNotifier
 
 HTML, EVENTS = "text/html", "text/event-stream"
 STATIC = Path(__file__).parent / "static"
@@ -41,44 +41,44 @@ Guard = Callable[[Endpoint], Endpoint]
 """Wraps an endpoint in an access check that sets ``request.state.is_welcome``."""
 
 
-Show = Callable[[str, str, Any, float], Shown | None]
+RenderPage = Callable[[str, str, Any, float], RenderedPage | None]
 """Renders the page for a path and query, from a snapshot, at a given time."""
-Known = TypeVar("Known")
+Snapshot = TypeVar("Snapshot")
 
 
-class Latest(Generic[Known]):
+class SnapshotCache(Generic[Snapshot]):
     """Caches the fleet snapshot; rebuilds take at most a tenth of the time."""
 
     def __init__(
-        self, changes: Changes, take_snapshot: Callable[[], Awaitable[Known]]
+        self, changes: ChangeNotifier, take_snapshot: Callable[[], Awaitable[Snapshot]]
     ) -> None:
         self._changes = changes
         self._take_snapshot = take_snapshot
         self._lock = asyncio.Lock()
         self._changed: asyncio.Event | None = None
-        self._snapshot: Known | None = None
+        self._snapshot: Snapshot | None = None
         self._made_at = self._next_at = -math.inf
 
-    async def now(self) -> Known:
+    async def get(self) -> Snapshot:
         """Return a current or very recent snapshot."""
         clock = asyncio.get_running_loop().time
         async with self._lock:
             if self._snapshot is None or self._is_due(clock()):
-                self._changed, self._made_at = self._changes.latest(), clock()
+                self._changed, self._made_at = self._changes.next_change(), clock()
                 self._snapshot = await self._take_snapshot()
-                pause = (clock() - self._made_at) * REST
-                self._next_at = clock() + min(pause, REST_MAX)
+                pause = (clock() - self._made_at) * PAUSE_FACTOR
+                self._next_at = clock() + min(pause, SLEEP_MAX)
             return self._snapshot
 
     def _is_due(self, now: float) -> bool:
         has_changed = self._changed is None or self._changed.is_set()
         return now >= self._next_at and (
-            has_changed or now >= self._made_at + LOOK_EVERY
+            has_changed or now >= self._made_at + REFRESH_INTERVAL
         )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class File:
+class StaticFile:
     """A stylesheet, script or image, with its ETag."""
 
     body: bytes
@@ -91,17 +91,17 @@ class Dashboard:
 
     def __init__(
         self,
-        render: Show,
+        render: RenderPage,
         take_snapshot: Callable[[], Awaitable[object]],
-        poll: Poll,
+        poll: LongPoller,
         clock: Callable[[], float],
     ) -> None:
         self._render = render
-        self._snapshots = Latest(poll.changes, take_snapshot)
+        self._snapshots = SnapshotCache(poll.changes, take_snapshot)
         self._clock = clock
-        self._live = Live(poll, self._parts)
+        self._live = LiveUpdates(poll, self._parts)
         self._files = _files(STATIC)
-        self._pages: dict[tuple[str, str], Shown | None] = {}
+        self._pages: dict[tuple[str, str], RenderedPage | None] = {}
         self._pages_snapshot: object = None
         """The snapshot from which the cached pages were rendered."""
 
@@ -110,10 +110,10 @@ class Dashboard:
         page, live = guard(self.page), guard(self.live)
         return [
             Route("/", page),
-            *(Route(f"/{section}", page) for section in web.ROOMS),
-            *(Route(f"/{section}/{{name}}", page) for section in web.ROOMS),
-            Route(f"{web.LIVE}/{{path:path}}", live),
-            Route(f"{web.STATIC}/{{name}}", self.file),
+            *(Route(f"/{section}", page) for section in web.SECTIONS),
+            *(Route(f"/{section}/{{name}}", page) for section in web.SECTIONS),
+            Route(f"{web.LIVE_PREFIX}/{{path:path}}", live),
+            Route(f"{web.STATIC_PREFIX}/{{name}}", self.file),
         ]
 
     async def page(self, request: Request) -> Response:
@@ -127,14 +127,14 @@ class Dashboard:
     async def live(self, request: Request) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
         path, query = _path_and_query(request)
-        path = path.removeprefix(web.LIVE)
+        path = path.removeprefix(web.LIVE_PREFIX)
         if self._live.is_full:
             problem = "too many dashboard tabs are open; close some"
             raise RequestError(UNAVAILABLE, "busy", problem)
         page = await self._cached_page(path, query)
         if page is None or page.status != OK:
             raise _not_found(path)
-        events = self._live.follow(path, query, request.state.is_welcome)
+        events = self._live.subscribe(path, query, request.state.is_welcome)
         headers = {**_HEADERS, **UNBUFFERED}
         return StreamingResponse(events, media_type=EVENTS, headers=headers)
 
@@ -143,25 +143,29 @@ class Dashboard:
         static = self._files.get(request.path_params["name"])
         if static is None:
             raise _not_found(request.scope["path"])
-        headers = {**web.HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
+        headers = {
+            **web.SECURITY_HEADERS,
+            "Cache-Control": "no-cache",
+            "ETag": static.tag,
+        }
         if request.headers.get("if-none-match") == static.tag:
             return Response(status_code=NOT_MODIFIED, headers=headers)
         return Response(static.body, media_type=static.media_type, headers=headers)
 
-    async def _cached_page(self, path: str, query: str) -> Shown | None:
-        snapshot, key = await self._snapshots.now(), (path, query)
+    async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
+        snapshot, key = await self._snapshots.get(), (path, query)
         if snapshot is not self._pages_snapshot or len(self._pages) >= PAGES_MAX:
             self._pages, self._pages_snapshot = {}, snapshot
         if key not in self._pages:
             self._pages[key] = self._render(path, query, snapshot, self._clock())
         return self._pages[key]
 
-    async def _parts(self, path: str, query: str) -> Parts:
+    async def _parts(self, path: str, query: str) -> PageParts:
         page = await self._cached_page(path, query)
         return page.parts if page and page.status == OK else {}
 
 
-_HEADERS = {**web.HEADERS, **web.FRESH}
+_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
 
 
 def _path_and_query(request: Request) -> tuple[str, str]:
@@ -169,10 +173,10 @@ def _path_and_query(request: Request) -> tuple[str, str]:
     # Not `request.url`, which a crafted Host header could alter.
     path = request.scope["path"]
     query = request.scope["query_string"].decode("latin-1")
-    if web.is_foreign(request.headers):
+    if web.is_cross_site(request.headers):
         problem = "cross-site request refused; open the address directly"
         raise RequestError(FORBIDDEN, "other-site", problem)
-    if not web.is_address(path):
+    if not web.is_dashboard_path(path):
         raise _not_found(path)
     if len(query) > QUERY_MAX:
         problem = f"the filters have more than {QUERY_MAX} characters"
@@ -184,13 +188,13 @@ def _not_found(path: str) -> RequestError:
     return RequestError(NOT_FOUND, "not-found", f"there is no page {path[:128]!r}")
 
 
-def _files(folder: Path) -> Mapping[str, File]:
+def _files(folder: Path) -> Mapping[str, StaticFile]:
     """Read a folder's files once, so that no request touches the disk."""
     return {path.name: _file(path) for path in folder.iterdir() if path.is_file()}
 
 
-def _file(path: Path) -> File:
+def _file(path: Path) -> StaticFile:
     body = path.read_bytes()
     kind, _ = mimetypes.guess_type(path.name)
     digest = hashlib.sha256(body).hexdigest()
-    return File(body=body, media_type=kind or "text/plain", tag=f'"{digest}"')
+    return StaticFile(body=body, media_type=kind or "text/plain", tag=f'"{digest}"')

@@ -24,14 +24,14 @@ from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
 from edge.trust import Ledger
 
-SILENT_FOR_MAX = 25 * 3600.0
+OFFLINE_TIMEOUT = 25 * 3600.0
 """Seconds: a metered uplink reports once a day, and may be an hour late."""
-RETURN_WITHIN = 60.0
+RECONNECT_TIMEOUT = 60.0
 """Seconds for a device to reconnect to a restarted broker.
 
 Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while.
 """
-SHARED_MAX = 16_384
+NEIGHBOUR_CACHE_SIZE = 16_384
 """Neighbour entries that are interned to save memory; about one per device."""
 
 NodeState = Literal[
@@ -50,16 +50,16 @@ class HasSchema(Protocol):
 Readable = TypeVar("Readable", bound=HasSchema)
 
 
-class Heard(Struct, frozen=True, kw_only=True, gc=False):
+class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     """A device's latest report, with the last hardware facts it sent."""
 
     report: Report
-    at: float
+    received_at: float
     """When the hub received it, by the hub's clock."""
     facts: Facts | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
     """The facts as ``fact.`` labels."""
-    doubts: tuple[Neighbour, ...] = ()
+    suspects: tuple[Neighbour, ...] = ()
     """The neighbours that the report does not list as alive."""
 
 
@@ -70,7 +70,7 @@ class Presence(Struct, frozen=True, kw_only=True, gc=False):
     at: float
 
 
-class Standing(Struct, frozen=True, kw_only=True, gc=False):
+class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     """The current status of one device in the fleet."""
 
     name: NodeName
@@ -84,7 +84,7 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
     """Whether an operator allowed it to run workloads."""
     is_revoked: bool
     is_reporting: bool
-    heard: Heard | None
+    latest: ReceivedReport | None
     last_seen: float
     """Seconds since the epoch by the hub's clock, 0.0 for never."""
 
@@ -104,27 +104,29 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def trouble(self) -> str:
         """Return why the device cannot run containers, or "" if it can."""
-        facts = self.heard.facts if self.heard else None
+        facts = self.latest.facts if self.latest else None
         return facts.trouble if facts else ""
 
     @property
     def schema(self) -> int:
         """Return the schema number the device supports, or 0 until it reports."""
-        return schemas.read(self.heard.report.schemas) if self.heard else 0
+        return schemas.reported_schema(self.latest.report.schemas) if self.latest else 0
 
     @property
     def volumes(self) -> tuple[VolumeStatus, ...] | None:
         """Return the volumes in its last report, None if it does not report them."""
-        return self.heard.report.volumes if self.heard else None
+        return self.latest.report.volumes if self.latest else None
 
     @property
     def release(self) -> str:
         """Return the device's edge-node version, or "" until it reports one."""
-        return schemas.release(self.heard.report.schemas) if self.heard else ""
+        return (
+            schemas.reported_release(self.latest.report.schemas) if self.latest else ""
+        )
 
-    def readable(self, documents: Iterable[Readable]) -> Iterator[Readable]:
+    def filter_readable(self, documents: Iterable[Readable]) -> Iterator[Readable]:
         """Yield the documents whose schema the device fully supports."""
-        return readable(documents, self.schema or schemas.FIRST)
+        return filter_readable(documents, self.schema or schemas.FIRST_SCHEMA)
 
     @property
     def all_labels(self) -> dict[str, str]:
@@ -132,62 +134,67 @@ class Standing(Struct, frozen=True, kw_only=True, gc=False):
         return {**self.labels, **self.facts_labels}
 
 
-class Signals(Struct, frozen=True, kw_only=True):
+class DeviceSignals(Struct, frozen=True, kw_only=True):
     """The liveness data that the hub has received: reports and broker presence."""
 
-    heard: Mapping[str, Heard] = field(default_factory=dict)
+    reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """By device id."""
     presence: Mapping[str, Presence] = field(default_factory=dict)
     """By device id."""
     broker_since: float = 0.0
     """When the broker last started with no clients connected; 0.0 if unknown."""
-    listens_since: float = 0.0
+    subscribed_since: float = 0.0
     """When the hub subscribed; infinite while it has not, 0.0 if it always was."""
 
 
-def readable(documents: Iterable[Readable], schema: int) -> Iterator[Readable]:
+def filter_readable(documents: Iterable[Readable], schema: int) -> Iterator[Readable]:
     """Yield the documents that a device with this schema number can read."""
     return (each for each in documents if each.schema <= schema)
 
 
-def common_schema(ledger: Ledger, reports: Mapping[str, Heard]) -> int:
+def common_schema(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
     """Return the highest schema number that this hub and all devices support.
 
     Devices report in this schema, because in rollouts they read each other's reports.
     """
     supported = (
-        schemas.read(each.report.schemas)
+        schemas.reported_schema(each.report.schemas)
         for device, each in reports.items()
         if not ledger.is_revoked(device)
     )
-    return min((schemas.newest(), *supported))
+    return min((schemas.newest_schema(), *supported))
 
 
-def take_in(
-    report: Report, at: float, facts: Facts | None, previous: Heard | None = None
-) -> Heard:
+def record_report(
+    report: Report,
+    at: float,
+    facts: Facts | None,
+    previous: ReceivedReport | None = None,
+) -> ReceivedReport:
     """Return the record for a report; ``facts`` are the device's latest facts."""
     if previous is not None and previous.facts == facts:
         labels = previous.labels
     else:
         labels = facts_labels(facts) if facts else {}
     neighbours = tuple(map(_intern, report.neighbours))
-    return Heard(
+    return ReceivedReport(
         report=msgspec.structs.replace(report, neighbours=neighbours),
-        at=at,
+        received_at=at,
         facts=facts,
         labels=labels,
-        doubts=tuple(each for each in neighbours if each.state != "alive"),
+        suspects=tuple(each for each in neighbours if each.state != "alive"),
     )
 
 
-@lru_cache(maxsize=SHARED_MAX)
+@lru_cache(maxsize=NEIGHBOUR_CACHE_SIZE)
 def _intern(neighbour: Neighbour) -> Neighbour:
     """Return one shared object for equal entries; a site's reports repeat them."""
     return neighbour
 
 
-def fold(ledger: Ledger, signals: Signals, now: float) -> dict[NodeName, Standing]:
+def device_statuses(
+    ledger: Ledger, signals: DeviceSignals, now: float
+) -> dict[NodeName, DeviceStatus]:
     """Return the status of every enrolled device, keyed and sorted by name.
 
     A revoked device is omitted once another device has its name.
@@ -200,31 +207,31 @@ def fold(ledger: Ledger, signals: Signals, now: float) -> dict[NodeName, Standin
     return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
 
 
-def known_at(ledger: Ledger, signals: Signals) -> float:
+def presence_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
     """Return when the hub will know which devices are online; 0.0 if it does.
 
     A restarted hub assumes that every device with a recent report is online, until its
     last will arrives or it fails to reconnect.
     """
-    since = signals.listens_since
+    since = signals.subscribed_since
     silent = (
         device
-        for device in signals.heard
+        for device in signals.reports
         if not ledger.is_revoked(device)
         and not _has_presence_since(signals, device, since)
     )
-    return since + RETURN_WITHIN if since and any(silent) else 0.0
+    return since + RECONNECT_TIMEOUT if since and any(silent) else 0.0
 
 
-def standing_of(
-    ledger: Ledger, signals: Signals, name: str, now: float
-) -> Standing | None:
+def device_status(
+    ledger: Ledger, signals: DeviceSignals, name: str, now: float
+) -> DeviceStatus | None:
     """Return the status of the device with this name, if any."""
     enrolled = ledger.member_named(name)
     return _build_status(ledger, enrolled.member, signals, now) if enrolled else None
 
 
-def sealed(ledger: Ledger) -> dict[str, frozenset[str]]:
+def sealed_secrets(ledger: Ledger) -> dict[str, frozenset[str]]:
     """Return the names of the secrets that are sealed to each device id."""
     by_device: dict[str, set[str]] = {}
     for name, recipients in ledger.secrets.items():
@@ -233,8 +240,8 @@ def sealed(ledger: Ledger) -> dict[str, frozenset[str]]:
     return {device: frozenset(secrets) for device, secrets in by_device.items()}
 
 
-def view(
-    status: Standing, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
+def node_view(
+    status: DeviceStatus, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
 ) -> NodeView:
     """Convert a device's status into the scheduler's input."""
     base = NodeView(
@@ -249,7 +256,7 @@ def view(
         volumes=status.volumes,
         former_slots=tuple(former_slots),
     )
-    facts = status.heard.facts if status.heard else None
+    facts = status.latest.facts if status.latest else None
     if facts is None:
         return base
     return msgspec.structs.replace(
@@ -266,15 +273,15 @@ def view(
 
 
 def _build_status(
-    ledger: Ledger, member: Member, signals: Signals, now: float
-) -> Standing:
+    ledger: Ledger, member: Member, signals: DeviceSignals, now: float
+) -> DeviceStatus:
     node = ledger.nodes.get(member.device)
     operator_info = ledger.word_on(member.device)
-    latest = signals.heard.get(member.device)
+    latest = signals.reports.get(member.device)
     presence = signals.presence.get(member.device)
     is_online = latest is not None and (presence is None or presence.is_online)
     last_seen = _last_seen(latest, presence)
-    return Standing(
+    return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
         site=SiteName(operator_info.site if operator_info else ""),
@@ -285,22 +292,22 @@ def _build_status(
         is_revoked=ledger.is_revoked(member.device),
         is_reporting=is_online
         and _is_recently_seen(last_seen, signals.broker_since, now),
-        heard=latest,
+        latest=latest,
         last_seen=last_seen,
     )
 
 
-def _has_presence_since(signals: Signals, device: str, since: float) -> bool:
+def _has_presence_since(signals: DeviceSignals, device: str, since: float) -> bool:
     presence = signals.presence.get(device)
     return presence is not None and presence.at >= since
 
 
 def _is_recently_seen(last_seen: float, broker_since: float, now: float) -> bool:
     """Return whether a device was seen recently, and since the broker restarted."""
-    is_missing = last_seen < broker_since and now - broker_since > RETURN_WITHIN
-    return not is_missing and now - last_seen <= SILENT_FOR_MAX
+    is_missing = last_seen < broker_since and now - broker_since > RECONNECT_TIMEOUT
+    return not is_missing and now - last_seen <= OFFLINE_TIMEOUT
 
 
-def _last_seen(latest: Heard | None, presence: Presence | None) -> float:
+def _last_seen(latest: ReceivedReport | None, presence: Presence | None) -> float:
     live = presence.at if presence is not None and presence.is_online else 0.0
-    return max(latest.at if latest else 0.0, live)
+    return max(latest.received_at if latest else 0.0, live)

@@ -26,14 +26,14 @@ from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName
 from edge.trust import Ledger
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from netmesh import gossip
 
-FRESH_FOR = 45.0
+HEARTBEAT_MAX_AGE = 45.0
 """In seconds; neighbours forward a heartbeat every 15 s."""
 
 
-class Beat(Struct, frozen=True, kw_only=True):
+class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
     """A device's latest heartbeat, forwarded by a neighbour; ``text`` encodes it."""
 
     sequence: int
@@ -42,11 +42,11 @@ class Beat(Struct, frozen=True, kw_only=True):
     """When its sequence number last rose, by the hub's clock; 0.0 for never."""
 
 
-def hear(
-    beats: Mapping[str, Beat], ledger: Ledger, report: Report, at: float
-) -> dict[str, Beat]:
+def new_heartbeats(
+    beats: Mapping[str, ForwardedHeartbeat], ledger: Ledger, report: Report, at: float
+) -> dict[str, ForwardedHeartbeat]:
     """Return a report's new heartbeats; ``at`` is 0.0 if the report may be old."""
-    newer: dict[str, Beat] = {}
+    newer: dict[str, ForwardedHeartbeat] = {}
     for neighbour in report.neighbours:
         before = beats.get(neighbour.device)
         if not neighbour.beat or (before is not None and neighbour.beat == before.text):
@@ -55,15 +55,15 @@ def hear(
         if sequence is None or (before is not None and sequence <= before.sequence):
             continue
         rose_at = at if before is not None else 0.0
-        newer[neighbour.device] = Beat(
+        newer[neighbour.device] = ForwardedHeartbeat(
             sequence=sequence, text=neighbour.beat, at=rose_at
         )
     return newer
 
 
-def is_fresh(beat: Beat | None, now: float) -> bool:
+def is_fresh(beat: ForwardedHeartbeat | None, now: float) -> bool:
     """Return whether a heartbeat proves that its device was alive recently."""
-    return beat is not None and beat.at > 0.0 and now - beat.at <= FRESH_FOR
+    return beat is not None and beat.at > 0.0 and now - beat.at <= HEARTBEAT_MAX_AGE
 
 
 def _verified_sequence(ledger: Ledger, device: str, text: str) -> int | None:
@@ -74,31 +74,31 @@ def _verified_sequence(ledger: Ledger, device: str, text: str) -> int | None:
         beat = sealing.from_text(text)
     except ValueError:
         return None
-    return gossip.verify_beat(beat, device, enrolled.member.keys.sign)
+    return gossip.verify_heartbeat(beat, device, enrolled.member.keys.sign)
 
 
-Word = Literal[
+ConnectivityState = Literal[
     "heard", "leaving", "partitioned", "relayed", "dead", "cut from hub", "offline"
 ]
-LOST = frozenset({"dead", "suspect"})
-NAMED_MAX = 3
+UNREACHABLE_STATES = frozenset({"dead", "suspect"})
+MAX_LISTED_NAMES = 3
 
 
-class Contact(Struct, frozen=True, kw_only=True, gc=False):
+class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
     """A device's connectivity state, and the evidence for it."""
 
-    word: Word
+    state: ConnectivityState
     reason: str = ""
 
 
-HEARD = Contact(word="heard")
+CONNECTED = Connectivity(state="heard")
 
 
-class Said(Struct, frozen=True, kw_only=True):
+class NeighbourObservation(Struct, frozen=True, kw_only=True):
     """One device's report about a neighbour."""
 
-    by: NodeName
-    of: Neighbour
+    observer: NodeName
+    neighbour: Neighbour
     device: str
     """The observer's device id."""
     at: float
@@ -108,33 +108,35 @@ class Said(Struct, frozen=True, kw_only=True):
 class _Site(Struct, kw_only=True):
     """A site's devices by id, with the observations that matter."""
 
-    devices: dict[str, Standing] = field(default_factory=dict)
-    said: dict[str, list[Said]] = field(default_factory=dict)
-    heard: dict[str, Standing] = field(default_factory=dict)
+    devices: dict[str, DeviceStatus] = field(default_factory=dict)
+    observations: dict[str, list[NeighbourObservation]] = field(default_factory=dict)
+    connected: dict[str, DeviceStatus] = field(default_factory=dict)
     """The devices that are connected to the hub."""
 
 
-def links(
-    statuses: Mapping[NodeName, Standing], beats: Mapping[str, Beat], now: float
-) -> dict[NodeName, Contact]:
+def connectivity(
+    statuses: Mapping[NodeName, DeviceStatus],
+    beats: Mapping[str, ForwardedHeartbeat],
+    now: float,
+) -> dict[NodeName, Connectivity]:
     """Return the connectivity of every device, by name."""
     sites: dict[str, _Site] = defaultdict(_Site)
     for status in statuses.values():
         if not status.is_revoked:
             sites[status.site].devices[status.device] = status
-    by_name: dict[NodeName, Contact] = {}
+    by_name: dict[NodeName, Connectivity] = {}
     for site in sites.values():
         _collect_observations(site)
         _exclude_dead(site)
         partitioned = _partitioned(site)
         for device, status in site.devices.items():
-            reports = site.said.get(device, [])
-            if device in site.heard:
+            reports = site.observations.get(device, [])
+            if device in site.connected:
                 by_name[status.name] = _connected_state(
                     reports, partitioned.get(device, ())
                 )
             elif status.is_reporting:
-                dead = [each for each in reports if each.of.state == "dead"]
+                dead = [each for each in reports if each.neighbour.state == "dead"]
                 by_name[status.name] = _disconnected_state(dead, is_proven=False)
             else:
                 fresh = is_fresh(beats.get(device), now)
@@ -146,17 +148,20 @@ def _collect_observations(site: _Site) -> None:
     """Collect observations, except "alive" for a device that is connected anyway."""
     all_online = all(neighbour.is_reporting for neighbour in site.devices.values())
     for status in site.devices.values():
-        if not status.is_reporting or status.heard is None:
+        if not status.is_reporting or status.latest is None:
             continue
-        latest = status.heard
-        for neighbour in latest.doubts if all_online else latest.report.neighbours:
+        latest = status.latest
+        for neighbour in latest.suspects if all_online else latest.report.neighbours:
             subject = site.devices.get(neighbour.device)
             if subject is None or (neighbour.state == "alive" and subject.is_reporting):
                 continue
-            observation = Said(
-                by=status.name, of=neighbour, device=status.device, at=latest.at
+            observation = NeighbourObservation(
+                observer=status.name,
+                neighbour=neighbour,
+                device=status.device,
+                at=latest.received_at,
             )
-            site.said.setdefault(neighbour.device, []).append(observation)
+            site.observations.setdefault(neighbour.device, []).append(observation)
 
 
 def _exclude_dead(site: _Site) -> None:
@@ -165,70 +170,80 @@ def _exclude_dead(site: _Site) -> None:
     A partitioned device that is still alive reports at once that it lost the others.
     """
     connected = {d: each for d, each in site.devices.items() if each.is_reporting}
-    if not site.said:
-        site.heard = connected
+    if not site.observations:
+        site.connected = connected
         return
-    site.heard = {
+    site.connected = {
         device: status
         for device, status in connected.items()
-        if not _is_reported_dead(status, site.said.get(device, ()), len(connected) - 1)
+        if not _is_reported_dead(
+            status, site.observations.get(device, ()), len(connected) - 1
+        )
     }
-    for device, reports in site.said.items():
-        site.said[device] = [each for each in reports if each.device in site.heard]
+    for device, reports in site.observations.items():
+        site.observations[device] = [
+            each for each in reports if each.device in site.connected
+        ]
 
 
-def _is_reported_dead(status: Standing, reports: Iterable[Said], others: int) -> bool:
+def _is_reported_dead(
+    status: DeviceStatus, reports: Iterable[NeighbourObservation], others: int
+) -> bool:
     """Return whether most ``others`` report it dead, with no message from it since."""
-    dead = [each for each in reports if each.of.state == "dead"]
-    suspects = status.heard.doubts if status.heard else ()
+    dead = [each for each in reports if each.neighbour.state == "dead"]
+    suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}
     return 2 * len(dead) > others and all(
         each.at > status.last_seen and each.device not in lost for each in dead
     )
 
 
-def _disconnected_state(reports: list[Said], *, is_proven: bool) -> Contact:
+def _disconnected_state(
+    reports: list[NeighbourObservation], *, is_proven: bool
+) -> Connectivity:
     """Classify a device that is not connected to the hub."""
     alive = _observers(reports, {"alive", "suspect"})
     if is_proven:
         senders = f"{_join_names(alive)} forwarded" if alive else "neighbours forwarded"
-        return Contact(word="relayed", reason=f"{senders} its heartbeat")
+        return Connectivity(state="relayed", reason=f"{senders} its heartbeat")
     if alive:
         text = f"alive according to {_join_names(alive)}, but it cannot reach the hub"
-        return Contact(word="cut from hub", reason=text)
+        return Connectivity(state="cut from hub", reason=text)
     leaving = _observers(reports, {"leaving"})
     if leaving:
-        return Contact(
-            word="leaving", reason=f"shut down, according to {_join_names(leaving)}"
+        return Connectivity(
+            state="leaving", reason=f"shut down, according to {_join_names(leaving)}"
         )
     dead = _observers(reports, {"dead"})
     if dead:
-        return Contact(
-            word="dead",
+        return Connectivity(
+            state="dead",
             reason=f"dead according to {_join_names(dead)}{_reason(reports)}",
         )
-    return Contact(word="offline")
+    return Connectivity(state="offline")
 
 
-def _connected_state(reports: list[Said], others: Sequence[str]) -> Contact:
+def _connected_state(
+    reports: list[NeighbourObservation], others: Sequence[str]
+) -> Connectivity:
     """Classify a connected device; ``others`` are the devices it cannot reach."""
     if not (reports or others):
-        return HEARD  # the common case
+        return CONNECTED  # the common case
     leaving = _observers(reports, {"leaving"})
     if leaving:
-        return Contact(
-            word="leaving",
+        return Connectivity(
+            state="leaving",
             reason=f"handing over its replicas, according to {_join_names(leaving)}",
         )
     if not others:
-        return HEARD
-    lost = _observers(reports, LOST)
+        return CONNECTED
+    lost = _observers(reports, UNREACHABLE_STATES)
     if lost:
         text = f"{_join_names(lost)} cannot reach it, but the hub can"
         text += _reason(reports)
     else:
         text = f"it cannot reach {_join_names(others)}, but the hub can"
-    return Contact(word="partitioned", reason=text)
+    return Connectivity(state="partitioned", reason=text)
 
 
 def _partitioned(site: _Site) -> dict[str, list[str]]:
@@ -236,7 +251,7 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
 
     Each maps to the names of the devices that it cannot reach.
     """
-    connected = site.heard
+    connected = site.connected
     parts = _partitions(site, connected)
     most = max((len(part) for part in parts), default=0)
     largest = [part for part in parts if len(part) == most]
@@ -250,14 +265,14 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
     return unreachable
 
 
-def _partitions(site: _Site, connected: Mapping[str, Standing]) -> list[set[str]]:
+def _partitions(site: _Site, connected: Mapping[str, DeviceStatus]) -> list[set[str]]:
     """Group the connected devices into partitions that cannot reach each other."""
     broken = {
         frozenset({each.device, device})
-        for device, reports in site.said.items()
+        for device, reports in site.observations.items()
         if device in connected
         for each in reports
-        if each.of.state in LOST
+        if each.neighbour.state in UNREACHABLE_STATES
     }
     if not broken:
         return [set(connected)]
@@ -280,16 +295,18 @@ def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[
     return part
 
 
-def _observers(reports: Iterable[Said], states: Iterable[str]) -> list[str]:
-    return [each.by for each in reports if each.of.state in states]
+def _observers(
+    reports: Iterable[NeighbourObservation], states: Iterable[str]
+) -> list[str]:
+    return [each.observer for each in reports if each.neighbour.state in states]
 
 
-def _reason(reports: Iterable[Said]) -> str:
-    reasons = [each.of.reason for each in reports if each.of.reason]
+def _reason(reports: Iterable[NeighbourObservation]) -> str:
+    reasons = [each.neighbour.reason for each in reports if each.neighbour.reason]
     return f" ({reasons[0]})" if reasons else ""
 
 
 def _join_names(names: Sequence[str]) -> str:
-    if len(names) > NAMED_MAX:
-        return f"{', '.join(names[:NAMED_MAX])} and {len(names) - NAMED_MAX} more"
+    if len(names) > MAX_LISTED_NAMES:
+        return f"{', '.join(names[:MAX_LISTED_NAMES])} and {len(names) - MAX_LISTED_NAMES} more"
     return " and ".join([", ".join(names[:-1]), names[-1]] if names[1:] else names)

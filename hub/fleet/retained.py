@@ -19,24 +19,24 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from edge import envelope
-from hub.fleet.envelopes import Kept, parts
+from hub.fleet.document_cache import CachedDocument, split_into_bundles
 
-PART = 128 * 1024
+UNRETAINED_CHUNK_BYTES = 128 * 1024
 """Size of an unretained message; small, so that later messages are not held up."""
 
 
-class Wanted(Struct, frozen=True, kw_only=True):
+class RetainedMessage(Struct, frozen=True, kw_only=True):
     """The desired content of a retained topic; with no content, it is cleared."""
 
     topic: str
-    documents: tuple[Kept, ...] = ()
-    ahead: tuple[Kept, ...] = ()
+    documents: tuple[CachedDocument, ...] = ()
+    unretained: tuple[CachedDocument, ...] = ()
     """Documents that are sent first, without being retained."""
     text: bytes = b""
     """A plain payload to publish instead of documents."""
-    spare: frozenset[str] = frozenset()
+    surplus: frozenset[str] = frozenset()
     """Digests that may stay in the message because the receiver already has them."""
-    spare_max: float = math.inf
+    surplus_max: float = math.inf
     """How many surplus documents may stay."""
     rank: int = 0
     """Order of sending; lower is earlier."""
@@ -46,28 +46,28 @@ class Wanted(Struct, frozen=True, kw_only=True):
         """Return the digest of each document, in order."""
         if self.text:
             return (hashlib.sha256(self.text).hexdigest(),)
-        return tuple(each.digest for each in (*self.ahead, *self.documents))
+        return tuple(each.digest for each in (*self.unretained, *self.documents))
 
 
-class Publish(Struct, frozen=True, kw_only=True):
+class PublishRetained(Struct, frozen=True, kw_only=True):
     """The action of setting a retained message."""
 
     topic: str
-    leaves: tuple[str, ...]
+    digests: tuple[str, ...]
     """The digests that count as published on the topic afterwards."""
-    documents: tuple[Kept, ...] = ()
-    ahead: tuple[Kept, ...] = ()
+    documents: tuple[CachedDocument, ...] = ()
+    unretained: tuple[CachedDocument, ...] = ()
     text: bytes = b""
 
     @property
-    def is_whole(self) -> bool:
+    def is_fully_retained(self) -> bool:
         """Return whether the broker retains everything that is published."""
-        return len(self.leaves) == len(self.documents) or bool(self.text)
+        return len(self.digests) == len(self.documents) or bool(self.text)
 
     @property
-    def passing(self) -> Iterator[bytes]:
+    def unretained_payloads(self) -> Iterator[bytes]:
         """Yield the payloads to send first, without retaining them."""
-        for part in parts(self.ahead, PART):
+        for part in split_into_bundles(self.unretained, UNRETAINED_CHUNK_BYTES):
             yield envelope.bundle(each.envelope for each in part)
 
     @property
@@ -76,23 +76,25 @@ class Publish(Struct, frozen=True, kw_only=True):
         return self.text or envelope.bundle(each.envelope for each in self.documents)
 
 
-class Clear(Struct, frozen=True, kw_only=True):
+class ClearRetained(Struct, frozen=True, kw_only=True):
     """The action of removing a retained message."""
 
     topic: str
 
     @property
-    def leaves(self) -> tuple[str, ...]:
+    def digests(self) -> tuple[str, ...]:
         """Return the digests on the topic afterwards: none."""
         return ()
 
 
-Action = Publish | Clear
-Published = Mapping[str, tuple[str, ...]]
+RetainedAction = PublishRetained | ClearRetained
+PublishedDigests = Mapping[str, tuple[str, ...]]
 """Topic → digests of the documents it holds; absent means unknown."""
 
 
-def plan(desired: tuple[Wanted, ...], published: Published) -> tuple[Action, ...]:
+def plan_actions(
+    desired: tuple[RetainedMessage, ...], published: PublishedDigests
+) -> tuple[RetainedAction, ...]:
     """Return the actions that give every topic its desired content."""
     ordered = sorted(desired, key=lambda each: (each.rank, each.topic))
     return tuple(
@@ -102,19 +104,21 @@ def plan(desired: tuple[Wanted, ...], published: Published) -> tuple[Action, ...
     )
 
 
-def _action(desired: Wanted, published: tuple[str, ...]) -> Action:
+def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedAction:
     if not desired.digests:
-        return Clear(topic=desired.topic)
-    return Publish(
+        return ClearRetained(topic=desired.topic)
+    return PublishRetained(
         topic=desired.topic,
-        leaves=desired.digests,
+        digests=desired.digests,
         documents=desired.documents,
-        ahead=tuple(each for each in desired.ahead if each.digest not in published),
+        unretained=tuple(
+            each for each in desired.unretained if each.digest not in published
+        ),
         text=desired.text,
     )
 
 
-def _is_satisfied(desired: Wanted, published: tuple[str, ...] | None) -> bool:
+def _is_satisfied(desired: RetainedMessage, published: tuple[str, ...] | None) -> bool:
     if published is None:
         return False
     digests = desired.digests
@@ -123,7 +127,7 @@ def _is_satisfied(desired: Wanted, published: tuple[str, ...] | None) -> bool:
     surplus = frozenset(published) - frozenset(digests)
     return (
         frozenset(digests) <= frozenset(published)
-        and surplus <= desired.spare
-        and len(surplus) <= desired.spare_max
+        and surplus <= desired.surplus
+        and len(surplus) <= desired.surplus_max
         and published[-1:] == (digests or published)[-1:]
     )

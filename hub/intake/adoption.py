@@ -23,16 +23,16 @@ from edge import documents, envelope
 from edge.documents import Trust
 from edge.errors import WireError
 from edge.trust import Accepted, Ledger, Refused, hubkeys, judge
-from edge.trust.ledger import fingerprint
-from hub.store.state import ANCHOR, FLEET
+from edge.trust.ledger import root_fingerprint
+from hub.store.state import ANCHOR_KEY, FLEET_KEY
 
-ROOT, CODE = "root", "code"
+ROOT_KEY, CODE_KEY = "root", "code"
 """Keys in the meta table, written by ``edge-hub init``."""
-KEYS, CA = "restored keys", "restored ca"
+RESTORED_KEYS, RESTORED_CA = "restored keys", "restored ca"
 """Keys in the meta table that hold a lost hub's keys and CA until the next start."""
 
 
-class Offer(Struct, frozen=True, kw_only=True):
+class AdoptionRequest(Struct, frozen=True, kw_only=True):
     """An operator's request to adopt a hub that has no fleet yet."""
 
     envelopes: Sequence[bytes]
@@ -40,7 +40,7 @@ class Offer(Struct, frozen=True, kw_only=True):
     now: float
 
 
-class Hub(Struct, frozen=True, kw_only=True):
+class AdoptableHub(Struct, frozen=True, kw_only=True):
     """The hub being adopted: its key, its CA and the values that ``init`` stored."""
 
     key: str
@@ -49,7 +49,7 @@ class Hub(Struct, frozen=True, kw_only=True):
     meta: Mapping[str, str]
 
 
-class Adopted(Struct, frozen=True, kw_only=True):
+class AdoptionResult(Struct, frozen=True, kw_only=True):
     """A successful adoption: the new trust ledger and its verified chain."""
 
     ledger: Ledger
@@ -63,15 +63,19 @@ class Adopted(Struct, frozen=True, kw_only=True):
     @property
     def meta(self) -> dict[str, str]:
         """Return the values for the meta table, which erase the one-time code."""
-        return {FLEET: self.ledger.fleet, ANCHOR: self.ledger.anchor, CODE: ""}
+        return {
+            FLEET_KEY: self.ledger.fleet,
+            ANCHOR_KEY: self.ledger.anchor,
+            CODE_KEY: "",
+        }
 
 
-def adopt(offer: Offer, hub: Hub) -> Adopted | Refused:
+def adopt(offer: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
     """Verify an adoption request; return the result or the reason for refusing it."""
     first = _parse_first(offer.envelopes)
     if isinstance(first, Refused):
         return first
-    anchor = fingerprint(first.root)
+    anchor = root_fingerprint(first.root)
     refused = _check_authorised(anchor, offer.code, hub.meta)
     if refused is not None:
         return refused
@@ -85,7 +89,9 @@ def adopt(offer: Offer, hub: Hub) -> Adopted | Refused:
             return _refused("the bundle may contain only trust documents")
         ledger.record(verdict)
         chain.append(verdict)
-    return _check_names_hub(ledger, hub) or Adopted(ledger=ledger, chain=tuple(chain))
+    return _check_names_hub(ledger, hub) or AdoptionResult(
+        ledger=ledger, chain=tuple(chain)
+    )
 
 
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
@@ -105,23 +111,23 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
 def _check_authorised(
     anchor: str, code: str, meta: Mapping[str, str]
 ) -> Refused | None:
-    if meta.get(ROOT):
-        if anchor == meta[ROOT]:
+    if meta.get(ROOT_KEY):
+        if anchor == meta[ROOT_KEY]:
             return None
         return _refused(
-            f"the fleet's root is {anchor}, but this hub expects {meta[ROOT]}"
+            f"the fleet's root is {anchor}, but this hub expects {meta[ROOT_KEY]}"
         )
-    expected = meta.get(CODE, "")
+    expected = meta.get(CODE_KEY, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None
     return _refused("the one-time code is wrong; `edge-hub status` shows it")
 
 
-def _check_names_hub(ledger: Ledger, hub: Hub) -> Refused | None:
+def _check_names_hub(ledger: Ledger, hub: AdoptableHub) -> Refused | None:
     trust = ledger.trust
     if trust is None or all(each.key != hub.key for each in trust.hubs):
         return _refused(f"its newest trust document does not name this hub, {hub.key}")
-    if hub.ca and hubkeys.certificate(trust.ca).strip() != hub.ca.strip():
+    if hub.ca and hubkeys.ca_certificate(trust.ca).strip() != hub.ca.strip():
         return _refused("its newest trust document does not carry this hub's CA")
     return None
 

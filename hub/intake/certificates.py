@@ -10,50 +10,50 @@ from msgspec import Struct
 from edge import sealing
 from edge.api.hub import Result
 from edge.trust import Accepted, Known, Refused, hubkeys
-from hub.intake import submitted
-from hub.intake.submitted import Certified, Taken
+from hub.intake import bundles
+from hub.intake.bundles import BundleResult, CertificateSubject
 from hub.keys import authority, enrolment, identity
-from hub.keys.enrolment import Issued
-from hub.keys.identity import Identity
-from hub.store.state import State
+from hub.keys.enrolment import IssuedCertificate
+from hub.keys.identity import HubIdentity
+from hub.store.state import HubState
 
 
-class Office(Struct, frozen=True, kw_only=True):
+class CertificateIssuer(Struct, frozen=True, kw_only=True):
     """Issues client certificates with the hub's CA; ``lifetime`` is in seconds."""
 
-    identity: Identity
-    life: float
+    identity: HubIdentity
+    lifetime: float
 
     def certify(
-        self, state: State, bundle: Taken, now: float
-    ) -> tuple[tuple[Result, ...], tuple[Issued, ...]]:
+        self, state: HubState, bundle: BundleResult, now: float
+    ) -> tuple[tuple[Result, ...], tuple[IssuedCertificate, ...]]:
         """Return an API result for each verdict, and the newly issued certificates.
 
         New certificates are added to ``state``; the caller must commit them.
         """
         results: list[Result] = []
-        new: list[Issued] = []
+        new: list[IssuedCertificate] = []
         for verdict in bundle.verdicts:
             request = _requested_certificate(verdict)
             certificate = b""
             if request is not None:
                 existing = state.issued.setdefault(request.subject, [])
-                issued = enrolment.reusable(existing, request.key, now)
+                issued = enrolment.find_reusable(existing, request.key, now)
                 if issued is None:
                     issued = self._issue(request, now)
                     existing.append(issued)
                     new.append(issued)
                 certificate = issued.pem
-            results.append(submitted.result(verdict, certificate))
+            results.append(bundles.to_api_result(verdict, certificate))
         return tuple(results), tuple(new)
 
-    def _issue(self, request: Certified, now: float) -> Issued:
+    def _issue(self, request: CertificateSubject, now: float) -> IssuedCertificate:
         return identity.issue(
-            self.identity, request.subject, request.key, now, self.life
+            self.identity, request.subject, request.key, now, self.lifetime
         )
 
 
-def bearer(certificate: str, state: State) -> Certified | None:
+def certificate_owner(certificate: str, state: HubState) -> CertificateSubject | None:
     """Return the subject of a certificate (DER, base64url) issued by a fleet CA.
 
     Any CA in the trust history counts, because an earlier hub may have had another.
@@ -62,15 +62,20 @@ def bearer(certificate: str, state: State) -> Certified | None:
         der = sealing.from_text(certificate)
     except ValueError:
         return None
-    cas = {hubkeys.certificate(each.ca).encode() for each in state.shelf.trusted()}
-    owner = authority.bearer(der, sorted(each for each in cas if each.strip()))
+    cas = {
+        hubkeys.ca_certificate(each.ca).encode()
+        for each in state.cache.trust_documents()
+    }
+    owner = authority.identify_holder(der, sorted(each for each in cas if each.strip()))
     if owner is None:
         return None
     name, key = owner
-    return Certified(subject=name, key=sealing.to_text(key))
+    return CertificateSubject(subject=name, key=sealing.to_text(key))
 
 
-def _requested_certificate(verdict: Accepted | Known | Refused) -> Certified | None:
+def _requested_certificate(
+    verdict: Accepted | Known | Refused,
+) -> CertificateSubject | None:
     if isinstance(verdict, Refused):
         return None
-    return submitted.certified(verdict.document)
+    return bundles.certificate_subject(verdict.document)

@@ -14,55 +14,55 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import Placement, left_behind, sizes
-from edge.placement.left_behind import LeftBehind
+from edge.placement import Placement, left_behind, replica_counts
+from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
+from hub.autoscaling import autoscaler
+from hub.autoscaling.autoscaler import AutoscalerInput, ScaleStatuses
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
-from hub.placement.assignments import Desired, Plan, SoFar
-from hub.placement.moves import Ground
-from hub.placement.site_plans import Succession
-from hub.rollouts import health_reports, under_way, units
-from hub.rollouts.health_reports import Evidence
-from hub.rollouts.under_way import Course, KeptRollout
-from hub.scaling import scales
-from hub.scaling.scales import ScaleInput, Scales
-from hub.store.state import State
+from hub.placement.assignments import AssignmentPlan, CurrentPlacement, DesiredPlacement
+from hub.placement.moves import PlacementTargets
+from hub.placement.site_plans import SitePlanUpdate
+from hub.rollouts import health_reports, manager, units
+from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.manager import RolloutRecord, RolloutState
+from hub.store.state import HubState
 
-TURNS_MAX = 2
+MAX_ROLLOUT_PASSES = 2
 """Passes over all rollouts per decision; a verdict from the first pass is final."""
 
 
-class Decision(Struct, frozen=True, kw_only=True):
+class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The placement of all replicas, and the documents to sign for it."""
 
     placement: Placement
-    plan: Plan = field(default_factory=Plan)
-    succession: Succession = field(default_factory=Succession)
+    plan: AssignmentPlan = field(default_factory=AssignmentPlan)
+    site_plans: SitePlanUpdate = field(default_factory=SitePlanUpdate)
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
     """The deployments as placed; after a rollback, the previous revision."""
-    courses: Mapping[str, Course] = field(default_factory=dict)
+    rollout_states: Mapping[str, RolloutState] = field(default_factory=dict)
     """The state of each rollout, by deployment."""
-    rollouts: Mapping[str, KeptRollout] = field(default_factory=dict)
+    rollout_records: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """The rollout records that changed and must be stored."""
-    evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
     """The health reports that each rollout forwards to devices."""
-    new_evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    new_evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
     """The evidence that changed and must be stored."""
-    scales: Scales = field(default_factory=dict)
+    scales: ScaleStatuses = field(default_factory=dict)
     """The autoscaled workloads."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
-    left_behind: Sequence[LeftBehind] = ()
+    left_behind: Sequence[LeftBehindVolume] = ()
     """This and ``former_slots`` are as in `hub.store.state.FleetView`."""
 
     @property
     def documents(self) -> tuple[Document, ...]:
         """Return the documents to sign, in order."""
-        return (*self.plan.assignments, *self.succession.plans)
+        return (*self.plan.assignments, *self.site_plans.plans)
 
 
-class Signed(Struct, frozen=True, kw_only=True):
+class SignedDocument(Struct, frozen=True, kw_only=True):
     """A document that the hub signed, with its digest and envelope."""
 
     document: Document
@@ -70,49 +70,53 @@ class Signed(Struct, frozen=True, kw_only=True):
     envelope: bytes
 
 
-def decide(state: State, now: float) -> Decision:
+def decide(state: HubState, now: float) -> SchedulingDecision:
     """Decide what should change; ``now`` is in seconds since the epoch."""
     trust = state.ledger.trust
     if trust is None or not state.is_adopted:
         deployments = state.ledger.deployments
-        return Decision(placement=Placement(places={}), deployments=deployments)
+        return SchedulingDecision(
+            placement=Placement(places={}), deployments=deployments
+        )
     snapshot = _snapshot(state, now)
-    specs = state.staged
-    memories, states = state.rollouts, {}
-    targets = under_way.ground(state.ledger.deployments, specs, memories)
+    specs = state.rollout_specs
+    memories, states = state.rollout_records, {}
+    targets = manager.placement_targets(state.ledger.deployments, specs, memories)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    known_at = devices.known_at(state.ledger, state.signals)
-    for _ in range(TURNS_MAX if specs else 0):
-        fleet = units.scene(inputs, known_at)
-        states = under_way.step(specs, memories, fleet, desired.places, now)
-        memories, before = under_way.memories(states), targets
-        targets = under_way.ground(state.ledger.deployments, specs, memories)
+    known_at = devices.presence_known_at(state.ledger, state.signals)
+    for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
+        fleet = units.take_snapshot(inputs, known_at)
+        states = manager.step_all(specs, memories, fleet, desired.places, now)
+        memories, before = manager.to_records(states), targets
+        targets = manager.placement_targets(state.ledger.deployments, specs, memories)
         if targets == before:
             break
         # A rollout finished or began to roll back, which changes what must be placed.
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    desired = replace(desired, versions=under_way.versions(states.values()))
-    plan = assignments.plan(desired, inputs)
-    evidence = health_reports.gather(replace(state.proofs, courses=states))
-    scaled, placed = scales.settled(
+    desired = replace(desired, versions=manager.slot_revisions(states.values()))
+    plan = assignments.plan_assignments(desired, inputs)
+    evidence = health_reports.select_evidence(
+        replace(state.evidence_sources, rollouts=states)
+    )
+    scaled, placed = autoscaler.drop_unplaced_extras(
         snapshot.scales, _with_pending_reasons(placed, state, plan)
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
-    return Decision(
+    return SchedulingDecision(
         placement=placed,
         former_slots=former,
         left_behind=orphaned,
         scales=scaled,
         plan=plan,
-        succession=site_plans.plan(
-            _site_plan_input(state, snapshot.standings, targets, plan), now
+        site_plans=site_plans.plan_sites(
+            _site_plan_input(state, snapshot.statuses, targets, plan), now
         ),
         deployments=targets.deployments,
-        courses=states,
-        rollouts={
+        rollout_states=states,
+        rollout_records={
             name: record
             for name, record in memories.items()
-            if states and record != state.rollouts.get(name)
+            if states and record != state.rollout_records.get(name)
         },
         evidence=evidence,
         new_evidence={
@@ -123,26 +127,31 @@ def decide(state: State, now: float) -> Decision:
     )
 
 
-def sign(document: Document, key: SigningKey) -> Signed:
+def sign_document(document: Document, key: SigningKey) -> SignedDocument:
     """Sign one of the hub's own documents."""
     data = documents.sign(document, key)
     kind = documents.type_of(document)
     digest = envelope.digest(kind, documents.encode(document))
-    return Signed(document=document, digest=digest, envelope=data)
+    return SignedDocument(document=document, digest=digest, envelope=data)
 
 
-def apply(state: State, decision: Decision, signed: Iterable[Signed]) -> None:
+def apply(
+    state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]
+) -> None:
     """Apply a decision and its signed documents to the in-memory state."""
     for item in signed:
-        state.take_own(item.document, item.digest, item.envelope)
-    state.planned_at.update(decision.succession.signed_at)
-    state.holdings.update(decision.plan.holdings)
+        state.add_own_document(item.document, item.digest, item.envelope)
+    state.planned_at.update(decision.site_plans.signed_at)
+    state.slot_owners.update(decision.plan.slot_owners)
     state.placed = dict(decision.deployments)
-    state.rollouts.update(decision.rollouts)
-    state.courses = decision.courses
+    state.rollout_records.update(decision.rollout_records)
+    state.rollout_states = decision.rollout_states
     state.evidence = dict(decision.evidence)
-    times = (under_way.wake_at(decision.courses.values()), decision.succession.wake_at)
-    state.decides_at = min((at for at in times if at is not None), default=None)
+    times = (
+        manager.next_wake_time(decision.rollout_states.values()),
+        decision.site_plans.wake_at,
+    )
+    state.next_decision_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
     state.former_slots = decision.former_slots
@@ -165,142 +174,158 @@ def next_beacon(ledger: Ledger, now: float, term: int = 1) -> Beacon:
 class _FleetSnapshot(Struct, frozen=True, kw_only=True):
     """The state of the fleet at the start of a decision."""
 
-    standings: Mapping[NodeName, devices.Standing]
+    statuses: Mapping[NodeName, devices.DeviceStatus]
     reports: Iterable[Report]
-    taken: takeovers.Taken
+    taken_over: takeovers.TakenOverSlots
     holders: Mapping[Slot, NodeName]
-    scales: Scales
-    sizes: sizes.Sizes
+    scales: ScaleStatuses
+    sizes: replica_counts.ReplicaCounts
 
 
-def _snapshot(state: State, now: float) -> _FleetSnapshot:
-    reports = [each.report for each in state.heard.values()]
-    taken = takeovers.learn(state.ledger, state.holdings, reports, state.ground)
+def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
+    reports = [each.report for each in state.reports.values()]
+    taken = takeovers.find_takeovers(
+        state.ledger, state.slot_owners, reports, state.targets
+    )
     last = state.assignments.values()
-    statuses = devices.fold(state.ledger, state.signals, now)
-    holders = assignments.holders(last, state.holdings, taken)
-    inputs = ScaleInput(
-        deployments=state.ground.deployments,
-        standings=statuses,
+    statuses = devices.device_statuses(state.ledger, state.signals, now)
+    holders = assignments.owners_by_slot(last, state.slot_owners, taken)
+    inputs = AutoscalerInput(
+        deployments=state.targets.deployments,
+        statuses=statuses,
         assignments=state.assignments,
         rolling=frozenset(
             n
-            for n, each in state.courses.items()
-            if each.stage.memory.phase not in under_way.FINAL
+            for n, each in state.rollout_states.items()
+            if each.step.memory.phase not in manager.FINAL_PHASES
         ),
     )
-    scaled = scales.step(inputs, state.scales, now)
+    scaled = autoscaler.decide_replicas(inputs, state.scales, now)
     return _FleetSnapshot(
-        standings=statuses,
+        statuses=statuses,
         scales=scaled,
-        sizes=sizes.of(each for each in holders if "@" not in each)
-        | {name: each.wanted for name, each in scaled.items()},
+        sizes=replica_counts.count_replicas(each for each in holders if "@" not in each)
+        | {name: each.replicas_to_place for name, each in scaled.items()},
         reports=reports,
-        taken=taken,
+        taken_over=taken,
         holders=holders,
     )
 
 
 def _schedule(
-    state: State, snapshot: _FleetSnapshot, targets: Ground, now: float
-) -> tuple[Placement, SoFar, Desired]:
+    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, now: float
+) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
     """Place all replicas; return the placement and the inputs for assignments."""
-    ledger, targets = state.ledger, targets.sized(snapshot.sizes)
+    ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
     placed = _place(state, snapshot, targets)
-    inputs = SoFar(
+    inputs = CurrentPlacement(
         fleet=ledger.fleet,
-        standings=snapshot.standings,
+        statuses=snapshot.statuses,
         last=state.assignments,
-        holdings=state.holdings,
-        floors=state.floors,
-        taken=snapshot.taken,
-        reported=takeovers.highest(snapshot.reports),
+        slot_owners=state.slot_owners,
+        seq_floors=state.seq_floors,
+        taken_over=snapshot.taken_over,
+        reported_terms=takeovers.highest_terms(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        left=drains.left(_drain_input(state, snapshot, targets), now),
+        handed_over=drains.slots_left_to_neighbours(
+            _drain_input(state, snapshot, targets), now
+        ),
     )
-    desired = Desired(
+    desired = DesiredPlacement(
         deployments=targets.deployments,
         places=placed.places,
         generation=ledger.trust.generation if ledger.trust else 1,
         term=state.term,
-        outranked=state.outranked,
-        staged=targets.staged,
-        before=targets.before,
+        stale_terms=state.stale_terms,
+        rolling=targets.rolling,
+        previous=targets.previous,
     )
-    if not targets.staged:
+    if not targets.rolling:
         return placed, inputs, desired
-    settled = assignments.settle(desired, inputs)
+    settled = assignments.stable_places(desired, inputs)
     return placed, inputs, replace(desired, places=settled)
 
 
-def _place(state: State, snapshot: _FleetSnapshot, targets: Ground) -> Placement:
-    sealed = devices.sealed(state.ledger)
-    before = (sizes.fixed(each, snapshot.sizes) for each in state.placed.values())
+def _place(
+    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets
+) -> Placement:
+    sealed = devices.sealed_secrets(state.ledger)
+    before = (
+        replica_counts.with_replica_counts(each, snapshot.sizes)
+        for each in state.placed.values()
+    )
     current = placement.held(before, snapshot.holders)
-    former = assignments.former_slots(state.holdings, current)
+    former = assignments.former_slots(state.slot_owners, current)
     views = [
-        devices.view(each, sealed.get(each.device, frozenset()), former.get(name, ()))
-        for name, each in snapshot.standings.items()
+        devices.node_view(
+            each, sealed.get(each.device, frozenset()), former.get(name, ())
+        )
+        for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]
     return placement.assign(targets.deployments.values(), views, current)
 
 
 def _stored_data(
-    state: State, snapshot: _FleetSnapshot, targets: Ground, plan: Plan
-) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehind]]:
+    state: HubState,
+    snapshot: _FleetSnapshot,
+    targets: PlacementTargets,
+    plan: AssignmentPlan,
+) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
     """Return former slots and left-behind volumes, as after ``plan`` is signed."""
-    holdings = {**state.holdings, **plan.holdings}
+    holdings = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
     if plan.assignments:
-        places = assignments.holders(_assignments_after(state, plan).values(), holdings)
+        places = assignments.owners_by_slot(
+            _assignments_after(state, plan).values(), holdings
+        )
     former = assignments.former_slots(holdings, places)
     views = (
-        devices.view(each, frozenset(), former.get(name, ()))
-        for name, each in snapshot.standings.items()
+        devices.node_view(each, frozenset(), former.get(name, ()))
+        for name, each in snapshot.statuses.items()
         if each.volumes and not each.is_revoked
     )
-    return former, left_behind.find(targets.deployments, views, places)
+    return former, left_behind.find_left_behind(targets.deployments, views, places)
 
 
 def _drain_input(
-    state: State, snapshot: _FleetSnapshot, targets: Ground
+    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets
 ) -> drains.DrainInput:
     ledger = state.ledger
     return drains.DrainInput(
-        standings=snapshot.standings,
+        statuses=snapshot.statuses,
         deployments=targets.deployments,
         holders=snapshot.holders,
-        sealed=devices.sealed(ledger),
+        sealed=devices.sealed_secrets(ledger),
         plans=ledger.plans,
         drained_at={device: each.issued_at for device, each in ledger.nodes.items()},
     )
 
 
 def _site_plan_input(
-    state: State,
-    statuses: Mapping[NodeName, devices.Standing],
-    targets: Ground,
-    plan: Plan,
-) -> site_plans.PlanInput:
+    state: HubState,
+    statuses: Mapping[NodeName, devices.DeviceStatus],
+    targets: PlacementTargets,
+    plan: AssignmentPlan,
+) -> site_plans.SitePlanInput:
     """Return the input for the site plans, as after ``plan`` is signed."""
     ledger = state.ledger
-    return site_plans.PlanInput(
+    return site_plans.SitePlanInput(
         fleet=ledger.fleet,
         generation=ledger.trust.generation if ledger.trust else 1,
-        standings=statuses,
-        ground=targets,
+        statuses=statuses,
+        targets=targets,
         assignments=_assignments_after(state, plan),
-        sealed=devices.sealed(ledger),
+        sealed=devices.sealed_secrets(ledger),
         versions={
             device: _document_versions(ledger, device) for device in ledger.members
         },
         last=ledger.plans,
-        floors=state.floors,
+        seq_floors=state.seq_floors,
         signed_at=state.planned_at,
         term=state.term,
-        outranked=state.outranked,
+        stale_terms=state.stale_terms,
         relay=state.relay,
     )
 
@@ -310,12 +335,14 @@ def _document_versions(ledger: Ledger, device: str) -> tuple[int, int]:
     return ledger.members[device].member.version, node.version if node else 0
 
 
-def _assignments_after(state: State, plan: Plan) -> dict[str, Assignment]:
+def _assignments_after(state: HubState, plan: AssignmentPlan) -> dict[str, Assignment]:
     """Return each device's assignment after ``plan`` is signed, by device id."""
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _with_pending_reasons(placed: Placement, state: State, plan: Plan) -> Placement:
+def _with_pending_reasons(
+    placed: Placement, state: HubState, plan: AssignmentPlan
+) -> Placement:
     """Return the placement, listing as unplaced only slots that have no device.
 
     A replica that stays although no filter allows it (`hub.placement.moves`) is placed.
@@ -341,5 +368,5 @@ def _with_pending_reasons(placed: Placement, state: State, plan: Plan) -> Placem
     )
 
 
-def _waiting_for_rollout(plan: Plan) -> dict[Slot, tuple[NodeName, str]]:
-    return {slot: (node, "waits for its turn") for slot, node in plan.later.items()}
+def _waiting_for_rollout(plan: AssignmentPlan) -> dict[Slot, tuple[NodeName, str]]:
+    return {slot: (node, "waits for its turn") for slot, node in plan.deferred.items()}

@@ -8,58 +8,62 @@ from msgspec import Struct, field
 from edge import documents
 from edge.documents import Assignment, Deployment, Document, Plan, Tombstone
 from edge.documents.voices import Door
-from edge.events.parts import Parts
-from edge.legible import few
+from edge.events.details import EventFields
 from edge.names import SiteName
 from edge.placement import NodeView, explain, volumes
+from edge.text_utils import join_some
 from edge.trust import Ledger
-from hub.intake.decision import Decision
+from hub.autoscaling import autoscaler
+from hub.intake.decision import SchedulingDecision
 from hub.placement import changes, moves
-from hub.placement.changes import Change
+from hub.placement.changes import PlacementChange
 from hub.rollouts import events
-from hub.scaling import scales
-from hub.store.state import State
+from hub.store.state import HubState
 
-NAMED_MAX = 10
+MAX_LISTED_NAMES = 10
 """Devices or slots listed in one event."""
-PLACED_MAX = 100
+MAX_PLACEMENT_EVENTS = 100
 """Limit per decision, so that a thousand new devices do not push out other events."""
 
 
-class News(Struct, frozen=True, kw_only=True):
+class PendingEvent(Struct, frozen=True, kw_only=True):
     """An event to emit once its decision is committed."""
 
     kind: str
     subject: str
     text: str
-    parts: Parts = field(default_factory=Parts)
+    parts: EventFields = field(default_factory=EventFields)
 
 
-def of(state: State, decision: Decision) -> list[News]:
+def for_decision(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
     """Return the events for a decision; ``state`` is the state before it."""
-    routes = ways(state.ledger, decision.succession.plans)
+    routes = for_gateways(state.ledger, decision.site_plans.plans)
     return [
         *_placement_events(state, decision),
-        *islice(_data_left_behind(state, decision), PLACED_MAX),
+        *islice(_data_left_behind(state, decision), MAX_PLACEMENT_EVENTS),
         *_rollout_events(state, decision),
         *_site_plan_problems(decision),
         *routes,
     ]
 
 
-def scaled(state: State, decision: Decision, now: float) -> Iterator[News]:
+def for_autoscaling(
+    state: HubState, decision: SchedulingDecision, now: float
+) -> Iterator[PendingEvent]:
     """Yield an event for each workload that the autoscaler resizes."""
-    for name, text in scales.news(state.scales, decision.scales, now):
-        parts = Parts(deployment=name.partition("/")[0])
-        yield News(kind="scaled", subject=name, text=text, parts=parts)
+    for name, text in autoscaler.scaling_events(state.scales, decision.scales, now):
+        parts = EventFields(deployment=name.partition("/")[0])
+        yield PendingEvent(kind="scaled", subject=name, text=text, parts=parts)
 
 
-def accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[News]:
+def for_accepted(
+    ledger: Ledger, accepted: Iterable[Document]
+) -> Iterator[PendingEvent]:
     """Yield an event for each accepted document, naming the operators who signed it."""
     for document in accepted:
         kind = documents.kind_of(type(document))
         version = ".".join(str(number) for number in document.counter)
-        parts = Parts()
+        parts = EventFields()
         if isinstance(document, Deployment | Tombstone):
             parts["version"] = document.version
         keys = ledger.signed.get(document.stream, frozenset())
@@ -67,94 +71,109 @@ def accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[News]:
             ledger.operators[key].name for key in keys & ledger.operators.keys()
         )
         if names:
-            parts["operator"] = few(names)
+            parts["operator"] = join_some(names)
         text = f"accepted {kind} version {version}"
-        yield News(kind="accepted", subject=document.stream, text=text, parts=parts)
+        yield PendingEvent(
+            kind="accepted", subject=document.stream, text=text, parts=parts
+        )
 
 
-def signed(signed: Sequence[Document]) -> Iterator[News]:
+def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
     """Yield events for the assignments and site plans that the hub signed."""
     nodes = [each.node for each in signed if isinstance(each, Assignment)]
     sites = [each.site for each in signed if isinstance(each, Plan)]
     if nodes:
-        parts = Parts(node=nodes[0]) if len(nodes) == 1 else Parts()
-        subject, text = few(nodes, NAMED_MAX), "signed a new assignment"
-        yield News(kind="assigned", subject=subject, text=text, parts=parts)
+        parts = EventFields(node=nodes[0]) if len(nodes) == 1 else EventFields()
+        subject, text = join_some(nodes, MAX_LISTED_NAMES), "signed a new assignment"
+        yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
-        parts = Parts(site=sites[0]) if len(sites) == 1 else Parts()
-        subject, text = few(sites, NAMED_MAX), "signed the site's failover plan"
-        yield News(kind="planned", subject=subject, text=text, parts=parts)
+        parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
+        subject, text = (
+            join_some(sites, MAX_LISTED_NAMES),
+            "signed the site's failover plan",
+        )
+        yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 
-def _placement_events(state: State, decision: Decision) -> Iterator[News]:
+def _placement_events(
+    state: HubState, decision: SchedulingDecision
+) -> Iterator[PendingEvent]:
     before = {unplaced.slot for unplaced in state.placement.unplaced}
     new = (
         unplaced
         for unplaced in decision.placement.unplaced
         if unplaced.slot not in before
     )
-    for unplaced in islice(new, NAMED_MAX):
-        yield News(kind="unplaced", subject=unplaced.slot, text=explain(unplaced))
-    moved = changes.of(
+    for unplaced in islice(new, MAX_LISTED_NAMES):
+        yield PendingEvent(
+            kind="unplaced", subject=unplaced.slot, text=explain(unplaced)
+        )
+    moved = changes.find_changes(
         state.ledger, state.assignments, decision.deployments, decision.plan
     )
-    for change in islice(moved, PLACED_MAX):
+    for change in islice(moved, MAX_PLACEMENT_EVENTS):
         yield _placed_event(state.ledger, change)
-    for slot, owner in decision.plan.learned.items():
-        yield News(
+    for slot, owner in decision.plan.taken_over.items():
+        yield PendingEvent(
             kind="takeover",
             subject=slot,
             text=f"taken over by {owner.node} in term {owner.term}",
-            parts=Parts(node=owner.node, term=owner.term),
+            parts=EventFields(node=owner.node, term=owner.term),
         )
 
 
-def _data_left_behind(state: State, decision: Decision) -> Iterator[News]:
+def _data_left_behind(
+    state: HubState, decision: SchedulingDecision
+) -> Iterator[PendingEvent]:
     """Yield an event for each replica that moves away from its data."""
     moved = {
-        slot: (state.holdings[slot].node, holding.node)
-        for slot, holding in decision.plan.holdings.items()
-        if slot in state.holdings and state.holdings[slot].node != holding.node
+        slot: (state.slot_owners[slot].node, holding.node)
+        for slot, holding in decision.plan.slot_owners.items()
+        if slot in state.slot_owners and state.slot_owners[slot].node != holding.node
     }
     for slot, (old, new) in moved.items():
-        spec = moves.workload_of(decision.deployments, slot)
-        latest = state.heard.get(state.ledger.names.get(old, ""))
+        spec = moves.spec_for(decision.deployments, slot)
+        latest = state.reports.get(state.ledger.names.get(old, ""))
         if spec is None or latest is None:
             continue
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
-        if data := volumes.data_on(node, slot, spec[1]):
-            yield News(
+        if data := volumes.data_on_node(node, slot, spec[1]):
+            yield PendingEvent(
                 kind="data-left-behind",
                 subject=slot,
-                text=f"moved to {new}; its data in {few(data)} stays on {old}",
-                parts=Parts(node=new, peer=old),
+                text=f"moved to {new}; its data in {join_some(data)} stays on {old}",
+                parts=EventFields(node=new, peer=old),
             )
 
 
-def _placed_event(ledger: Ledger, change: Change) -> News:
+def _placed_event(ledger: Ledger, change: PlacementChange) -> PendingEvent:
     place = change.place
-    parts = Parts(
+    parts = EventFields(
         node=change.node,
         site=ledger.site_of(ledger.names.get(change.node, "")),
-        peer=change.before,
+        peer=change.previous_node,
         version=place.version,
         term=place.term,
         cause=f"deployment/{place.deployment} {place.version}",
     )
     text = f"scheduled on {change.node}: {change.rule}"
-    return News(kind="placed", subject=place.slot, text=text, parts=parts)
+    return PendingEvent(kind="placed", subject=place.slot, text=text, parts=parts)
 
 
-def _rollout_events(state: State, decision: Decision) -> Iterator[News]:
-    steps = events.of(state.rollouts, decision.courses)
-    blocked = events.stranded(state.evidence, decision.evidence, decision.courses)
+def _rollout_events(
+    state: HubState, decision: SchedulingDecision
+) -> Iterator[PendingEvent]:
+    steps = events.progress_events(state.rollout_records, decision.rollout_states)
+    blocked = events.blocked_events(
+        state.evidence, decision.evidence, decision.rollout_states
+    )
     for name, text in (*steps, *blocked):
-        version = decision.courses[name].fleet.version
-        parts = Parts(deployment=name, version=version)
-        yield News(kind="rollout", subject=name, text=text, parts=parts)
+        version = decision.rollout_states[name].scope.version
+        parts = EventFields(deployment=name, version=version)
+        yield PendingEvent(kind="rollout", subject=name, text=text, parts=parts)
 
 
-def ways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[News]:
+def for_gateways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent]:
     """Yield an event for each pair of sites whose gateways change."""
     for plan in plans:
         last = ledger.plans.get(plan.site)
@@ -169,8 +188,8 @@ def ways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[News]:
             )
             if not local:
                 text = f"no longer linked to site {site}"
-            parts = Parts(site=plan.site, node=local, peer=remote)
-            yield News(kind="path", subject=plan.site, text=text, parts=parts)
+            parts = EventFields(site=plan.site, node=local, peer=remote)
+            yield PendingEvent(kind="path", subject=plan.site, text=text, parts=parts)
 
 
 def _gateway_names(
@@ -185,7 +204,9 @@ def _gateway_names(
     }
 
 
-def _site_plan_problems(decision: Decision) -> Iterator[News]:
-    for site, problem in decision.succession.problems:
+def _site_plan_problems(decision: SchedulingDecision) -> Iterator[PendingEvent]:
+    for site, problem in decision.site_plans.problems:
         text = f"site {site} is too large: {problem}"
-        yield News(kind="unplanned", subject=site, text=text, parts=Parts(site=site))
+        yield PendingEvent(
+            kind="unplanned", subject=site, text=text, parts=EventFields(site=site)
+        )

@@ -4,55 +4,55 @@ The hub supplies the device's name, its site and the time. A device only reports
 long an event was queued, so a wrong device clock cannot reorder events.
 """
 
-from edge import legible
+from edge import text_utils
 from edge.api.hub import Event
 from edge.documents import Report
-from edge.events.parts import DeviceEvent, Parts, named
+from edge.events.details import DeviceEvent, EventFields, fields_from_subject
 from hub.fleet.devices import Presence
 
-WAITED_MAX = 400 * 86400.0
+MAX_QUEUED_TIME = 400 * 86400.0
 """Seconds. A longer time means the clock was set meanwhile, as on boards without one.
 """
 
-NEIGHBOURLY = frozenset({"alive", "dead", "leaving", "unknown"})
+NEIGHBOUR_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
 """Event kinds whose subject is a neighbour."""
 
 
-def heard(event: DeviceEvent, node: str, site: str, now: float) -> Event:
+def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
     """Return the hub's event for a device event received at ``now``."""
-    parts: Parts = {
-        **named(event.subject),
+    parts: EventFields = {
+        **fields_from_subject(event.subject),
         "node": node,
         "site": site,
-        "peer": legible.plain(event.peer or _neighbour(event, node)),
+        "peer": text_utils.replace_unprintable(event.peer or _neighbour(event, node)),
         "version": event.version,
         "term": event.term,
-        "cause": legible.plain(event.cause),
-        "operator": legible.plain(event.operator),
+        "cause": text_utils.replace_unprintable(event.cause),
+        "operator": text_utils.replace_unprintable(event.operator),
         "dead_after": event.dead_after,
         "taken_after": event.taken_after,
         "served_after": event.served_after,
-        "run": legible.plain(event.run),
-        "outcome": legible.plain(event.outcome),
+        "run": text_utils.replace_unprintable(event.run),
+        "outcome": text_utils.replace_unprintable(event.outcome),
         "attempt": event.attempt,
         "code": event.code,
         "took": event.took,
     }
     return Event(
         at=now,
-        happened_at=now - event.ago if event.ago <= WAITED_MAX else now,
-        kind=legible.plain(event.kind),
-        subject=f"{node} {legible.plain(event.subject)}".rstrip(),
-        text=legible.plain(event.text),
+        happened_at=now - event.ago if event.ago <= MAX_QUEUED_TIME else now,
+        kind=text_utils.replace_unprintable(event.kind),
+        subject=f"{node} {text_utils.replace_unprintable(event.subject)}".rstrip(),
+        text=text_utils.replace_unprintable(event.text),
         **parts,
     )
 
 
-def presence(
+def presence_event(
     before: Presence, after: Presence, node: str, site: str, now: float
 ) -> Event:
     """Return the event for a device that went offline or came back."""
-    silent_for = legible.counted(round(now - before.at), "second")
+    silent_for = text_utils.pluralise(round(now - before.at), "second")
     return Event(
         at=now,
         happened_at=now,
@@ -64,7 +64,9 @@ def presence(
     )
 
 
-def path(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
+def route_events(
+    before: Report, after: Report, site: str, now: float
+) -> tuple[Event, ...]:
     """Return an event if a device's address or its route to the hub changed."""
     changes = []
     if before.address and after.address not in {"", before.address}:
@@ -80,7 +82,7 @@ def path(before: Report, after: Report, site: str, now: float) -> tuple[Event, .
             happened_at=now,
             kind="path",
             subject=after.node,
-            text=legible.plain(" and ".join(changes)),
+            text=text_utils.replace_unprintable(" and ".join(changes)),
             site=site,
             node=after.node,
         ),
@@ -89,4 +91,6 @@ def path(before: Report, after: Report, site: str, now: float) -> tuple[Event, .
 
 def _neighbour(event: DeviceEvent, node: str) -> str:
     """Return the neighbour that an event is about, or ""."""
-    return event.subject if event.kind in NEIGHBOURLY and event.subject != node else ""
+    return (
+        event.subject if event.kind in NEIGHBOUR_KINDS and event.subject != node else ""
+    )

@@ -22,67 +22,67 @@ from edge.api.alerts import Alerts
 from edge.api.hub import HubRow, Result
 from edge.documents import Assignment, Document, Plan
 from edge.errors import ConfigError, StoreError, TrustError, WireError
-from edge.events.parts import Parts
-from edge.mqtt.events import Message
+from edge.events.details import EventFields
+from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, hubkeys
 from hub.calls.mailboxes import Mailboxes
 from hub.intake import (
     adoption,
+    bundles,
     certificates,
     decision,
     decision_events,
-    restoring,
-    submitted,
+    recovery_requests,
 )
-from hub.intake.adoption import Adopted, Offer
-from hub.intake.certificates import Office
-from hub.intake.decision import Decision, Signed
-from hub.intake.decision_events import News
-from hub.intake.mqtt import Effects, Hearing
-from hub.intake.restoring import Retrieval
-from hub.intake.submitted import Taken
-from hub.intake.wakeups import Agenda, Changes
+from hub.intake.adoption import AdoptionRequest, AdoptionResult
+from hub.intake.bundles import BundleResult
+from hub.intake.certificates import CertificateIssuer
+from hub.intake.decision import SchedulingDecision, SignedDocument
+from hub.intake.decision_events import PendingEvent
+from hub.intake.mqtt import MessageEffects, MessageHandler
+from hub.intake.recovery_requests import RecoveryCoordinator
+from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
-from hub.keys.enrolment import Issued
-from hub.keys.identity import Identity
-from hub.rollouts import under_way
+from hub.keys.enrolment import IssuedCertificate
+from hub.keys.identity import HubIdentity
+from hub.rollouts import manager
 from hub.store import records, recovery
-from hub.store.backlog import Backlog
-from hub.store.records import Batch
-from hub.store.state import Disk, State, restore
-from hub.store.thread import Archive
-from hub.telemetry.cost import Traffic
-from hub.telemetry.history import History
+from hub.store.database_thread import DatabaseThread
+from hub.store.records import WriteBatch
+from hub.store.state import DatabaseSnapshot, HubState, load_state
+from hub.store.write_buffer import WriteBuffer
+from hub.telemetry.cost import MqttTraffic
+from hub.telemetry.history import MetricsHistory
 
 Clock = Callable[[], float]
-REST = 4.0
+RETRY_PAUSE_FACTOR = 4.0
 """The pause after a failed commit, as a multiple of the time to reload the database."""
 
 
-class Answer(Struct, frozen=True, kw_only=True):
+class BundleResponse(Struct, frozen=True, kw_only=True):
     """The API's response to a submitted bundle."""
 
     results: tuple[Result, ...]
     status: int
 
 
-class Desk:
+class StateWriter:
     """Owns the hub's state, database and keys; the API and all loops go through it."""
 
     def __init__(
         self,
-        hub_keys: Identity,
-        database: Archive,
+        hub_keys: HubIdentity,
+        database: DatabaseThread,
         clock: Clock,
         certificate_for: float,
     ) -> None:
         """``certificate_for`` is the lifetime of device certificates, in seconds."""
         self.identity = hub_keys
-        self.archive = database
+        self.database = database
         self.clock = clock
-        self.backlog = Backlog()
-        self.agenda = Agenda()
-        self.changes = Changes()
+        self.backlog = WriteBuffer()
+        self.queue = WorkQueue()
+        self.changes = ChangeNotifier()
         self.alerts = Alerts()
         """The current alerts, as last evaluated by `hub.alerts`."""
         self.hubs: tuple[HubRow, ...] = ()
@@ -91,12 +91,12 @@ class Desk:
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
         """Set when this hub must restart with the keys of the lost hub it replaces."""
-        self.state = restore(hub_keys.key.public, Disk(meta={}))
-        self._issuer = Office(identity=hub_keys, life=certificate_for)
-        self._recovery = Retrieval(self.agenda, self.changes, self.tell)
-        self.history = History()
-        self.traffic = Traffic(since=clock())
-        self._handler = Hearing(
+        self.state = load_state(hub_keys.key.public, DatabaseSnapshot(meta={}))
+        self._issuer = CertificateIssuer(identity=hub_keys, lifetime=certificate_for)
+        self._recovery = RecoveryCoordinator(self.queue, self.changes, self.emit_event)
+        self.history = MetricsHistory()
+        self.traffic = MqttTraffic(since=clock())
+        self._handler = MessageHandler(
             counters=self.backlog.counters, history=self.history, traffic=self.traffic
         )
         self._lock = asyncio.Lock()
@@ -105,24 +105,24 @@ class Desk:
         self._failed: tuple[float, str] | None = None
         """When the last commit failed, and why."""
         self._meta: dict[str, str] = {}
-        self._pending_events: list[News] = []
+        self._pending_events: list[PendingEvent] = []
         """The current decision's events, emitted once it is committed."""
 
-    async def open(self, preloaded: State | None = None) -> None:
+    async def open(self, preloaded: HubState | None = None) -> None:
         """Load the state from the database, unless a follower ``preloaded`` it."""
         if preloaded is not None:
-            self._meta = await self.archive.meta()
+            self._meta = await self.database.meta()
             self.state, self._is_stale = preloaded, False
         async with self._writing():
             pass
         for stream in self.state.damaged:
             problem = f"ignoring the stored {stream}: it is damaged"
-            self.tell("damaged", stream, problem)
+            self.emit_event("damaged", stream, problem)
         self._after_trust()
 
-    async def post(
+    async def submit(
         self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
-    ) -> Answer:
+    ) -> BundleResponse:
         """Process a submitted bundle; raise `StoreError` if it cannot be stored.
 
         ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to
@@ -134,7 +134,9 @@ class Desk:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
             if self.state.ledger.trust is None:
-                request = Offer(envelopes=envelopes, code=code, now=self.clock())
+                request = AdoptionRequest(
+                    envelopes=envelopes, code=code, now=self.clock()
+                )
                 return await (
                     self._replace_lost_hub(request, keys)
                     if keys
@@ -143,102 +145,108 @@ class Desk:
             return await self._accept_bundle(envelopes, certificate)
 
     @property
-    def code(self) -> str:
+    def adoption_code(self) -> str:
         """Return the one-time code for adopting this hub, or "" if there is none."""
-        return self._meta.get(adoption.CODE, "")
+        return self._meta.get(adoption.CODE_KEY, "")
 
     @property
-    def box(self) -> str:
+    def sealed_keys(self) -> str:
         """Return this hub's keys sealed to root, or "" once root has signed them."""
         trust = self.state.ledger.trust
-        if trust is None or not self.state.is_adopted or hubkeys.is_in(trust.ca):
+        if (
+            trust is None
+            or not self.state.is_adopted
+            or hubkeys.has_sealed_keys(trust.ca)
+        ):
             return ""
-        return hubkeys.seal(identity.keys(self.identity), trust.root)
+        return hubkeys.seal(identity.export_keys(self.identity), trust.root)
 
     @property
-    def returns(self) -> Mapping[str, int]:
+    def reconnects(self) -> Mapping[str, int]:
         """Return how often each device reconnected since the hub started, by name."""
-        return self._handler.returns
+        return self._handler.reconnects
 
-    def kept(self, key: str) -> str:
+    def get_meta(self, key: str) -> str:
         """Return a value from the meta table, or "" if it is absent."""
         return self._meta.get(key, "")
 
-    def hear(self, message: Message) -> None:
+    def handle_message(self, message: MqttMessage) -> None:
         """Handle an MQTT message from a device."""
         effects = self._handler.receive(self.state, message, self.clock())
         self._apply_effects(effects)
 
-    async def hand_in(self, message: Message) -> None:
+    async def recover_documents(self, message: MqttMessage) -> None:
         """Accept the lost documents that a device returns on the hub's request."""
         async with self._writing():
             now = self.clock()
-            sender = restoring.sender(self.state, message)
-            envelopes = restoring.unbundled(message.payload)
+            sender = recovery_requests.identify_sender(self.state, message)
+            envelopes = recovery_requests.split_bundle(message.payload)
             if sender is None or not envelopes:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
-            bundle = submitted.take_back(self.state, envelopes, sender.node, now)
-            owners = recovery.holdings(bundle.assignments, self.state.holdings)
-            self.state.holdings.update(owners)
-            batch = replace(_batch(None, (), now, bundle.accepted), holdings=owners)
-            await self.archive.commit(batch)
+            bundle = bundles.accept_recovered(self.state, envelopes, sender.node, now)
+            owners = recovery.recovered_owners(
+                bundle.assignments, self.state.slot_owners
+            )
+            self.state.slot_owners.update(owners)
+            batch = replace(_batch(None, (), now, bundle.accepted), slot_owners=owners)
+            await self.database.commit(batch)
             if bundle.accepted:
-                self.state.recovery.extend(sender.device, now)
+                self.state.recovery.extend_deadline(sender.device, now)
         self._after_commit((), bundle)
         for refused in bundle.all_refused:
-            self.backlog.refuse(refused, now)
-        report = self._recovery.came(self.state, sender, envelopes, now)
+            self.backlog.record_refusal(refused, now)
+        report = self._recovery.on_documents(self.state, sender, envelopes, now)
         if report is not None:
-            self.hear(report)
+            self.handle_message(report)
 
     async def decide(self) -> None:
         """Make a scheduling decision, then sign and store the changes."""
         async with self._writing():
             now = self.clock()
-            self._recovery.settle(self.state, now)
-            if self.state.recovery.is_asking:
+            self._recovery.expire(self.state, now)
+            if self.state.recovery.is_active:
                 return
             decided = decision.decide(self.state, now)
             signed = self._sign(decided)
-            await self.archive.commit(_batch(decided, signed, now))
+            await self.database.commit(_batch(decided, signed, now))
         self._after_commit(signed)
 
-    async def beacon(self) -> None:
+    async def sign_beacon(self) -> None:
         """Sign, store and queue a beacon, which proves the published state fresh."""
-        if not self.state.is_adopted or self.state.recovery.is_asking:
+        if not self.state.is_adopted or self.state.recovery.is_active:
             return
         async with self._writing():
             now = self.clock()
             document = decision.next_beacon(self.state.ledger, now, self.state.term)
-            signed = decision.sign(document, self.identity.key)
-            self.state.take_own(signed.document, signed.digest, signed.envelope)
-            await self.archive.commit(Batch(documents=(_stored(signed, now),)))
-        self.agenda.publish_fleet()
+            signed = decision.sign_document(document, self.identity.key)
+            self.state.add_own_document(signed.document, signed.digest, signed.envelope)
+            await self.database.commit(WriteBatch(documents=(_stored(signed, now),)))
+        self.queue.publish_fleet()
 
     async def flush(self) -> None:
         """Write the buffered reports and events to the database."""
         async with self._locked():
-            batch = self.backlog.take()
+            batch = self.backlog.take_batch()
             try:
-                await self.archive.commit(batch)
+                await self.database.commit(batch)
             except BaseException:
-                self.backlog.put_back(batch.events)
+                self.backlog.requeue(batch.events)
                 raise
-            self.backlog.written(batch.reports)
+            self.backlog.mark_written(batch.reports)
         if batch.events:
             self.changes.notify()
 
-    async def keep(self, key: str, change: Callable[[str], str]) -> None:
+    async def update_meta(self, key: str, change: Callable[[str], str]) -> None:
         """Store ``change(value)`` in the meta table, unless ``change`` raises."""
         async with self._locked():
-            value = change(self.kept(key))
-            await self.archive.commit(Batch(meta={key: value}))
+            value = change(self.get_meta(key))
+            await self.database.commit(WriteBatch(meta={key: value}))
             self._meta[key] = value
             self.state.viewers.load(self._meta)
 
     @asynccontextmanager
-    async def settled(self) -> AsyncIterator[State]:
+    async def committed_state(self) -> AsyncIterator[HubState]:
         """Yield the state while no write is in progress; keep the block short."""
         async with self._locked():
             yield self.state
@@ -249,9 +257,11 @@ class Desk:
             async with self._locked():
                 pass
 
-    def tell(self, kind: str, subject: str, text: str, **parts: Unpack[Parts]) -> None:
+    def emit_event(
+        self, kind: str, subject: str, text: str, **parts: Unpack[EventFields]
+    ) -> None:
         """Emit an event; it is written with the next flush."""
-        self.backlog.tell(kind, subject, text, self.clock(), **parts)
+        self.backlog.add_event(kind, subject, text, self.clock(), **parts)
 
     @asynccontextmanager
     async def _locked(self) -> AsyncIterator[None]:
@@ -267,7 +277,7 @@ class Desk:
         async with self._locked():
             if self._failed:
                 at, why = self._failed
-                if 0 <= self.clock() - at < REST * self._reload_time:
+                if 0 <= self.clock() - at < RETRY_PAUSE_FACTOR * self._reload_time:
                     raise StoreError(why)
             try:
                 yield
@@ -280,16 +290,16 @@ class Desk:
     async def _reload(self) -> None:
         """Rebuild the state from the database and the unwritten reports."""
         started = self.clock()
-        stored = await self.archive.read()
+        stored = await self.database.read()
         reports = {row.device: row for row in stored.reports} | self.backlog.reports
         before = self.state
-        self.state = restore(
+        self.state = load_state(
             self.identity.key.public,
-            Disk(
+            DatabaseSnapshot(
                 meta=stored.meta,
                 documents=stored.documents,
                 reports=reports.values(),
-                holdings=stored.holdings,
+                slot_owners=stored.slot_owners,
                 certificates=stored.certificates,
                 rollouts=stored.rollouts,
                 evidence=stored.evidence,
@@ -297,40 +307,46 @@ class Desk:
         )
         self.state.presence = before.presence
         self.state.broker_since = before.broker_since
-        self.state.listens_since = before.listens_since
+        self.state.subscribed_since = before.subscribed_since
         self.state.alarms = before.alarms
         self.state.relay = before.relay
-        self.state.passing = before.passing
+        self.state.active_relay_ports = before.active_relay_ports
         self.state.recovery = before.recovery
-        self.state.beats = before.beats
+        self.state.heartbeats = before.heartbeats
         self._meta = dict(stored.meta)
         self._is_stale, self._reload_time = False, self.clock() - started
         # Rollout states are only rebuilt by the next decision.
-        self.agenda.to_decide.set()
+        self.queue.decision_due.set()
 
     async def _accept_bundle(
         self, envelopes: Sequence[bytes], certificate: str
-    ) -> Answer:
+    ) -> BundleResponse:
         now = self.clock()
-        bearer = certificates.bearer(certificate, self.state) if certificate else None
-        bundle = submitted.take(self.state, envelopes, now, bearer)
+        bearer = (
+            certificates.certificate_owner(certificate, self.state)
+            if certificate
+            else None
+        )
+        bundle = bundles.accept_bundle(self.state, envelopes, now, bearer)
         results, issued = self._issuer.certify(self.state, bundle, now)
-        is_due = bundle.is_moving and not self.state.recovery.is_asking
+        is_due = bundle.affects_placement and not self.state.recovery.is_active
         decided = decision.decide(self.state, now) if is_due else None
         signed = self._sign(decided) if decided else ()
         batch = _batch(decided, signed, now, bundle.accepted, issued)
-        if bundle.is_viewing:
+        if bundle.has_viewer:
             meta = self.state.viewers.encode_signers(self.state.issued)
             batch = replace(batch, meta=meta)
-        await self.archive.commit(batch)
+        await self.database.commit(batch)
         self._meta.update(batch.meta)
         if bundle.refused:
-            self.backlog.refuse(bundle.refused, now)
+            self.backlog.record_refusal(bundle.refused, now)
         self._after_commit(signed, bundle)
-        return Answer(results=results, status=submitted.status(bundle.refused))
+        return BundleResponse(
+            results=results, status=bundles.http_status(bundle.refused)
+        )
 
-    async def _adopt(self, request: Offer) -> Answer:
-        hub = adoption.Hub(
+    async def _adopt(self, request: AdoptionRequest) -> BundleResponse:
+        hub = adoption.AdoptableHub(
             key=self.identity.key.public,
             ca=self.identity.ca_pem.decode(),
             meta=self._meta,
@@ -338,50 +354,52 @@ class Desk:
         adopted = adoption.adopt(request, hub)
         if isinstance(adopted, Refused):
             return self._refuse(adopted)
-        await self.archive.commit(_adoption_batch(adopted, request.now))
+        await self.database.commit(_adoption_batch(adopted, request.now))
         await self._reload()
-        self._after_commit((), Taken(verdicts=adopted.chain))
+        self._after_commit((), BundleResult(verdicts=adopted.chain))
         return _adoption_response(adopted)
 
-    async def _replace_lost_hub(self, request: Offer, text: str) -> Answer:
+    async def _replace_lost_hub(
+        self, request: AdoptionRequest, text: str
+    ) -> BundleResponse:
         """Adopt this hub as a lost hub's replacement; it restarts with those keys."""
         try:
             keys = hubkeys.parse(text)
-            hub = adoption.Hub(key=keys.public, ca="", meta=self._meta)
+            hub = adoption.AdoptableHub(key=keys.public, ca="", meta=self._meta)
             adopted = adoption.adopt(request, hub)
             if isinstance(adopted, Refused):
                 return self._refuse(adopted)
-            ca = hubkeys.certificate(adopted.ca)
-            identity.check(keys, ca)
+            ca = hubkeys.ca_certificate(adopted.ca)
+            identity.verify_ca_key(keys, ca)
         except (TrustError, ConfigError) as error:
             return self._refuse(Refused(reason="not-authorised", problem=str(error)))
         batch = _adoption_batch(adopted, request.now)
-        meta = {adoption.KEYS: text, adoption.CA: ca}
-        await self.archive.commit(replace(batch, meta={**batch.meta, **meta}))
+        meta = {adoption.RESTORED_KEYS: text, adoption.RESTORED_CA: ca}
+        await self.database.commit(replace(batch, meta={**batch.meta, **meta}))
         self._is_stale = True
         self.replaced.set()
         return _adoption_response(adopted)
 
-    def _sign(self, decided: Decision) -> tuple[Signed, ...]:
+    def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
         """Sign a decision's documents and apply it to the state."""
         key = self.identity.key
         self._pending_events = [
-            *decision_events.scaled(self.state, decided, self.clock())
+            *decision_events.for_autoscaling(self.state, decided, self.clock())
         ]
-        self._pending_events += decision_events.of(self.state, decided)
+        self._pending_events += decision_events.for_decision(self.state, decided)
         evidence = self.state.evidence
-        signed = tuple(decision.sign(each, key) for each in decided.documents)
+        signed = tuple(decision.sign_document(each, key) for each in decided.documents)
         decision.apply(self.state, decided, signed)
         if evidence != self.state.evidence:
-            self.agenda.publish(*under_way.lagging(decided.courses.values()))
+            self.queue.publish(*manager.lagging_nodes(decided.rollout_states.values()))
         return signed
 
     def _after_commit(
-        self, signed: Sequence[Signed], bundle: Taken | None = None
+        self, signed: Sequence[SignedDocument], bundle: BundleResult | None = None
     ) -> None:
         """Emit the events and queue the work that follow from a commit."""
         accepted = [each.document for each in bundle.accepted] if bundle else []
-        self._emit_all(decision_events.accepted(self.state.ledger, accepted))
+        self._emit_all(decision_events.for_accepted(self.state.ledger, accepted))
         self._emit_all(self._pending_events)
         self._pending_events = []
         if bundle:
@@ -393,87 +411,87 @@ class Desk:
 
     def _publish_signed(self, documents: Sequence[Document]) -> None:
         nodes = [each.node for each in documents if isinstance(each, Assignment)]
-        self.agenda.publish(*nodes)
+        self.queue.publish(*nodes)
         for plan in (each for each in documents if isinstance(each, Plan)):
-            self.agenda.publish(*(each.name for each in plan.members))
-        self._emit_all(decision_events.signed(documents))
+            self.queue.publish(*(each.name for each in plan.members))
+        self._emit_all(decision_events.for_signed(documents))
 
-    def _emit_all(self, events: Iterable[News]) -> None:
+    def _emit_all(self, events: Iterable[PendingEvent]) -> None:
         for event in events:
-            self.tell(event.kind, event.subject, event.text, **event.parts)
+            self.emit_event(event.kind, event.subject, event.text, **event.parts)
 
-    def _after_bundle(self, bundle: Taken) -> None:
+    def _after_bundle(self, bundle: BundleResult) -> None:
         """Queue the work that the accepted documents require."""
-        self.agenda.publish(*submitted.touched(bundle, self.state))
-        if bundle.is_joining:
-            self.agenda.to_decide.set()
-        if bundle.is_revoking:
-            self.agenda.publish_fleet()
-        if bundle.is_revoking or bundle.is_viewing:
-            self.agenda.to_admit.set()
-        if bundle.is_founding:
+        self.queue.publish(*bundles.affected_nodes(bundle, self.state))
+        if bundle.has_member:
+            self.queue.decision_due.set()
+        if bundle.has_revocation:
+            self.queue.publish_fleet()
+        if bundle.has_revocation or bundle.has_viewer:
+            self.queue.access_due.set()
+        if bundle.has_trust:
             self._after_trust()
 
     def _after_trust(self) -> None:
         if self.state.ledger.trust is not None:
-            self.agenda.to_certify.set()
-            self.agenda.publish_fleet()
-            self.agenda.to_decide.set()
+            self.queue.certificate_due.set()
+            self.queue.publish_fleet()
+            self.queue.decision_due.set()
         if self.state.is_adopted:
             self.adopted.set()
 
-    def _apply_effects(self, effects: Effects) -> None:
+    def _apply_effects(self, effects: MessageEffects) -> None:
         if effects.node:
-            self.agenda.publish(effects.node)
+            self.queue.publish(effects.node)
         if effects.connected:
-            self.agenda.publish_to_connected(effects.connected)
-        if effects.is_for_all:
-            self.agenda.publish_fleet()
+            self.queue.publish_to_connected(effects.connected)
+        if effects.needs_fleet_publish:
+            self.queue.publish_fleet()
         row = self.state.report_row(effects.reported) if effects.reported else None
         if row is not None:
             self.backlog.reports[row.device] = row
-        if effects.is_deciding:
-            self.agenda.to_decide.set()
-        if effects.intruder:
-            self.agenda.intruded(effects.intruder)
+        if effects.needs_decision:
+            self.queue.decision_due.set()
+        if effects.revoked_node:
+            self.queue.request_eviction(effects.revoked_node)
         self.backlog.events.extend(effects.events)
-        self._recovery.look(self.state)
+        self._recovery.update_pause(self.state)
         if effects.is_change:
             self.changes.notify()
 
-    def _refuse(self, refused: Refused) -> Answer:
-        self.backlog.refuse(refused, self.clock())
-        status = submitted.status(refused)
-        return Answer(results=(submitted.result(refused),), status=status)
+    def _refuse(self, refused: Refused) -> BundleResponse:
+        self.backlog.record_refusal(refused, self.clock())
+        status = bundles.http_status(refused)
+        return BundleResponse(results=(bundles.to_api_result(refused),), status=status)
 
 
 def _batch(
-    decided: Decision | None,
-    signed: Iterable[Signed],
+    decided: SchedulingDecision | None,
+    signed: Iterable[SignedDocument],
     now: float,
     accepted: Iterable[Accepted] = (),
-    issued: tuple[Issued, ...] = (),
-) -> Batch:
+    issued: tuple[IssuedCertificate, ...] = (),
+) -> WriteBatch:
     """Return one transaction with the documents and the resulting decision."""
-    rows = tuple(records.stored(each, now) for each in accepted)
-    return Batch(
+    rows = tuple(records.accepted_row(each, now) for each in accepted)
+    return WriteBatch(
         documents=(*rows, *(_stored(each, now) for each in signed)),
-        holdings=decided.plan.holdings if decided else {},
-        rollouts=decided.rollouts if decided else {},
+        slot_owners=decided.plan.slot_owners if decided else {},
+        rollouts=decided.rollout_records if decided else {},
         evidence=decided.new_evidence if decided else {},
         certificates=issued,
     )
 
 
-def _adoption_response(adopted: Adopted) -> Answer:
-    results = tuple(submitted.result(each) for each in adopted.chain)
-    return Answer(results=results, status=200)
+def _adoption_response(adopted: AdoptionResult) -> BundleResponse:
+    results = tuple(bundles.to_api_result(each) for each in adopted.chain)
+    return BundleResponse(results=results, status=200)
 
 
-def _adoption_batch(adopted: Adopted, now: float) -> Batch:
-    chain = tuple(records.stored(each, now) for each in adopted.chain)
-    return Batch(documents=chain, meta=adopted.meta)
+def _adoption_batch(adopted: AdoptionResult, now: float) -> WriteBatch:
+    chain = tuple(records.accepted_row(each, now) for each in adopted.chain)
+    return WriteBatch(documents=chain, meta=adopted.meta)
 
 
-def _stored(signed: Signed, now: float) -> records.Stored:
-    return records.of(signed.document, signed.digest, signed.envelope, now)
+def _stored(signed: SignedDocument, now: float) -> records.DocumentRow:
+    return records.document_row(signed.document, signed.digest, signed.envelope, now)

@@ -12,13 +12,13 @@ import msgspec
 
 from edge import topics
 from edge.api import schemas
-from edge.api.schemas import Object
+from edge.api.schemas import JsonObject
 from edge.documents import schemas as numbers
 from hub.integrations import channels
-from hub.integrations.channels import BINARY, CHANNELS, Channel, Who
-from hub.integrations.examples import examples
+from hub.integrations.channels import BINARY, CHANNELS, MqttChannel, MqttRole
+from hub.integrations.examples import example_messages
 
-PARAMETERS = {
+TOPIC_PARAMETERS = {
     "fleet": "the fleet's name",
     "node": "the device's name",
     "to": "name of the receiving device",
@@ -30,13 +30,14 @@ PARAMETERS = {
 
 
 @cache
-def describe() -> Object:
+def describe() -> JsonObject:
     """Return the AsyncAPI document."""
-    payloads = examples()
+    payloads = example_messages()
     signed = {
-        f"Signed{each.__name__}": channels.signed(each) for each in channels.SIGNED
+        f"Signed{each.__name__}": channels.envelope_schema(each)
+        for each in channels.SIGNED_TYPES
     }
-    described, named = schemas.fill(
+    described, named = schemas.expand_schemas(
         {
             "messages": {name: _message(name, payloads[name]) for name in CHANNELS},
             "schemas": signed,
@@ -46,7 +47,7 @@ def describe() -> Object:
         "asyncapi": "3.1.0",
         "info": {
             "title": "Tutti over MQTT",
-            "version": f"1.{numbers.newest()}.0",
+            "version": f"1.{numbers.newest_schema()}.0",
             "description": (
                 "The messages between hub, devices and dashboards. Signed documents "
                 "are DSSE envelopes: `payload` is base64url of the JSON that "
@@ -74,7 +75,7 @@ def describe() -> Object:
     }
 
 
-SERVER: Object = {
+SERVER: JsonObject = {
     "host": "{hub}:8883",
     "protocol": "secure-mqtt",
     "protocolVersion": "5.0",
@@ -84,47 +85,49 @@ SERVER: Object = {
 }
 
 
-def _channel(name: str) -> Object:
+def _channel(name: str) -> JsonObject:
     build, channel = getattr(topics, name), CHANNELS[name]
     names = tuple(inspect.signature(build).parameters)
     retention = "retained" if channel.is_retained else "not retained"
-    direction = f"From {channel.by} to {' and '.join(channel.to)}"
+    direction = f"From {channel.sender} to {' and '.join(channel.receivers)}"
     return {
         "address": build(*(f"{{{key}}}" for key in names)),
-        "description": f"{channel.text} {direction}, {retention}, QoS {channel.qos}.",
-        "parameters": {key: {"description": PARAMETERS[key]} for key in names},
+        "description": f"{channel.description} {direction}, {retention}, QoS {channel.qos}.",
+        "parameters": {key: {"description": TOPIC_PARAMETERS[key]} for key in names},
         "messages": {name: {"$ref": f"#/components/messages/{name}"}},
     }
 
 
-def _message(name: str, example: bytes) -> Object:
+def _message(name: str, example: bytes) -> JsonObject:
     channel = CHANNELS[name]
-    is_binary = channel.content == BINARY
+    is_binary = channel.content_type == BINARY
     payload = example.hex() if is_binary else msgspec.json.decode(example)
-    summary = "in hexadecimal digits" if is_binary else channel.text
+    summary = "in hexadecimal digits" if is_binary else channel.description
     return {
         "name": name,
-        "summary": channel.text,
-        "contentType": channel.content,
-        "payload": channel.says,
+        "summary": channel.description,
+        "contentType": channel.content_type,
+        "payload": channel.payload,
         "examples": [{"name": name, "summary": summary, "payload": payload}],
     }
 
 
-def _operations() -> Iterator[tuple[str, Object]]:
+def _operations() -> Iterator[tuple[str, JsonObject]]:
     """Yield the send and receive operations, tagged with the program's role."""
     for name, channel in CHANNELS.items():
         yield (
-            f"{channel.by}_sends_{name}",
-            _operation(name, channel, channel.by, "send"),
+            f"{channel.sender}_sends_{name}",
+            _operation(name, channel, channel.sender, "send"),
         )
-        for role in channel.to:
+        for role in channel.receivers:
             operation = _operation(name, channel, role, "receive")
             yield f"{role}_receives_{name}", operation
 
 
-def _operation(name: str, channel: Channel, role: Who, action: str) -> Object:
-    binding: Object = {"qos": channel.qos, "bindingVersion": "0.2.0"}
+def _operation(
+    name: str, channel: MqttChannel, role: MqttRole, action: str
+) -> JsonObject:
+    binding: JsonObject = {"qos": channel.qos, "bindingVersion": "0.2.0"}
     if action == "send":
         binding["retain"] = channel.is_retained
     return {

@@ -11,32 +11,32 @@ from msgspec import Meta, Struct
 
 from edge import documents, envelope
 from edge.api.alerts import AlertRow
-from edge.api.schemas import Object
+from edge.api.schemas import JsonObject
 from edge.documents import Document, kinds, schemas
-from edge.events.parts import DeviceEvent
+from edge.events.details import DeviceEvent
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.telemetry import keys
-from edge.telemetry.keys import HIGHEST, LOWEST, Subject
+from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX, MetricSubject
 
-Who = Literal["hub", "device", "dashboard"]
+MqttRole = Literal["hub", "device", "dashboard"]
 BINARY = "application/octet-stream"
-SIGNED: tuple[type[Document], ...] = (*kinds.KEPT, documents.Report)
+SIGNED_TYPES: tuple[type[Document], ...] = (*kinds.STORED_TYPES, documents.Report)
 """The signed document types that are sent over MQTT."""
 
 
-class Channel(Struct, frozen=True, kw_only=True):
+class MqttChannel(Struct, frozen=True, kw_only=True):
     """The description of one MQTT topic."""
 
-    by: Who
-    to: tuple[Who, ...]
-    text: str
-    says: object
-    content: str = "application/json"
+    sender: MqttRole
+    receivers: tuple[MqttRole, ...]
+    description: str
+    payload: object
+    content_type: str = "application/json"
     is_retained: bool = False
     qos: int = 1
 
 
-def signed(document_type: type[Document]) -> Object:
+def envelope_schema(document_type: type[Document]) -> JsonObject:
     """Return the schema of an envelope with a document of one kind."""
     kind = documents.kind_of(document_type)
     prefix = envelope.TYPE_PREFIX.replace(".", r"\.")
@@ -51,11 +51,11 @@ def signed(document_type: type[Document]) -> Object:
     }
 
 
-def _schema_ref(document_type: type[Document]) -> Object:
+def _schema_ref(document_type: type[Document]) -> JsonObject:
     return {"$ref": f"#/components/schemas/Signed{document_type.__name__}"}
 
 
-def _bundle(*document_types: type[Document]) -> Object:
+def _bundle(*document_types: type[Document]) -> JsonObject:
     return {
         "type": "object",
         "description": f"Signed documents, at most {envelope.BUNDLE_MAX} bytes",
@@ -70,9 +70,9 @@ def _bundle(*document_types: type[Document]) -> Object:
     }
 
 
-def _metrics_schema(*subjects: Subject, **more: object) -> Object:
+def _metrics_schema(*subjects: MetricSubject, **more: object) -> JsonObject:
     """Return the schema of a flat JSON object with these subjects' metrics."""
-    schema: Object = {
+    schema: JsonObject = {
         "type": "object",
         "description": "Metrics since the previous message; each is optional",
         "properties": {**more, **dict(_metric_properties(*subjects))},
@@ -81,69 +81,69 @@ def _metrics_schema(*subjects: Subject, **more: object) -> Object:
         published = keys.APP_NAME.pattern
         text = "a custom metric that the workload publishes"
         schema["patternProperties"] = {
-            f"^{keys.APP}{published}$": {"type": "number", "description": text}
+            f"^{keys.APP_PREFIX}{published}$": {"type": "number", "description": text}
         }
     return schema
 
 
-def _metric_properties(*subjects: Subject) -> Iterator[tuple[str, Object]]:
-    for key in keys.TABLE:
-        if not set(subjects) & set(key.of):
+def _metric_properties(*subjects: MetricSubject) -> Iterator[tuple[str, JsonObject]]:
+    for key in keys.METRICS:
+        if not set(subjects) & set(key.subjects):
             continue
         text = f"{key.text}; in {key.unit}"
         yield key.name, {"type": "number", "description": text}
-        if key.degrade == "extremes":
-            for end, word in ((LOWEST, "lowest"), (HIGHEST, "highest")):
+        if key.aggregation == "extremes":
+            for end, word in ((MIN_SUFFIX, "lowest"), (MAX_SUFFIX, "highest")):
                 description = f"the {word} {key.name}, where it differs; in {key.unit}"
                 yield key.name + end, {"type": "number", "description": description}
 
 
-def _bytes(text: str) -> Object:
+def _bytes(text: str) -> JsonObject:
     return {"type": "string", "format": "binary", "description": text}
 
 
 FRAME = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
-CHANNELS: Mapping[str, Channel] = {
-    "reads": Channel(
-        by="hub",
-        to=("device", "dashboard"),
-        text="The highest schema version that hub and devices support.",
-        says=schemas.Notice,
+CHANNELS: Mapping[str, MqttChannel] = {
+    "reads": MqttChannel(
+        sender="hub",
+        receivers=("device", "dashboard"),
+        description="The highest schema version that hub and devices support.",
+        payload=schemas.Notice,
         is_retained=True,
     ),
-    "trust": Channel(
-        by="hub",
-        to=("device", "dashboard"),
-        text="The latest trust documents (keys and their rights), oldest first.",
-        says=_bundle(documents.Trust),
+    "trust": MqttChannel(
+        sender="hub",
+        receivers=("device", "dashboard"),
+        description="The latest trust documents (keys and their rights), oldest first.",
+        payload=_bundle(documents.Trust),
         is_retained=True,
     ),
-    "revocation": Channel(
-        by="hub",
-        to=("device", "dashboard"),
-        text="The revocation list.",
-        says=_bundle(documents.Revocation),
+    "revocation": MqttChannel(
+        sender="hub",
+        receivers=("device", "dashboard"),
+        description="The revocation list.",
+        payload=_bundle(documents.Revocation),
         is_retained=True,
     ),
-    "beacon": Channel(
-        by="hub",
-        to=("device", "dashboard"),
-        text="The hub's signed statement that its documents are current.",
-        says=_bundle(documents.Beacon),
+    "beacon": MqttChannel(
+        sender="hub",
+        receivers=("device", "dashboard"),
+        description="The hub's signed statement that its documents are current.",
+        payload=_bundle(documents.Beacon),
         is_retained=True,
     ),
-    "soon": Channel(
-        by="hub",
-        to=("device", "dashboard"),
-        text="A deploy is imminent, so devices start Podman early.",
-        says={"type": "object", "description": "Empty"},
+    "soon": MqttChannel(
+        sender="hub",
+        receivers=("device", "dashboard"),
+        description="A deploy is imminent, so devices start Podman early.",
+        payload={"type": "object", "description": "Empty"},
         qos=0,
     ),
-    "desired": Channel(
-        by="hub",
-        to=("device",),
-        text="A device's desired state, and the documents that it still needs.",
-        says=_bundle(
+    "desired": MqttChannel(
+        sender="hub",
+        receivers=("device",),
+        description="A device's desired state, and the documents that it still needs.",
+        payload=_bundle(
             documents.Node,
             documents.Deployment,
             documents.Tombstone,
@@ -155,11 +155,11 @@ CHANNELS: Mapping[str, Channel] = {
         ),
         is_retained=True,
     ),
-    "plan": Channel(
-        by="hub",
-        to=("device",),
-        text="The failover plan of a site, and the documents that it needs.",
-        says=_bundle(
+    "plan": MqttChannel(
+        sender="hub",
+        receivers=("device",),
+        description="The failover plan of a site, and the documents that it needs.",
+        payload=_bundle(
             documents.Voucher,
             documents.Member,
             documents.Node,
@@ -169,60 +169,63 @@ CHANNELS: Mapping[str, Channel] = {
         ),
         is_retained=True,
     ),
-    "wanted": Channel(
-        by="hub",
-        to=("device",),
-        text="Documents that a restored hub requests from a device; may be empty.",
-        says=Question,
+    "wanted": MqttChannel(
+        sender="hub",
+        receivers=("device",),
+        description="Documents that a restored hub requests from a device; may be empty.",
+        payload=Question,
         is_retained=True,
     ),
-    "documents": Channel(
-        by="device",
-        to=("hub",),
-        text="The documents that the hub requested from this device.",
-        says=_bundle(*kinds.KEPT),
+    "documents": MqttChannel(
+        sender="device",
+        receivers=("hub",),
+        description="The documents that the hub requested from this device.",
+        payload=_bundle(*kinds.STORED_TYPES),
     ),
-    "secrets": Channel(
-        by="hub",
-        to=("device",),
-        text="Secrets, sealed to this device.",
-        says=_bundle(documents.Secret),
+    "secrets": MqttChannel(
+        sender="hub",
+        receivers=("device",),
+        description="Secrets, sealed to this device.",
+        payload=_bundle(documents.Secret),
         is_retained=True,
     ),
-    "report": Channel(
-        by="device",
-        to=("hub",),
-        text="A device's report: its facts, replicas and documents.",
-        says=_schema_ref(documents.Report),
+    "report": MqttChannel(
+        sender="device",
+        receivers=("hub",),
+        description="A device's report: its facts, replicas and documents.",
+        payload=_schema_ref(documents.Report),
         is_retained=True,
     ),
-    "status": Channel(
-        by="device",
-        to=("hub", "dashboard"),
-        text="Whether a device is connected; its last will says offline.",
-        says=NodeStatus,
+    "status": MqttChannel(
+        sender="device",
+        receivers=("hub", "dashboard"),
+        description="Whether a device is connected; its last will says offline.",
+        payload=NodeStatus,
         is_retained=True,
     ),
-    "event": Channel(
-        by="device", to=("hub",), text="A device's events.", says=DeviceEvent
+    "event": MqttChannel(
+        sender="device",
+        receivers=("hub",),
+        description="A device's events.",
+        payload=DeviceEvent,
     ),
-    "telemetry_system": Channel(
-        by="device",
-        to=("hub", "dashboard"),
-        text="A device's system metrics.",
-        says=_metrics_schema("device"),
+    "telemetry_system": MqttChannel(
+        sender="device",
+        receivers=("hub", "dashboard"),
+        description="A device's system metrics.",
+        payload=_metrics_schema("device"),
     ),
-    "telemetry_workload": Channel(
-        by="device",
-        to=("hub", "dashboard"),
-        text="A workload's resource metrics and custom metrics.",
-        says=_metrics_schema("workload"),
+    "telemetry_workload": MqttChannel(
+        sender="device",
+        receivers=("hub", "dashboard"),
+        description="A workload's resource metrics and custom metrics.",
+        payload=_metrics_schema("workload"),
     ),
-    "telemetry_past": Channel(
-        by="device",
-        to=("hub", "dashboard"),
-        text="Metrics that a device buffered while the hub was unreachable.",
-        says=_metrics_schema(
+    "telemetry_past": MqttChannel(
+        sender="device",
+        receivers=("hub", "dashboard"),
+        description="Metrics that a device buffered while the hub was unreachable.",
+        payload=_metrics_schema(
             "device",
             "workload",
             at=Annotated[int, Meta(description="end of the window, in Unix time")],
@@ -230,25 +233,25 @@ CHANNELS: Mapping[str, Channel] = {
             of=Annotated[str, Meta(description="deployment/workload, if any")],
         ),
     ),
-    "alert": Channel(
-        by="hub",
-        to=("dashboard",),
-        text="An active or ended alert; cleared an hour after it ends.",
-        says=AlertRow,
+    "alert": MqttChannel(
+        sender="hub",
+        receivers=("dashboard",),
+        description="An active or ended alert; cleared an hour after it ends.",
+        payload=AlertRow,
         is_retained=True,
     ),
-    "versions": Channel(
-        by="hub",
-        to=("dashboard",),
-        text="A device's edge-node version, while Home Assistant is enabled.",
-        says=Versions,
+    "versions": MqttChannel(
+        sender="hub",
+        receivers=("dashboard",),
+        description="A device's edge-node version, while Home Assistant is enabled.",
+        payload=Versions,
         is_retained=True,
     ),
-    "home_assistant": Channel(
-        by="hub",
-        to=("dashboard",),
-        text="A device's Home Assistant discovery message, while that is enabled.",
-        says={
+    "home_assistant": MqttChannel(
+        sender="hub",
+        receivers=("dashboard",),
+        description="A device's Home Assistant discovery message, while that is enabled.",
+        payload={
             "type": "object",
             "description": "Home Assistant's device discovery payload",
             "externalDocs": {
@@ -259,27 +262,27 @@ CHANNELS: Mapping[str, Channel] = {
         },
         is_retained=True,
     ),
-    "mesh": Channel(
-        by="device",
-        to=("device",),
-        text="A datagram between neighbours that do not reach each other directly.",
-        says=_bytes("21 bytes in clear, the rest is sealed for the receiver"),
-        content=BINARY,
+    "mesh": MqttChannel(
+        sender="device",
+        receivers=("device",),
+        description="A datagram between neighbours that do not reach each other directly.",
+        payload=_bytes("21 bytes in clear, the rest is sealed for the receiver"),
+        content_type=BINARY,
         qos=0,
     ),
-    "call": Channel(
-        by="hub",
-        to=("device",),
-        text="Remote calls to a device: logs, exec, cp, port-forward, restart.",
-        says=FRAME,
-        content=BINARY,
+    "call": MqttChannel(
+        sender="hub",
+        receivers=("device",),
+        description="Remote calls to a device: logs, exec, cp, port-forward, restart.",
+        payload=FRAME,
+        content_type=BINARY,
     ),
-    "answer": Channel(
-        by="device",
-        to=("hub",),
-        text="A device's replies to remote calls.",
-        says=FRAME,
-        content=BINARY,
+    "answer": MqttChannel(
+        sender="device",
+        receivers=("hub",),
+        description="A device's replies to remote calls.",
+        payload=FRAME,
+        content_type=BINARY,
     ),
 }
 """Name of the function in `edge.topics` → description of that topic."""

@@ -12,40 +12,42 @@ from edge import documents, envelope, sealing
 from edge.api.alerts import AlertRow
 from edge.documents import Document, HubSite, KeySet, schemas
 from edge.envelope import Envelope, Signature
-from edge.events import parts
-from edge.events.parts import DeviceEvent
+from edge.events import details
+from edge.events.details import DeviceEvent
 from edge.model import ReplicaPlace
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.names import FleetName, NodeName, SiteName
 from edge.remote import frames
-from edge.remote.frames import GREETING, Frame
-from edge.telemetry import messages, stretches
-from hub.fleet.devices import Standing
+from edge.remote.frames import GREETING, CallFrame
+from edge.telemetry import aggregation, messages
+from hub.fleet.devices import DeviceStatus
 from hub.integrations import home_assistant
 from netmesh import wire
-from netmesh.wire import Header
+from netmesh.wire import DatagramHeader
 
 FLEET, SITE, NODE, DEVICE = "shop", "berlin", "till-7", "d-7"
 RELEASE = "0.2.0"
-AT = 1_767_225_600.0
+EXAMPLE_TIME = 1_767_225_600.0
 """New Year 2026."""
 KEY = sealing.to_text(bytes(32))
 SIGNATURE = Signature(keyid=KEY, sig=sealing.to_text(bytes(64)))
 MINUTE = 60.0
 SYSTEM = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
 WORKLOAD = {"cpu_percent": 0.4, "restarts": 0, "app_water_c": 21.5}
-WEB = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", version=2)
+WEB_REPLICA = ReplicaPlace(
+    slot="web/proxy.1", deployment="web", workload="proxy", version=2
+)
 ALERT = AlertRow(
-    id=f"device-gone-{AT:.0f}",
+    id=f"device-gone-{EXAMPLE_TIME:.0f}",
     kind="device-gone",
     text="till-7 is unreachable, and no other device runs web/proxy.1",
     advice="edgectl describe node till-7",
-    began_at=AT,
+    began_at=EXAMPLE_TIME,
     subjects=(NODE,),
     count=1,
     sites=(SITE,),
 )
-TILL = Standing(
+EXAMPLE_DEVICE = DeviceStatus(
     name=NodeName(NODE),
     device=DEVICE,
     site=SiteName(SITE),
@@ -55,18 +57,18 @@ TILL = Standing(
     is_approved=True,
     is_revoked=False,
     is_reporting=True,
-    heard=None,
-    last_seen=AT,
+    latest=None,
+    last_seen=EXAMPLE_TIME,
 )
 
 
-def examples() -> Mapping[str, bytes]:
+def example_messages() -> Mapping[str, bytes]:
     """Return a message for each channel, by its name in `hub.integrations.channels`."""
-    datagram = Header(hint=wire.hint(DEVICE), session=bytes(8), count=1)
+    datagram = DatagramHeader(hint=wire.id_hash(DEVICE), session=bytes(8), count=1)
     return {
         **_signed(),
         **_plain(),
-        "mesh": wire.write_header(datagram) + bytes(2 * wire.SEAL_BYTES),
+        "mesh": wire.encode_header(datagram) + bytes(2 * wire.AUTH_TAG_BYTES),
         "call": _frame(bytes(32)),
         "answer": _frame(bytes(32)),
     }
@@ -76,10 +78,10 @@ def _signed() -> Mapping[str, bytes]:
     return {
         "trust": _trust(),
         "revocation": _bundle(
-            documents.Revocation(fleet=FLEET, version=1, issued_at=AT)
+            documents.Revocation(fleet=FLEET, version=1, issued_at=EXAMPLE_TIME)
         ),
         "beacon": _bundle(
-            documents.Beacon(fleet=FLEET, at=AT, generation=1, term=1, seq=12)
+            documents.Beacon(fleet=FLEET, at=EXAMPLE_TIME, generation=1, term=1, seq=12)
         ),
         "desired": _bundle(
             documents.Assignment(
@@ -89,14 +91,16 @@ def _signed() -> Mapping[str, bytes]:
                 generation=1,
                 term=1,
                 seq=12,
-                replicas=(WEB,),
+                replicas=(WEB_REPLICA,),
             )
         ),
         "plan": _bundle(
             documents.Plan(fleet=FLEET, site=SITE, generation=1, term=1, seq=12)
         ),
         "documents": _bundle(
-            documents.Tombstone(fleet=FLEET, name="web", version=2, issued_at=AT)
+            documents.Tombstone(
+                fleet=FLEET, name="web", version=2, issued_at=EXAMPLE_TIME
+            )
         ),
         "secrets": _bundle(
             documents.Secret(
@@ -105,7 +109,7 @@ def _signed() -> Mapping[str, bytes]:
                 version=1,
                 recipient=DEVICE,
                 box=sealing.to_text(bytes(48)),
-                issued_at=AT,
+                issued_at=EXAMPLE_TIME,
             )
         ),
         "report": _envelope(
@@ -118,31 +122,34 @@ def _signed() -> Mapping[str, bytes]:
 
 def _plain() -> Mapping[str, bytes]:
     system, workload = (
-        stretches.sample(each, AT, MINUTE) for each in (SYSTEM, WORKLOAD)
+        aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE)
+        for each in (SYSTEM, WORKLOAD)
     )
     return {
-        "reads": schemas.notice(schemas.newest()),
+        "reads": schemas.encode_notice(schemas.newest_schema()),
         "soon": b"{}",
         "wanted": msgspec.json.encode(Question(streams=("deployment/web",))),
         "status": msgspec.json.encode(NodeStatus(state="online")),
-        "event": parts.encode(
+        "event": details.encode(
             DeviceEvent(
-                at=AT,
+                at=EXAMPLE_TIME,
                 kind="dead",
                 subject="till-8",
                 text="till-8 is gone: no neighbour can reach it",
                 dead_after=9.5,
             )
         ),
-        "telemetry_system": messages.write(system),
-        "telemetry_workload": messages.write(workload),
-        "telemetry_past": messages.write_past("web/proxy", workload),
+        "telemetry_system": messages.encode(system),
+        "telemetry_workload": messages.encode(workload),
+        "telemetry_past": messages.encode_past("web/proxy", workload),
         "alert": msgspec.json.encode(ALERT),
         "versions": msgspec.json.encode(
             Versions(installed_version="0.1.0", latest_version=RELEASE)
         ),
         "home_assistant": msgspec.json.encode(
-            home_assistant.discovery(FleetName(FLEET), TILL, ["temp_c"], RELEASE)
+            home_assistant.discovery_payload(
+                FleetName(FLEET), EXAMPLE_DEVICE, ["temp_c"], RELEASE
+            )
         ),
     }
 
@@ -153,7 +160,7 @@ def _trust() -> bytes:
         documents.Trust(
             fleet=FLEET,
             version=1,
-            issued_at=AT,
+            issued_at=EXAMPLE_TIME,
             root=KeySet(keys=(KEY,)),
             operators=(),
             hubs=(hub,),
@@ -176,4 +183,4 @@ def _envelope(document: Document) -> bytes:
 
 
 def _frame(content: bytes) -> bytes:
-    return frames.encode(Frame(call=bytes(16), kind=GREETING, content=content))
+    return frames.encode(CallFrame(call=bytes(16), kind=GREETING, content=content))

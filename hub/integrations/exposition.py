@@ -9,10 +9,10 @@ from typing import Literal
 
 from msgspec import Struct
 
-Kind = Literal["gauge", "counter"]
+MetricType = Literal["gauge", "counter"]
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 LABEL_MAX = 128
-ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
+LABEL_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
 class Metric(Struct, frozen=True, kw_only=True):
@@ -20,7 +20,7 @@ class Metric(Struct, frozen=True, kw_only=True):
 
     name: str
     text: str
-    kind: Kind = "gauge"
+    kind: MetricType = "gauge"
 
 
 class Exposition(Struct):
@@ -37,7 +37,7 @@ class Exposition(Struct):
         line = f"{metric.name}{braces} {value:.15g}\n"
         self.lines.setdefault(metric.name, []).append(line)
 
-    def text(self) -> Iterator[str]:
+    def render(self) -> Iterator[str]:
         """Yield each metric's HELP and TYPE lines, followed by its samples."""
         for name, metric in sorted(self.metrics.items()):
             help_text = metric.text.replace("\\", r"\\").replace("\n", r"\n")
@@ -46,4 +46,4 @@ class Exposition(Struct):
 
 
 def _escaped(text: str) -> str:
-    return text[:LABEL_MAX].translate(ESCAPED)
+    return text[:LABEL_MAX].translate(LABEL_ESCAPES)

@@ -15,14 +15,14 @@ import msgspec
 from edge import topics
 from edge.mqtt.messages import Versions
 from edge.names import FleetName, NodeName
-from edge.telemetry.keys import KEYS, Key
+from edge.telemetry.keys import METRICS_BY_NAME, MetricDefinition
 from edge.trust import Ledger
-from hub.fleet.devices import Standing
-from hub.fleet.retained import Wanted
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.retained import RetainedMessage
 
-KIND = "home-assistant"
+INTEGRATION_KIND = "home-assistant"
 Object = dict[str, object]
-NAMES: Mapping[str, str] = {
+SENSOR_NAMES: Mapping[str, str] = {
     "cpu_percent": "Processor",
     "load_1m": "Load",
     "mem_used_bytes": "Memory used",
@@ -39,7 +39,7 @@ NAMES: Mapping[str, str] = {
     "disk_written_bytes": "Written to disk",
 }
 """Metric key → sensor name. A metric that is not listed is shown by its key."""
-SHOWN: Mapping[str, tuple[str, Object]] = {
+SENSOR_FORMATS: Mapping[str, tuple[str, Object]] = {
     "%": ("", {"unit_of_measurement": "%", "suggested_display_precision": 1}),
     "°C": ("", {"unit_of_measurement": "°C", "device_class": "temperature"}),
     "bytes": (
@@ -66,14 +66,14 @@ Without them, Home Assistant shows raw numbers such as 270,553,174,016 B.
 """
 
 
-def is_known(ledger: Ledger) -> bool:
+def was_ever_enabled(ledger: Ledger) -> bool:
     """Return whether the integration was ever on, so retained messages may exist."""
-    return any(each.kind == KIND for each in ledger.integrations.values())
+    return any(each.kind == INTEGRATION_KIND for each in ledger.integrations.values())
 
 
-def wanted(
-    ledger: Ledger, device: Standing, metric_keys: Iterable[str], release: str
-) -> tuple[Wanted, ...]:
+def retained_messages(
+    ledger: Ledger, device: DeviceStatus, metric_keys: Iterable[str], release: str
+) -> tuple[RetainedMessage, ...]:
     """Return the messages that the broker should retain for a device.
 
     ``metric_keys`` are the metrics that the device reports; ``release`` is the hub's
@@ -82,22 +82,23 @@ def wanted(
     fleet, node = FleetName(ledger.fleet), device.name
     topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
     is_on = any(
-        each.kind == KIND and each.is_on for each in ledger.integrations.values()
+        each.kind == INTEGRATION_KIND and each.is_on
+        for each in ledger.integrations.values()
     )
     if not is_on or device.is_revoked:
-        return tuple(Wanted(topic=each) for each in topic_names)
+        return tuple(RetainedMessage(topic=each) for each in topic_names)
     payloads = (
-        discovery(fleet, device, metric_keys, release),
+        discovery_payload(fleet, device, metric_keys, release),
         Versions(installed_version=device.release or None, latest_version=release),
     )
     return tuple(
-        Wanted(topic=topic, text=msgspec.json.encode(text))
+        RetainedMessage(topic=topic, text=msgspec.json.encode(text))
         for topic, text in zip(topic_names, payloads, strict=True)
     )
 
 
-def discovery(
-    fleet: FleetName, device: Standing, metric_keys: Iterable[str], release: str
+def discovery_payload(
+    fleet: FleetName, device: DeviceStatus, metric_keys: Iterable[str], release: str
 ) -> Object:
     """Return a device's discovery payload: its sensors and their state topics.
 
@@ -106,7 +107,8 @@ def discovery(
     node = device.name
     components = {"update": _update(fleet, node)}
     components |= {
-        key: _sensor(fleet, node, KEYS[key]) for key in _device_metrics(metric_keys)
+        key: _sensor(fleet, node, METRICS_BY_NAME[key])
+        for key in _device_metrics(metric_keys)
     }
     for name, component in components.items():
         component["unique_id"] = f"tutti_{fleet}_{node}_{name}"
@@ -129,7 +131,11 @@ def discovery(
 def _device_metrics(metric_keys: Iterable[str]) -> Iterator[str]:
     """Yield the device-level metric keys, in the order of the metric table."""
     reported = frozenset(metric_keys)
-    return (key for key, row in KEYS.items() if key in reported and "device" in row.of)
+    return (
+        key
+        for key, row in METRICS_BY_NAME.items()
+        if key in reported and "device" in row.subjects
+    )
 
 
 def _update(fleet: FleetName, node: NodeName) -> Object:
@@ -141,13 +147,15 @@ def _update(fleet: FleetName, node: NodeName) -> Object:
     }
 
 
-def _sensor(fleet: FleetName, node: NodeName, key: Key) -> Object:
+def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> Object:
     """Return a sensor. If a message lacks the metric, it keeps its last value."""
-    scale, options = SHOWN.get(key.name) or SHOWN.get(key.unit, ("", {}))
+    scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(
+        key.unit, ("", {})
+    )
     value = f"value_json.{key.name}"
     return {
         "platform": "sensor",
-        "name": NAMES.get(key.name, key.name),
+        "name": SENSOR_NAMES.get(key.name, key.name),
         "state_topic": topics.telemetry_system(fleet, node),
         "value_template": f"{{{{ {value}{scale} if {value} is defined else '' }}}}",
         "state_class": "total_increasing" if key.kind == "counter" else "measurement",

@@ -12,8 +12,8 @@ from edge.api.nodes import NodeRow
 from edge.model import ReplicaStatus
 from edge.names import replica_of
 from edge.telemetry import keys
-from edge.telemetry.keys import APP, KEYS, Key
-from hub.integrations.exposition import Exposition, Kind, Metric
+from edge.telemetry.keys import APP_PREFIX, METRICS_BY_NAME, MetricDefinition
+from hub.integrations.exposition import Exposition, Metric, MetricType
 
 UNITS: Mapping[str, tuple[str, str, float]] = {
     "%": ("_percent", "_ratio", 0.01),
@@ -22,49 +22,55 @@ UNITS: Mapping[str, tuple[str, str, float]] = {
     "milliseconds": ("_ms", "_seconds", 0.001),
 }
 """Unit → suffix of the metric key, Prometheus suffix, and conversion factor."""
-PUBLISHED = Metric(
+WORKLOAD_PUBLISHED = Metric(
     name="tutti_workload_published", text="custom metric published by a workload"
 )
-UP = Metric(name="tutti_node_up", text="whether the device reports to the hub")
-INFO = Metric(name="tutti_node_info", text="state and release of a device, always 1")
-SEEN = Metric(
+NODE_UP = Metric(name="tutti_node_up", text="whether the device reports to the hub")
+NODE_INFO = Metric(
+    name="tutti_node_info", text="state and release of a device, always 1"
+)
+NODE_LAST_SEEN = Metric(
     name="tutti_node_last_seen_timestamp_seconds", text="when the device last reported"
 )
-ENDS = Metric(
+NODE_CERTIFICATE_EXPIRY = Metric(
     name="tutti_node_certificate_expiry_timestamp_seconds",
     text="when the newest certificate of a device expires",
 )
-EXPECTED = Metric(
+REPLICAS_EXPECTED = Metric(
     name="tutti_deployment_replicas_expected", text="replicas assigned to a device"
 )
-HEALTHY = Metric(
+REPLICAS_HEALTHY = Metric(
     name="tutti_deployment_replicas_healthy", text="replicas healthy at this revision"
 )
-UNPLACED = Metric(
+REPLICAS_UNPLACED = Metric(
     name="tutti_deployment_replicas_unplaced", text="unschedulable replicas"
 )
-RUNNING = Metric(name="tutti_job_running", text="whether the job is running")
-NEXT = Metric(name="tutti_job_next_run_timestamp_seconds", text="when it is due next")
-LAST = Metric(name="tutti_job_last_run_timestamp_seconds", text="when a run ended last")
-TOOK = Metric(
+JOB_RUNNING = Metric(name="tutti_job_running", text="whether the job is running")
+JOB_NEXT_RUN = Metric(
+    name="tutti_job_next_run_timestamp_seconds", text="when it is due next"
+)
+JOB_LAST_RUN = Metric(
+    name="tutti_job_last_run_timestamp_seconds", text="when a run ended last"
+)
+JOB_DURATION = Metric(
     name="tutti_job_last_run_duration_seconds", text="duration of the last attempt"
 )
-FAILED = Metric(
+JOB_FAILED = Metric(
     name="tutti_job_last_run_failed", text="whether the last run failed all attempts"
 )
-SUCCESS = Metric(
+JOB_LAST_SUCCESS = Metric(
     name="tutti_job_last_success_timestamp_seconds",
     text="when a run last succeeded on this device, 0 for never",
 )
-HUB = Metric(name="tutti_hub_info", text="release of the hub, always 1")
-REFUSED = Metric(
+HUB_INFO = Metric(name="tutti_hub_info", text="release of the hub, always 1")
+HUB_REFUSED = Metric(
     name="tutti_hub_refused_total",
     text="rejections since the hub started, by reason",
     kind="counter",
 )
 
 
-def node(
+def add_node(
     out: Exposition, row: NodeRow, latest: Mapping[str, float], expires_at: float
 ) -> None:
     """Add a device's status, and its latest metrics while it is online.
@@ -72,18 +78,18 @@ def node(
     An offline device exports no metrics, because stale values would look current.
     """
     labels = {"node": row.name, "site": row.site}
-    out.add(UP, float(row.reporting), labels)
-    out.add(INFO, 1, {**labels, "state": row.state, "version": row.version})
+    out.add(NODE_UP, float(row.reporting), labels)
+    out.add(NODE_INFO, 1, {**labels, "state": row.state, "version": row.version})
     if row.last_seen:
-        out.add(SEEN, row.last_seen, labels)
+        out.add(NODE_LAST_SEEN, row.last_seen, labels)
     if expires_at:
-        out.add(ENDS, expires_at, labels)
+        out.add(NODE_CERTIFICATE_EXPIRY, expires_at, labels)
     if row.reporting:
         for key, value in latest.items():
             _add_sample(out, key, value, labels)
 
 
-def jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
+def add_jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
     """Add the job metrics of a device.
 
     Past results stay while it is offline, so that an alert on an old backup can fire.
@@ -97,31 +103,31 @@ def jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> No
             "node": row.name,
             "site": row.site,
         }
-        out.add(SUCCESS, job.done_at, labels)
+        out.add(JOB_LAST_SUCCESS, job.done_at, labels)
         if job.ended_at:
-            out.add(LAST, job.ended_at, labels)
-            out.add(TOOK, job.took, labels)
-            out.add(FAILED, float(job.outcome != "done"), labels)
+            out.add(JOB_LAST_RUN, job.ended_at, labels)
+            out.add(JOB_DURATION, job.took, labels)
+            out.add(JOB_FAILED, float(job.outcome != "done"), labels)
         if row.reporting:
-            out.add(RUNNING, float(replica.state == "running"), labels)
+            out.add(JOB_RUNNING, float(replica.state == "running"), labels)
             if job.next_at:
-                out.add(NEXT, job.next_at, labels)
+                out.add(JOB_NEXT_RUN, job.next_at, labels)
 
 
-def deployments(out: Exposition, rows: Iterable[DeploymentRow]) -> None:
+def add_deployments(out: Exposition, rows: Iterable[DeploymentRow]) -> None:
     """Add each deployment's expected, healthy and unschedulable replicas."""
     for row in rows:
         labels = {"deployment": row.name}
-        out.add(EXPECTED, row.expected, labels)
-        out.add(HEALTHY, row.healthy, labels)
-        out.add(UNPLACED, row.unplaced, labels)
+        out.add(REPLICAS_EXPECTED, row.expected, labels)
+        out.add(REPLICAS_HEALTHY, row.healthy, labels)
+        out.add(REPLICAS_UNPLACED, row.unplaced, labels)
 
 
-def hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
+def add_hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
     """Add the hub's version and rejection counters."""
-    out.add(HUB, 1, {"version": version})
+    out.add(HUB_INFO, 1, {"version": version})
     for reason, count in sorted(refused.items()):
-        out.add(REFUSED, count, {"reason": reason})
+        out.add(HUB_REFUSED, count, {"reason": reason})
 
 
 def _add_sample(
@@ -131,15 +137,19 @@ def _add_sample(
     if workload:
         deployment, _, name = workload.partition("/")
         labels = {"deployment": deployment, "workload": name, **labels}
-    if key in KEYS:
-        metric, factor = _metric(KEYS[key], "workload" if workload else "node")
+    if key in METRICS_BY_NAME:
+        metric, factor = _metric(
+            METRICS_BY_NAME[key], "workload" if workload else "node"
+        )
         out.add(metric, value * factor, labels)
-    elif workload and keys.is_key(key):
-        out.add(PUBLISHED, value, {"name": key.removeprefix(APP), **labels})
+    elif workload and keys.is_metric_name(key):
+        out.add(
+            WORKLOAD_PUBLISHED, value, {"name": key.removeprefix(APP_PREFIX), **labels}
+        )
 
 
 @cache
-def _metric(key: Key, subject: str) -> tuple[Metric, float]:
+def _metric(key: MetricDefinition, subject: str) -> tuple[Metric, float]:
     """Return the Prometheus metric for a key, and the factor for its values.
 
     Uptime is a counter in Tutti, but by convention a gauge in Prometheus.
@@ -147,5 +157,5 @@ def _metric(key: Key, subject: str) -> tuple[Metric, float]:
     key_suffix, suffix, factor = UNITS.get(key.unit, ("", "", 1.0))
     is_counter = key.kind == "counter" and key.unit != "seconds"
     name = key.name.removesuffix(key_suffix) + suffix + ("_total" if is_counter else "")
-    kind: Kind = "counter" if is_counter else "gauge"
+    kind: MetricType = "counter" if is_counter else "gauge"
     return Metric(name=f"tutti_{subject}_{name}", text=key.text, kind=kind), factor

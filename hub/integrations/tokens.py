@@ -13,7 +13,7 @@ from edge.trust import Ledger
 from hub.keys import readers
 
 
-def reader(token: str, ledger: Ledger, revoked: str = "") -> str:
+def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
     """Return the name of the integration that has this token, or "".
 
     ``revoked`` holds the digests that a restore revoked, separated by spaces.

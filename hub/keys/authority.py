@@ -28,16 +28,16 @@ from msgspec import Struct
 from edge import names
 from edge.errors import ConfigError
 from edge.tls import Validity
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 
 EPOCH = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
 YEAR = 365.25 * 24 * 3600.0
-CA_FOR = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
+CA_LIFETIME = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
 # An expired list refuses every device, so it is renewed daily and lasts for years.
-CRL_FOR = 10 * YEAR
-EVICTION_FOR = 300.0  # seconds; it is used for a single connection
+CRL_LIFETIME = 10 * YEAR
+EVICTION_LIFETIME = 300.0  # seconds; it is used for a single connection
 EVICTION_BACKDATED = 24 * 3600.0  # the broker's clock may be behind the hub's
-PROBE_PREFIX, PROBE_FOR = "probe.", 600.0  # no device name has a dot; seconds
+PROBE_PREFIX, PROBE_LIFETIME = "probe.", 600.0  # no device name has a dot; seconds
 SECRET_BYTES = 32  # of a private key of curve P-256
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -63,13 +63,13 @@ def generate_key() -> bytes:
     return _private_pem(ec.generate_private_key(ec.SECP256R1()))
 
 
-def secret(ca: Authority) -> bytes:
+def private_scalar(ca: Authority) -> bytes:
     """Return the CA's private key as its 32-byte scalar."""
     number = ca.key.private_numbers().private_value
     return number.to_bytes(SECRET_BYTES)
 
 
-def key_of(secret: bytes) -> bytes:
+def key_from_scalar(secret: bytes) -> bytes:
     """Return the PEM key for a private scalar; raise `ConfigError` if invalid."""
     try:
         return _private_pem(
@@ -141,7 +141,9 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
     name. Discard the certificate right afterwards.
     """
     key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_FOR)
+    window = Validity(
+        not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_LIFETIME
+    )
     bare = name.removeprefix(VIEWER_PREFIX)
     prefix = name[: len(name) - len(bare)]
     cn = prefix + _valid_name(bare, "device")
@@ -152,7 +154,9 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
 def issue_probe(ca: Authority, name: str, now: float) -> Credential:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
     key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_FOR)
+    window = Validity(
+        not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_LIFETIME
+    )
     cn = PROBE_PREFIX + _valid_name(name.removeprefix(PROBE_PREFIX), "probe")
     certificate = _client(ca, cn, key.public_key(), window)
     return Credential(certificate=certificate, key=_private_pem(key))
@@ -167,7 +171,7 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
         x509.CertificateRevocationListBuilder()
         .issuer_name(ca.certificate.subject)
         .last_update(_utc(EPOCH))
-        .next_update(_utc(max(now, EPOCH) + CRL_FOR))
+        .next_update(_utc(max(now, EPOCH) + CRL_LIFETIME))
         .add_extension(x509.CRLNumber(number), critical=False)
         .add_extension(_issuer_id(ca), critical=False)
     )
@@ -182,7 +186,9 @@ def serial(certificate_pem: bytes) -> int:
     return _certificate(certificate_pem).serial_number
 
 
-def bearer(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None:
+def identify_holder(
+    certificate: bytes, cas: Iterable[bytes]
+) -> tuple[str, bytes] | None:
     """Return the name and raw key in a DER certificate issued by one of these CAs.
 
     Expiry is ignored. Returns None for a foreign or invalid certificate.
@@ -260,7 +266,7 @@ def _signed(ca: Authority, builder: x509.CertificateBuilder) -> bytes:
 
 
 def _ca_validity(now: float) -> Validity:
-    return Validity(not_before=EPOCH, not_after=max(now, EPOCH) + CA_FOR)
+    return Validity(not_before=EPOCH, not_after=max(now, EPOCH) + CA_LIFETIME)
 
 
 def _key_usage(*, ca: bool) -> x509.KeyUsage:

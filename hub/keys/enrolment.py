@@ -17,21 +17,21 @@ from msgspec import Struct
 from edge.api.nodes import VoucherRow
 from edge.documents import Report
 from edge.trust import Ledger
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 
-REUSED_FOR = 0.5
+REUSE_FRACTION = 0.5
 """Fraction of its lifetime during which a certificate is reused.
 
 Devices renew at two thirds, by a clock that may be wrong.
 """
 CERTIFICATES_MAX = 8
-Counter = tuple[int, int]
+ReportCounter = tuple[int, int]
 """A report's boot and sequence number."""
 INSTANCES_MAX = 16
 """Daemon instances (starts) remembered for each device."""
 
 
-class Issued(Struct, frozen=True, kw_only=True, gc=False):
+class IssuedCertificate(Struct, frozen=True, kw_only=True, gc=False):
     """A certificate the hub's CA signed; times are seconds since the epoch."""
 
     serial: int
@@ -43,19 +43,21 @@ class Issued(Struct, frozen=True, kw_only=True, gc=False):
     pem: bytes
 
 
-def reusable(issued: Iterable[Issued], key: str, now: float) -> Issued | None:
+def find_reusable(
+    issued: Iterable[IssuedCertificate], key: str, now: float
+) -> IssuedCertificate | None:
     """Return a certificate for ``key`` that is not yet due for renewal."""
     fresh = [each for each in issued if each.key == key and not _is_due(each, now)]
     return max(fresh, key=lambda each: each.not_after, default=None)
 
 
-def is_full(issued: Iterable[Issued], now: float) -> bool:
+def is_at_certificate_limit(issued: Iterable[IssuedCertificate], now: float) -> bool:
     """Return whether a subject has the maximum number of unexpired certificates."""
     return sum(each.not_after > now for each in issued) >= CERTIFICATES_MAX
 
 
 def revoked_serials(
-    issued: Mapping[str, Sequence[Issued]], ledger: Ledger, now: float
+    issued: Mapping[str, Sequence[IssuedCertificate]], ledger: Ledger, now: float
 ) -> frozenset[int]:
     """Return the serial numbers of revoked certificates that have not expired.
 
@@ -84,7 +86,9 @@ def revoked_names(ledger: Ledger) -> tuple[str, ...]:
     return tuple(sorted(name for name in ledger.names if is_revoked(name, ledger)))
 
 
-def alarm(report: Report, newest: Report, last: Counter | None) -> str | None:
+def clone_alarm(
+    report: Report, newest: Report, last: ReportCounter | None
+) -> str | None:
     """Return an alarm text if an outdated report shows a cloned key, else None.
 
     ``last`` is the newest counter received from the daemon instance that sent it.
@@ -98,7 +102,7 @@ def alarm(report: Report, newest: Report, last: Counter | None) -> str | None:
     )
 
 
-def is_behind(report: Report, instances: Iterable[str]) -> bool:
+def is_restored(report: Report, instances: Iterable[str]) -> bool:
     """Return whether an outdated report comes from a device with a restored disk.
 
     ``instances`` are the daemon instances of this device that were accepted before.
@@ -106,14 +110,14 @@ def is_behind(report: Report, instances: Iterable[str]) -> bool:
     return report.instance not in instances
 
 
-def remembered(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
+def add_instance(instances: tuple[str, ...], instance: str) -> tuple[str, ...]:
     """Add a daemon instance to the list, dropping the oldest beyond the limit."""
     if instance in instances:
         return instances
     return (*instances, instance)[-INSTANCES_MAX:]
 
 
-def vouchers(ledger: Ledger) -> tuple[VoucherRow, ...]:
+def voucher_rows(ledger: Ledger) -> tuple[VoucherRow, ...]:
     """Return an API row for each enrolment voucher, with its number of uses."""
     revoked = frozenset(ledger.revocation.vouchers if ledger.revocation else ())
     return tuple(
@@ -132,6 +136,6 @@ def vouchers(ledger: Ledger) -> tuple[VoucherRow, ...]:
     )
 
 
-def _is_due(issued: Issued, now: float) -> bool:
+def _is_due(issued: IssuedCertificate, now: float) -> bool:
     life = issued.not_after - issued.issued_at
-    return now >= issued.issued_at + REUSED_FOR * life
+    return now >= issued.issued_at + REUSE_FRACTION * life

@@ -18,12 +18,12 @@ from edge import files, sealing, tls
 from edge.errors import ConfigError
 from edge.sealing import SEED_BYTES, SigningKey
 from edge.tls import Validity
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 from edge.trust.hubkeys import HubKeys
 from hub.keys import authority
 from hub.keys.authority import Authority
-from hub.keys.enrolment import Issued
-from hub.settings import command
+from hub.keys.enrolment import IssuedCertificate
+from hub.settings import command_line
 
 KEY, CA_KEY, CA, SERVER_KEY, SERVER, HOSTS = (
     "hub.key",
@@ -40,18 +40,18 @@ HOSTS_MAX = 100
 FILE_MAX = 16 * 1024  # bytes
 BACKDATED = 24 * 3600.0
 """Seconds by which certificates are backdated: an external broker's clock may lag."""
-SERVER_FOR = 5 * authority.YEAR
-CLIENT_FOR = 10 * authority.YEAR
+SERVER_LIFETIME = 5 * authority.YEAR
+CLIENT_LIFETIME = 10 * authority.YEAR
 """Of the hub's client certificate for the broker.
 
 Its key exists only in memory, so it can only be stolen from the running process.
 """
-RENEWED_BEFORE = SERVER_FOR / 3
+RENEW_BEFORE_EXPIRY = SERVER_LIFETIME / 3
 """Seconds before its expiry at which the server certificate is reissued."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Identity:
+class HubIdentity:
     """The hub's signing key, CA and server certificate; byte fields are PEM."""
 
     folder: Path
@@ -90,40 +90,40 @@ def new_key() -> SigningKey:
     return SigningKey(os.urandom(SEED_BYTES))
 
 
-def finish(folder: Path, key: SigningKey | None = None) -> Identity:
+def finish(folder: Path, key: SigningKey | None = None) -> HubIdentity:
     """Write the signing key, which marks the identity as complete."""
     files.write(folder / KEY, sealing.to_text((key or new_key()).seed).encode())
     return load(folder)
 
 
-def keys(identity: Identity) -> HubKeys:
+def export_keys(identity: HubIdentity) -> HubKeys:
     """Return the private keys with which another machine can become this hub."""
-    return HubKeys(sign=identity.key.seed, ca=authority.secret(identity.ca))
+    return HubKeys(sign=identity.key.seed, ca=authority.private_scalar(identity.ca))
 
 
-def check(hub_keys: HubKeys, ca: str) -> bytes:
+def verify_ca_key(hub_keys: HubKeys, ca: str) -> bytes:
     """Return the CA key as PEM; raise `ConfigError` if it does not match ``ca``."""
-    ca_key = authority.key_of(hub_keys.ca)
+    ca_key = authority.key_from_scalar(hub_keys.ca)
     authority.load(ca.encode(), ca_key)
     return ca_key
 
 
-def replace(folder: Path, given: HubKeys, ca: str) -> None:
+def import_keys(folder: Path, hub_keys: HubKeys, ca: str) -> None:
     """Replace this hub's identity with an existing fleet's hub keys and CA.
 
     If a power cut interrupts it, calling it again completes the change.
     """
-    ca_key = check(given, ca)
+    ca_key = verify_ca_key(hub_keys, ca)
     for name, content in (
         (CA_KEY, ca_key),
         (CA, ca.encode()),
         (HOSTS, b""),  # forces a new server certificate from this CA
-        (KEY, sealing.to_text(given.sign).encode()),
+        (KEY, sealing.to_text(hub_keys.sign).encode()),
     ):
         files.write(folder / name, content)
 
 
-def load(folder: Path) -> Identity:
+def load(folder: Path) -> HubIdentity:
     """Load the identity from ``folder``; raise `ConfigError` if it is damaged."""
     ca_pem = _read(folder / CA)
     try:
@@ -131,7 +131,7 @@ def load(folder: Path) -> Identity:
         key = SigningKey(seed)
     except ValueError as error:
         raise ConfigError(_damaged_message(folder / KEY)) from error
-    return Identity(
+    return HubIdentity(
         folder=folder,
         key=key,
         ca=authority.load(ca_pem, _read(folder / CA_KEY)),
@@ -141,7 +141,9 @@ def load(folder: Path) -> Identity:
     )
 
 
-def with_server(identity: Identity, hosts: Sequence[str], now: float) -> Identity:
+def renew_server_certificate(
+    identity: HubIdentity, hosts: Sequence[str], now: float
+) -> HubIdentity:
     """Return the identity with a server certificate that is valid for ``hosts``.
 
     The certificate is reissued, for the same key, only if a host is missing or the last
@@ -151,7 +153,7 @@ def with_server(identity: Identity, hosts: Sequence[str], now: float) -> Identit
     """
     path = identity.folder / HOSTS
     current = (files.read(path, at_most=FILE_MAX) or b"").decode().split()
-    due_at = tls.validity(identity.server).not_after - RENEWED_BEFORE
+    due_at = tls.validity(identity.server).not_after - RENEW_BEFORE_EXPIRY
     if set(hosts) <= set(current) and now < due_at:
         return identity
     all_hosts = tuple(dict.fromkeys((*hosts, *current)))[:HOSTS_MAX]
@@ -161,20 +163,20 @@ def with_server(identity: Identity, hosts: Sequence[str], now: float) -> Identit
     return load(identity.folder)
 
 
-def fingerprint(identity: Identity) -> str:
+def fingerprint(identity: HubIdentity) -> str:
     """Return the server certificate's fingerprint, which operators check to adopt."""
     return tls.fingerprint(tls.der(identity.server))
 
 
-def server_context(identity: Identity) -> ssl.SSLContext:
+def server_context(identity: HubIdentity) -> ssl.SSLContext:
     """Return the API's TLS context, which requires TLS 1.3."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    show(context, identity)
+    load_server_certificate(context, identity)
     return context
 
 
-def show(context: ssl.SSLContext, identity: Identity) -> None:
+def load_server_certificate(context: ssl.SSLContext, identity: HubIdentity) -> None:
     """Load the current server certificate into a TLS context, even one in use."""
     try:
         context.load_cert_chain(identity.folder / SERVER, identity.folder / SERVER_KEY)
@@ -182,18 +184,18 @@ def show(context: ssl.SSLContext, identity: Identity) -> None:
         raise ConfigError(_damaged_message(identity.folder / SERVER)) from error
 
 
-def broker_context(identity: Identity, now: float) -> ssl.SSLContext:
+def broker_context(identity: HubIdentity, now: float) -> ssl.SSLContext:
     """Return the hub's TLS client context for the broker, with a fresh key."""
     seed = os.urandom(SEED_BYTES)
     public = sealing.from_text(SigningKey(seed).public)
-    validity = Validity(not_before=now - BACKDATED, not_after=now + CLIENT_FOR)
+    validity = Validity(not_before=now - BACKDATED, not_after=now + CLIENT_LIFETIME)
     certificate = authority.issue_hub(identity.ca, public, validity)
     return tls.device_context(identity.ca_pem, certificate, seed)
 
 
 def issue(
-    identity: Identity, subject: str, key: str, now: float, life: float
-) -> Issued:
+    identity: HubIdentity, subject: str, key: str, now: float, life: float
+) -> IssuedCertificate:
     """Issue a client certificate for a raw public key, valid for ``life`` seconds."""
     window = Validity(not_before=now - BACKDATED, not_after=now + life)
     public = sealing.from_text(key)
@@ -202,7 +204,7 @@ def issue(
         pem = authority.issue_viewer(identity.ca, name, public, window)
     else:
         pem = authority.issue_client(identity.ca, subject, public, window)
-    return Issued(
+    return IssuedCertificate(
         serial=authority.serial(pem),
         subject=subject,
         key=key,
@@ -214,14 +216,14 @@ def issue(
 
 def _issue_server(ca: Authority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
     # Devices boot in 1970 and check against a minimum time that may be years old.
-    validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_FOR)
+    validity = Validity(not_before=authority.EPOCH, not_after=now + SERVER_LIFETIME)
     return authority.issue_server(ca, hosts, key, validity)
 
 
 def _read(path: Path) -> bytes:
     content = files.read(path, at_most=FILE_MAX)
     if content is None:
-        problem = f"cannot find {path}; run `{command('init', path.parent)}`"
+        problem = f"cannot find {path}; run `{command_line('init', path.parent)}`"
         raise ConfigError(f"{problem}, or restore it from a backup")
     return content
 

@@ -11,15 +11,15 @@ from collections.abc import Sequence
 
 import msgspec
 
-from edge.api.links import LinkRow, Shows
+from edge.api.links import LinkRow, LinkScope
 from edge.trust import Ledger
 from edge.web import pages
 from hub.keys import readers
 
-KEPT = "links"
+LINKS_KEY = "links"
 """Key of the stored links in the database's metadata."""
 LINKS_MAX = 200
-WALL = frozenset({"/wall", f"{pages.LIVE}/wall"})
+WALL_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
 class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,7 +27,7 @@ class GuestLink(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     digest: str
-    shows: Shows
+    shows: LinkScope
     key: str
     """The key of the operator who created it."""
     made_at: float
@@ -42,7 +42,7 @@ def parse(text: str) -> tuple[GuestLink, ...]:
         return ()
 
 
-def written(links: Sequence[GuestLink]) -> str:
+def encode(links: Sequence[GuestLink]) -> str:
     """Encode links for storage."""
     return msgspec.json.encode(links).decode()
 
@@ -52,7 +52,7 @@ def digest(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def good(
+def valid_links(
     links: Sequence[GuestLink], ledger: Ledger, now: float
 ) -> tuple[GuestLink, ...]:
     """Return the links that currently grant access, sorted by name."""
@@ -69,10 +69,10 @@ def find(links: Sequence[GuestLink], secret: str) -> GuestLink | None:
 
 def may_see(link: GuestLink, path: str) -> bool:
     """Return whether a link grants access to the page at a path."""
-    return link.shows == "all" or path in WALL
+    return link.shows == "all" or path in WALL_PATHS
 
 
-def home(link: GuestLink) -> str:
+def home_path(link: GuestLink) -> str:
     """Return the path of the page that a link opens."""
     return "/" if link.shows == "all" else "/wall"
 

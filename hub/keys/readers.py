@@ -18,7 +18,7 @@ def unscoped_keys(ledger: Ledger) -> frozenset[str]:
 def is_approved(ledger: Ledger, signers: Collection[str]) -> bool:
     """Return whether these signers may still grant read access to every site."""
     has_unscoped = not unscoped_keys(ledger).isdisjoint(signers)
-    return has_unscoped and authority.may_sign_today(ledger, signers)
+    return has_unscoped and authority.are_current_operators(ledger, signers)
 
 
 def operator_name(ledger: Ledger, key: str) -> str:

@@ -17,14 +17,14 @@ from msgspec import Struct, field
 from edge.api.access import CertificateRow
 from edge.documents import CertificateRequest, Trust
 from edge.trust import Accepted, Ledger, authority
-from edge.trust.devices import VIEWER_PREFIX
+from edge.trust.device_rules import VIEWER_PREFIX
 from hub.keys import readers
-from hub.keys.enrolment import Issued
+from hub.keys.enrolment import IssuedCertificate
 
 SIGNERS, REVOKED = "viewer-signers", "revoked-viewers"
 """Keys in the database's meta table."""
 
-IssuedBySubject = Mapping[str, Sequence[Issued]]
+IssuedBySubject = Mapping[str, Sequence[IssuedCertificate]]
 
 
 class Viewers(Struct, kw_only=True):
@@ -59,7 +59,7 @@ class Viewers(Struct, kw_only=True):
         signers = {key: sorted(self.signers[key]) for key in sorted(keys)}
         return {SIGNERS: msgspec.json.encode(signers).decode()}
 
-    def is_revoked(self, certificate: Issued, ledger: Ledger) -> bool:
+    def is_revoked(self, certificate: IssuedCertificate, ledger: Ledger) -> bool:
         """Return whether a certificate was revoked, directly or with its operator."""
         if certificate.key in self.revoked:
             return True
@@ -85,7 +85,9 @@ class Viewers(Struct, kw_only=True):
             if each.not_after > now
         )
 
-    def _operators(self, certificate: Issued, ledger: Ledger) -> tuple[str, ...]:
+    def _operators(
+        self, certificate: IssuedCertificate, ledger: Ledger
+    ) -> tuple[str, ...]:
         keys = ledger.operators.keys() & self.signers.get(certificate.key, frozenset())
         return tuple(sorted(readers.operator_name(ledger, key) for key in keys))
 
@@ -95,13 +97,13 @@ def is_viewer(subject: str) -> bool:
     return subject.startswith(VIEWER_PREFIX)
 
 
-def certificates(issued: IssuedBySubject) -> list[Issued]:
+def certificates(issued: IssuedBySubject) -> list[IssuedCertificate]:
     """Return the viewer certificates, sorted by subject."""
     subjects = sorted(filter(is_viewer, issued))
     return [each for subject in subjects for each in issued[subject]]
 
 
-def add_revoked(stored: str, revoked: Iterable[Issued]) -> str:
+def add_revoked(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
     """Return the `REVOKED` entry with the keys of these certificates added."""
     return " ".join(sorted({*stored.split(), *(each.key for each in revoked)}))
 

@@ -26,22 +26,22 @@ from edge.documents import Assignment, Deployment, Voters
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import volumes
-from hub.fleet.devices import Standing
-from hub.placement import companies, fencing, moves
+from hub.fleet.devices import DeviceStatus
+from hub.placement import colocation, fencing, moves
 
 REPLICAS_MAX = 1024  # the limit of `edge.documents.Assignment`
 
-Before = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+PreviousPlaces = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
-class Holding(Struct, frozen=True, kw_only=True, gc=False):
+class SlotOwner(Struct, frozen=True, kw_only=True, gc=False):
     """The device that owns a slot; ``term`` rises with each change of owner."""
 
     node: NodeName
     term: int
 
 
-class Desired(Struct, frozen=True, kw_only=True):
+class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """The signed deployments, and the devices that placement chose for their slots."""
 
     deployments: Mapping[str, Deployment]
@@ -50,59 +50,63 @@ class Desired(Struct, frozen=True, kw_only=True):
     """Root's generation; assignments from an older one are invalid."""
     term: int = 1
     """The leader hub's term."""
-    outranked: frozenset[int] = frozenset()
+    stale_terms: frozenset[int] = frozenset()
     """Terms whose documents must be signed again."""
-    staged: frozenset[str] = frozenset()
+    rolling: frozenset[str] = frozenset()
     """Deployments that use a rollout; their replicas move only when they must."""
-    before: Mapping[str, Deployment] = field(default_factory=dict)
+    previous: Mapping[str, Deployment] = field(default_factory=dict)
     """The previous revisions of rollouts in progress, which are still valid."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
     """Slot in a rollout → the revision it gets, or 0 for none yet."""
 
 
-class SoFar(Struct, frozen=True, kw_only=True):
+class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """The current assignments, slot owners and device statuses."""
 
     fleet: str
-    standings: Mapping[NodeName, Standing]
+    statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
-    holdings: Mapping[Slot, Holding]
+    slot_owners: Mapping[Slot, SlotOwner]
     """All numbered slots, including unplaced ones, because terms never decrease."""
-    floors: Mapping[str, int] = field(default_factory=dict)
+    seq_floors: Mapping[str, int] = field(default_factory=dict)
     """Device id → a sequence number already used, if ``last`` was lost."""
-    taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(default_factory=dict)
+    taken_over: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(
+        default_factory=dict
+    )
     """Slots that devices took over, in terms above those in ``slot_owners``."""
-    reported: Mapping[Slot, int] = field(default_factory=dict)
+    reported_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The highest term reported for each slot."""
     plans: Mapping[str, documents.Plan] = field(default_factory=dict)
     """Site → the last plan signed for it."""
     voters: Mapping[str, Voters] = field(default_factory=dict)
     """Site → the voters whose quorum grants leases there."""
-    left: frozenset[Slot] = frozenset()
+    handed_over: frozenset[Slot] = frozenset()
     """Slots of drained devices that their neighbours will take over."""
 
 
-class Plan(Struct, frozen=True, kw_only=True):
+class AssignmentPlan(Struct, frozen=True, kw_only=True):
     """The assignments to sign, and the slot owners that changed."""
 
     assignments: tuple[Assignment, ...] = ()
-    holdings: Mapping[Slot, Holding] = field(default_factory=dict)
-    learned: Mapping[Slot, Holding] = field(default_factory=dict)
+    slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
+    taken_over: Mapping[Slot, SlotOwner] = field(default_factory=dict)
     """Ownership changes from failovers that the devices made themselves."""
     waiting: Mapping[Slot, tuple[NodeName, str]] = field(default_factory=dict)
     """Slots withheld from their next device: that device, and the reason."""
-    later: Mapping[Slot, NodeName] = field(default_factory=dict)
+    deferred: Mapping[Slot, NodeName] = field(default_factory=dict)
     """New slots that a rollout has not reached yet, and their future devices."""
     is_handing_over: bool = False
     """Whether a move is waiting for a device's report."""
 
 
-def plan(desired: Desired, current: SoFar) -> Plan:
+def plan_assignments(
+    desired: DesiredPlacement, current: CurrentPlacement
+) -> AssignmentPlan:
     """Return the assignments that must be signed; empty if nothing changed."""
     taken_over = _takeover_owners(current)
-    previous = had(current)
-    known_owners = {**current.holdings, **taken_over}
+    previous = previous_places(current)
+    known_owners = {**current.slot_owners, **taken_over}
     places: Mapping[Slot, NodeName] = _revert_causeless_moves(
         desired, current, previous, known_owners
     )
@@ -112,7 +116,7 @@ def plan(desired: Desired, current: SoFar) -> Plan:
     places = _without_renamed(desired, places)
     waiting = _fenced_slots(desired, current, known_owners, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
-    owners = _new_owners(places, known_owners, current.reported)
+    owners = _new_owners(places, known_owners, current.reported_terms)
     lingering = _kept_during_drain(desired, current, previous, places)
     contents = _replicas_by_node(desired, places, owners)
     contents = {
@@ -127,40 +131,42 @@ def plan(desired: Desired, current: SoFar) -> Plan:
     new = {
         slot: owner
         for slot, owner in {**taken_over, **owners}.items()
-        if current.holdings.get(slot) != owner
+        if current.slot_owners.get(slot) != owner
     }
-    return Plan(
+    return AssignmentPlan(
         assignments=tuple(_changed_assignments(desired, current, contents)),
-        holdings=new,
-        learned=taken_over,
+        slot_owners=new,
+        taken_over=taken_over,
         waiting=waiting,
-        later=deferred,
-        is_handing_over=bool(lingering or current.left or waiting),
+        deferred=deferred,
+        is_handing_over=bool(lingering or current.handed_over or waiting),
     )
 
 
-def settle(desired: Desired, current: SoFar) -> dict[Slot, NodeName]:
+def stable_places(
+    desired: DesiredPlacement, current: CurrentPlacement
+) -> dict[Slot, NodeName]:
     """Return the places, leaving replicas where they are unless they must move."""
-    owners = {**current.holdings, **_takeover_owners(current)}
-    return _revert_causeless_moves(desired, current, had(current), owners)
+    owners = {**current.slot_owners, **_takeover_owners(current)}
+    return _revert_causeless_moves(desired, current, previous_places(current), owners)
 
 
-def had(current: SoFar) -> Before:
+def previous_places(current: CurrentPlacement) -> PreviousPlaces:
     """Return the devices that were assigned or took each slot; two in a hand-over."""
-    return _previous_places(current.last.values(), current.taken)
+    return _previous_places(current.last.values(), current.taken_over)
 
 
-def had_last(
-    current: SoFar, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
+def current_owner(
+    current: CurrentPlacement, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
     """Return which of the devices that had a slot owns it now."""
-    taken = current.taken.get(slot)
-    return taken[0] if taken else _holder(current.holdings, slot, nodes)
+    taken = current.taken_over.get(slot)
+    return taken[0] if taken else _holder(current.slot_owners, slot, nodes)
 
 
-def holders(
+def owners_by_slot(
     last: Iterable[Assignment],
-    owners: Mapping[Slot, Holding],
+    owners: Mapping[Slot, SlotOwner],
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
 ) -> dict[Slot, NodeName]:
     """Return each slot's owner: the device that took it over or was last assigned."""
@@ -172,7 +178,7 @@ def holders(
 
 
 def former_slots(
-    owners: Mapping[Slot, Holding], assigned: Container[Slot]
+    owners: Mapping[Slot, SlotOwner], assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
     """Return, by node, the slots that ran there last and are not assigned now."""
     former: dict[NodeName, list[Slot]] = {}
@@ -182,17 +188,17 @@ def former_slots(
     return {node: sorted(slots) for node, slots in former.items()}
 
 
-def _takeover_owners(current: SoFar) -> dict[Slot, Holding]:
+def _takeover_owners(current: CurrentPlacement) -> dict[Slot, SlotOwner]:
     return {
-        slot: Holding(node=node, term=place.term)
-        for slot, (node, place) in current.taken.items()
+        slot: SlotOwner(node=node, term=place.term)
+        for slot, (node, place) in current.taken_over.items()
     }
 
 
 def _previous_places(
     last: Iterable[Assignment],
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
-) -> Before:
+) -> PreviousPlaces:
     """Return the devices that were assigned or took each slot; two in a hand-over."""
     places: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
     for assignment in last:
@@ -205,7 +211,10 @@ def _previous_places(
 
 
 def _revert_causeless_moves(
-    desired: Desired, current: SoFar, previous: Before, owners: Mapping[Slot, Holding]
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlaces,
+    owners: Mapping[Slot, SlotOwner],
 ) -> dict[Slot, NodeName]:
     """Return the places, with moves that have no cause reverted."""
     places = dict(desired.places)
@@ -213,63 +222,71 @@ def _revert_causeless_moves(
         holder = _holder(owners, slot, nodes)
         if desired.places.get(slot) == holder:
             continue
-        place, node = nodes[holder], current.standings.get(holder)
-        if slot in current.left or not _may_leave(desired, slot, place, node):
+        place, node = nodes[holder], current.statuses.get(holder)
+        if slot in current.handed_over or not _may_leave(desired, slot, place, node):
             places[slot] = holder
     return _colocated(desired, previous, owners, places)
 
 
 def _colocated(
-    desired: Desired,
-    previous: Before,
-    owners: Mapping[Slot, Holding],
+    desired: DesiredPlacement,
+    previous: PreviousPlaces,
+    owners: Mapping[Slot, SlotOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the places, with co-located slots following the one that stays."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
-    return dict(sorted(companies.joined(desired.deployments, places, current).items()))
+    return dict(
+        sorted(colocation.keep_together(desired.deployments, places, current).items())
+    )
 
 
 def _may_leave(
-    desired: Desired, slot: Slot, place: ReplicaPlace, node: Standing | None
+    desired: DesiredPlacement,
+    slot: Slot,
+    place: ReplicaPlace,
+    node: DeviceStatus | None,
 ) -> bool:
     """Return whether there is a cause for a slot to leave a device.
 
     A slot that the newest revision cannot place stays until the rollout is over.
     """
-    spec = moves.workload_of(desired.deployments, slot)
-    is_staged = place.deployment in desired.staged
+    spec = moves.spec_for(desired.deployments, slot)
+    is_staged = place.deployment in desired.rolling
     if slot in desired.places and moves.follows_service(spec, slot, node):
         return True
-    if moves.is_requested(spec, place, desired.places.get(slot)):
+    if moves.is_move_requested(spec, place, desired.places.get(slot)):
         return True
-    if not moves.has_cause(spec, place, node, is_staged=is_staged):
+    if not moves.has_cause_to_leave(spec, place, node, is_staged=is_staged):
         return False
     if slot in desired.places:
         return True
-    old_spec = moves.workload_of(desired.before, slot)
-    return moves.has_cause(old_spec, place, node, is_staged=is_staged)
+    old_spec = moves.spec_for(desired.previous, slot)
+    return moves.has_cause_to_leave(old_spec, place, node, is_staged=is_staged)
 
 
 def _hold_for_rollout(
-    desired: Desired, current: SoFar, previous: Before, places: Mapping[Slot, NodeName]
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlaces,
+    places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the places, keeping slots that a rollout has not reached in place."""
     result = dict(places)
     for slot in desired.versions.keys() & places.keys():
-        spec = moves.workload_of(desired.deployments, slot)
+        spec = moves.spec_for(desired.deployments, slot)
         nodes = previous.get(slot)
         if spec is None or not nodes or desired.versions[slot] == spec[0].version:
             continue
-        holder = had_last(current, slot, nodes)
-        status = current.standings.get(holder)
+        holder = current_owner(current, slot, nodes)
+        status = current.statuses.get(holder)
         if status is not None and not moves.must_leave(status):
             result[slot] = holder
-    return _colocated(desired, previous, current.holdings, result)
+    return _colocated(desired, previous, current.slot_owners, result)
 
 
 def _without_renamed(
-    desired: Desired, places: Mapping[Slot, NodeName]
+    desired: DesiredPlacement, places: Mapping[Slot, NodeName]
 ) -> Mapping[Slot, NodeName]:
     """Return the places without old slots whose volume a new workload uses.
 
@@ -278,23 +295,23 @@ def _without_renamed(
     """
     removed = {
         slot: old[1]
-        for slot in (places if desired.before else ())
-        if (old := moves.workload_of(desired.before, slot))
+        for slot in (places if desired.previous else ())
+        if (old := moves.spec_for(desired.previous, slot))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
     written = {
         (node, new[0].name, source)
         for slot, node in (places.items() if removed else ())
-        if (new := moves.workload_of(desired.deployments, slot))
+        if (new := moves.spec_for(desired.deployments, slot))
         and new[1].run is None
-        and _is_absent(new[1], desired.before.get(new[0].name))
-        for source in volumes.writable(new[1])
+        and _is_absent(new[1], desired.previous.get(new[0].name))
+        for source in volumes.writable_sources(new[1])
     }
     renamed = {
         slot
         for slot, old in removed.items()
-        for source in volumes.writable(old)
+        for source in volumes.writable_sources(old)
         if (places[slot], deployment_of(slot), source) in written
     }
     return {s: n for s, n in places.items() if s not in renamed} if renamed else places
@@ -305,10 +322,10 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
     return all(each.name != workload.name for each in others)
 
 
-def _spec_for(desired: Desired, slot: Slot) -> moves.Asked | None:
+def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a slot's deployment and workload, at the revision the slot gets."""
-    spec = moves.workload_of(desired.deployments, slot) or moves.workload_of(
-        desired.before, slot
+    spec = moves.spec_for(desired.deployments, slot) or moves.spec_for(
+        desired.previous, slot
     )
     version = desired.versions.get(slot)
     if spec is None or version is None:
@@ -317,7 +334,7 @@ def _spec_for(desired: Desired, slot: Slot) -> moves.Asked | None:
 
 
 def _holder(
-    owners: Mapping[Slot, Holding], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
+    owners: Mapping[Slot, SlotOwner], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
     owner = owners.get(slot)
     if owner and owner.node in nodes:
@@ -327,11 +344,11 @@ def _holder(
 
 def _new_owners(
     places: Mapping[Slot, NodeName],
-    previous: Mapping[Slot, Holding],
+    previous: Mapping[Slot, SlotOwner],
     reported: Mapping[Slot, int],
-) -> dict[Slot, Holding]:
+) -> dict[Slot, SlotOwner]:
     """Return the owner and term of every numbered slot that is placed."""
-    owners: dict[Slot, Holding] = {}
+    owners: dict[Slot, SlotOwner] = {}
     for slot, node in places.items():
         owner = previous.get(slot)
         if "@" in slot:
@@ -339,21 +356,21 @@ def _new_owners(
         highest = max(owner.term if owner else 0, reported.get(slot, 0))
         stays = owner is not None and owner.node == node
         owners[slot] = (
-            owner if owner and stays else Holding(node=node, term=highest + 1)
+            owner if owner and stays else SlotOwner(node=node, term=highest + 1)
         )
     return owners
 
 
 def _fenced_slots(
-    desired: Desired,
-    current: SoFar,
-    owners: Mapping[Slot, Holding],
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: Mapping[Slot, SlotOwner],
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
     """Return the ``strict`` slots that may still run elsewhere, with their targets."""
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
-        standings=current.standings,
+        statuses=current.statuses,
         last=current.last,
         plans=current.plans,
         voters=current.voters,
@@ -364,14 +381,16 @@ def _fenced_slots(
         is_strict = spec is not None and spec[1].failover == "strict"
         if owner is None or owner.node == node or not is_strict:
             continue
-        why = fencing.waits_for(fences, slot, owner.node, node)
+        why = fencing.blocking_reason(fences, slot, owner.node, node)
         if why:
             waiting[slot] = (node, why)
     return waiting
 
 
 def _replicas_by_node(
-    desired: Desired, places: Mapping[Slot, NodeName], owners: Mapping[Slot, Holding]
+    desired: DesiredPlacement,
+    places: Mapping[Slot, NodeName],
+    owners: Mapping[Slot, SlotOwner],
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
@@ -391,9 +410,9 @@ def _replicas_by_node(
 
 def _with_finished_runs(
     place: ReplicaPlace,
-    desired: Desired,
-    current: SoFar,
-    previous: Before,
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlaces,
     node: NodeName,
 ) -> ReplicaPlace:
     """Return a job's place with the runs that other devices report as finished.
@@ -407,7 +426,7 @@ def _with_finished_runs(
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
     reports = (
-        current.standings[each].heard for each in nodes if each in current.standings
+        current.statuses[each].latest for each in nodes if each in current.statuses
     )
     ended = (
         status.ended
@@ -420,18 +439,21 @@ def _with_finished_runs(
 
 
 def _kept_during_drain(
-    desired: Desired, current: SoFar, previous: Before, places: Mapping[Slot, NodeName]
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlaces,
+    places: Mapping[Slot, NodeName],
 ) -> list[tuple[NodeName, ReplicaPlace]]:
     """Return the replicas that drained devices keep until a successor is healthy."""
     lingering: list[tuple[NodeName, ReplicaPlace]] = []
     for slot, nodes in sorted(previous.items()):
         target = places.get(slot)
-        successor = current.standings.get(target) if target else None
+        successor = current.statuses.get(target) if target else None
         for node, place in sorted(nodes.items()):
             spec = _spec_for(desired, slot)
-            status = current.standings.get(node)
-            is_staged = place.deployment in desired.staged
-            if target != node and moves.is_kept(
+            status = current.statuses.get(node)
+            is_staged = place.deployment in desired.rolling
+            if target != node and moves.stays_during_drain(
                 spec, place, status, successor, is_staged=is_staged
             ):
                 lingering.append((node, place))
@@ -439,14 +461,16 @@ def _kept_during_drain(
 
 
 def _changed_assignments(
-    desired: Desired, current: SoFar, contents: Mapping[NodeName, list[ReplicaPlace]]
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    contents: Mapping[NodeName, list[ReplicaPlace]],
 ) -> Iterable[Assignment]:
-    for name, status in current.standings.items():
+    for name, status in current.statuses.items():
         last = current.last.get(status.device)
         replicas = _within_limit(contents.get(name, ()), last)
         if status.is_revoked or not _differs(last, replicas, desired):
             continue
-        floor = current.floors.get(status.device, 0)
+        floor = current.seq_floors.get(status.device, 0)
         yield Assignment(
             fleet=current.fleet,
             node=name,
@@ -468,9 +492,13 @@ def _within_limit(
 
 
 def _differs(
-    last: Assignment | None, replicas: tuple[ReplicaPlace, ...], desired: Desired
+    last: Assignment | None,
+    replicas: tuple[ReplicaPlace, ...],
+    desired: DesiredPlacement,
 ) -> bool:
     if last is None:
         return bool(replicas)
-    is_invalid = last.generation != desired.generation or last.term in desired.outranked
+    is_invalid = (
+        last.generation != desired.generation or last.term in desired.stale_terms
+    )
     return is_invalid or last.replicas != replicas

@@ -14,40 +14,42 @@ from edge.names import NodeName, Slot
 from edge.placement import eligible, slot_kinds
 from edge.trust import Ledger
 from hub.placement import moves
-from hub.placement.assignments import Plan
+from hub.placement.assignments import AssignmentPlan
 
 
-class Change(Struct, frozen=True, kw_only=True):
+class PlacementChange(Struct, frozen=True, kw_only=True):
     """A replica that is newly assigned to a device."""
 
     place: ReplicaPlace
     node: NodeName
-    before: NodeName
+    previous_node: NodeName
     """The device that had it, or ""."""
     rule: str
 
 
-def of(
+def find_changes(
     ledger: Ledger,
     last: Mapping[str, Assignment],
     deployments: Mapping[str, Deployment],
-    plan: Plan,
-) -> Iterator[Change]:
+    plan: AssignmentPlan,
+) -> Iterator[PlacementChange]:
     """Yield the slots that change device, except failovers among devices."""
     new = [
         (place, NodeName(each.node))
         for each in plan.assignments
         for place in each.replicas
-        if not _has(last.get(each.device), place) and place.slot not in plan.learned
+        if not _has(last.get(each.device), place) and place.slot not in plan.taken_over
     ]
     previous = _previous_nodes(last, {place.slot for place, _ in new}) if new else {}
     for place, node in sorted(new, key=lambda each: (each[0].slot, each[1])):
         before = NodeName(previous.get(place.slot, ""))
-        spec = moves.workload_of(deployments, Slot(place.slot))
+        spec = moves.spec_for(deployments, Slot(place.slot))
         if spec is not None:
             cause = _eviction_cause(ledger, before, spec[1]) if before else ""
             rule = cause or _rule(spec[1])
-            yield Change(place=place, node=node, before=before, rule=rule)
+            yield PlacementChange(
+                place=place, node=node, previous_node=before, rule=rule
+            )
 
 
 def _previous_nodes(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:
@@ -79,8 +81,8 @@ def _eviction_cause(ledger: Ledger, node: NodeName, workload: Workload) -> str:
 
 def _rule(workload: Workload) -> str:
     """Describe the manifest rule by which a workload is placed."""
-    if slot_kinds.is_bound(workload):
-        is_all = workload.every == slot_kinds.EVERYWHERE
+    if slot_kinds.is_per_device(workload):
+        is_all = workload.every == slot_kinds.EVERY_DEVICE
         return f"runs on every device{'' if is_all else f' with {workload.every}'}"
     labels = [f"{key}={value}" for key, value in sorted(workload.require.items())]
     if workload.every:

@@ -16,17 +16,17 @@ from edge.documents import Deployment, Plan, schemas
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, volumes
 from hub.fleet import devices
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
-PATIENCE = 120.0
+HANDOVER_TIMEOUT = 120.0
 """Seconds from the drain order; a neighbour normally takes over within a few."""
 
 
 class DrainInput(Struct, frozen=True, kw_only=True):
     """The device statuses and slot owners needed to plan drains."""
 
-    standings: Mapping[NodeName, Standing]
+    statuses: Mapping[NodeName, DeviceStatus]
     deployments: Mapping[str, Deployment]
     holders: Mapping[Slot, NodeName]
     sealed: Mapping[str, frozenset[str]]
@@ -37,11 +37,11 @@ class DrainInput(Struct, frozen=True, kw_only=True):
     """Device id → when its latest node document was signed, in epoch seconds."""
 
 
-def left(inputs: DrainInput, now: float) -> frozenset[Slot]:
+def slots_left_to_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
     """Return the slots of drained devices that the hub does not move now."""
     draining = {
         name
-        for name, each in inputs.standings.items()
+        for name, each in inputs.statuses.items()
         if _is_draining(inputs, each, now)
     }
     if not draining:
@@ -51,13 +51,13 @@ def left(inputs: DrainInput, now: float) -> frozenset[Slot]:
     taken = {
         slot
         for slot, name in slots.items()
-        if _has_successor(inputs, loads, slot, inputs.standings[name])
+        if _has_successor(inputs, loads, slot, inputs.statuses[name])
     }
     # A job waits until it is known which neighbour has its service.
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
-        spec = moves.workload_of(inputs.deployments, slot)
-        if spec and moves.follows_service(spec, slot, inputs.standings[name]):
+        spec = moves.spec_for(inputs.deployments, slot)
+        if spec and moves.follows_service(spec, slot, inputs.statuses[name]):
             followed = volumes.followed_services(spec[0].workloads, spec[1])
             if any((spec[0].name, each.name, name) in services for each in followed):
                 taken.add(slot)
@@ -66,40 +66,42 @@ def left(inputs: DrainInput, now: float) -> frozenset[Slot]:
     return frozenset(taken)
 
 
-def _is_draining(inputs: DrainInput, status: Standing, now: float) -> bool:
+def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
     """Return whether a device is online and was drained recently."""
     if status.scheduling != "drained" or status.is_revoked:
         return False
     since = inputs.drained_at.get(status.device, 0.0)
-    return status.is_reporting and now < since + PATIENCE
+    return status.is_reporting and now < since + HANDOVER_TIMEOUT
 
 
 def _has_successor(
-    inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: Standing
+    inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
-    spec = moves.workload_of(inputs.deployments, slot)
+    spec = moves.spec_for(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     is_planned = plan is not None and any(
         neighbour.slot == slot for neighbour in plan.slots
     )
-    if not is_planned or spec is None or not moves.can_move(spec[1], slot):
+    if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
         return False
-    needs = schemas.needed(spec[0])
+    needs = schemas.required_schema(spec[0])
     ask = placement.ask(*spec, needs)
     for neighbour in _neighbours(inputs, holder):
-        view = devices.view(neighbour, inputs.sealed.get(neighbour.device, frozenset()))
+        view = devices.node_view(
+            neighbour, inputs.sealed.get(neighbour.device, frozenset())
+        )
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
             return True
     return False
 
 
-def _neighbours(inputs: DrainInput, holder: Standing) -> Iterator[Standing]:
+def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
     """Yield the site's other devices that are online and hold its plan."""
     stream = f"plan/{holder.site}"
-    for other in inputs.standings.values():
+    for other in inputs.statuses.values():
         if other.site != holder.site or other.device == holder.device:
             continue
-        held = other.heard.report.held if other.heard else ()
+        held = other.latest.report.held if other.latest else ()
         is_online = other.is_reporting and not other.is_revoked
         if is_online and any(document.stream == stream for document in held):
             yield other
@@ -108,7 +110,7 @@ def _neighbours(inputs: DrainInput, holder: Standing) -> Iterator[Standing]:
 def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
     for slot, name in inputs.holders.items():
-        spec = moves.workload_of(inputs.deployments, slot)
+        spec = moves.spec_for(inputs.deployments, slot)
         if spec is not None:
             loads.setdefault(name, Load()).add(slot, spec[1])
     return loads

@@ -19,13 +19,13 @@ from msgspec import Struct
 
 from edge.documents import Assignment, Document, Plan, Voters
 from edge.names import NodeName, Slot
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 
 
 class FencingInput(Struct, frozen=True, kw_only=True):
     """The hub's last signed documents, and the device statuses since."""
 
-    standings: Mapping[NodeName, Standing]
+    statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
     """Device id → the last assignment signed for it."""
     plans: Mapping[str, Plan]
@@ -34,11 +34,11 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     """Site → the voters whose quorum grants leases there."""
 
 
-def waits_for(
+def blocking_reason(
     inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
 ) -> str:
     """Return why a slot may not move between two devices yet, or "" if it may."""
-    statuses = inputs.standings
+    statuses = inputs.statuses
     holder, successor = statuses.get(before), statuses.get(after)
     if holder is not None and not _has_released(inputs, slot, holder):
         return f"waits until {before} confirms that it stopped"
@@ -50,7 +50,7 @@ def waits_for(
     return _voters_problem(inputs, slot, holder.site)
 
 
-def _has_released(inputs: FencingInput, slot: Slot, holder: Standing) -> bool:
+def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> bool:
     """Return whether a device has confirmed an assignment without the slot."""
     last = inputs.last.get(holder.device)
     if holder.is_revoked or last is None:
@@ -59,9 +59,9 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: Standing) -> bool:
     return is_removed and _holds(holder, last)
 
 
-def _has_copy(slot: Slot, status: Standing) -> bool:
+def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
     """Return whether a device reports a slot in any state other than waiting."""
-    replicas = status.heard.report.replicas if status.heard else ()
+    replicas = status.latest.report.replicas if status.latest else ()
     return any(each.slot == slot and each.state != "waiting" for each in replicas)
 
 
@@ -69,20 +69,22 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     voters, plan = inputs.voters.get(site), inputs.plans.get(site)
     if voters is None or plan is None:
         return ""  # nothing strict runs at a site without voters
-    confirmed = _count_confirmed(inputs.standings.values(), voters, plan)
+    confirmed = _count_confirmed(inputs.statuses.values(), voters, plan)
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
     return f"waits until most voters of site {site} have learned of the move"
 
 
-def _count_confirmed(statuses: Iterable[Standing], voters: Voters, plan: Plan) -> int:
+def _count_confirmed(
+    statuses: Iterable[DeviceStatus], voters: Voters, plan: Plan
+) -> int:
     return sum(each.device in voters.voters and _holds(each, plan) for each in statuses)
 
 
-def _holds(status: Standing, document: Document) -> bool:
+def _holds(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports this document, or a newer one of its stream."""
-    held = status.heard.report.held if status.heard else ()
+    held = status.latest.report.held if status.latest else ()
     return any(
         each.stream == document.stream and each.version >= document.counter[-1]
         for each in held

@@ -17,55 +17,67 @@ from msgspec import Struct, field
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
-from edge.placement import eligible, locality, sizes, slot_kinds, together, volumes
-from edge.placement.sizes import Sizes
-from hub.fleet.devices import Standing
+from edge.placement import (
+    colocation,
+    eligible,
+    locality,
+    replica_counts,
+    slot_kinds,
+    volumes,
+)
+from edge.placement.replica_counts import ReplicaCounts
+from hub.fleet.devices import DeviceStatus
 
-Asked = tuple[Deployment, Workload]
+WorkloadSpec = tuple[Deployment, Workload]
 
 
-class Ground(Struct, frozen=True, kw_only=True):
+class PlacementTargets(Struct, frozen=True, kw_only=True):
     """The deployment revisions to place, including those that rollouts start from."""
 
     deployments: Mapping[str, Deployment]
     """The revision to place: each deployment's latest, or its rollback target."""
-    before: Mapping[str, Deployment] = field(default_factory=dict)
+    previous: Mapping[str, Deployment] = field(default_factory=dict)
     """The previous revisions of rollouts that are still in progress."""
-    staged: frozenset[str] = frozenset()
+    rolling: frozenset[str] = frozenset()
     """The deployments that use a rollout."""
 
-    def sized(self, counts: Sizes) -> "Ground":
+    def with_replica_counts(self, counts: ReplicaCounts) -> "PlacementTargets":
         """Return these targets with a fixed replica count for each range."""
         after, before = (
-            {name: sizes.fixed(each, counts) for name, each in revisions.items()}
-            for revisions in (self.deployments, self.before)
+            {
+                name: replica_counts.with_replica_counts(each, counts)
+                for name, each in revisions.items()
+            }
+            for revisions in (self.deployments, self.previous)
         )
-        return Ground(deployments=after, before=before, staged=self.staged)
+        return PlacementTargets(
+            deployments=after, previous=before, rolling=self.rolling
+        )
 
-    def asked(self, slot: Slot) -> Asked | None:
+    def spec_for(self, slot: Slot) -> WorkloadSpec | None:
         """Return a slot's deployment and workload, or None if it was removed."""
-        newest = workload_of(self.deployments, slot)
-        return newest or workload_of(self.before, slot)
+        newest = spec_for(self.deployments, slot)
+        return newest or spec_for(self.previous, slot)
 
 
-def workload_of(deployments: Mapping[str, Deployment], slot: Slot) -> Asked | None:
+def spec_for(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:
     """Return a slot's deployment and workload, or None if it was removed."""
     deployment = deployments.get(deployment_of(slot))
     for workload in deployment.workloads if deployment else ():
-        if slot_kinds.is_of(workload, slot):
+        if slot_kinds.has_slot(workload, slot):
             return (deployment, workload) if deployment else None
     return None
 
 
-def can_move(workload: Workload, slot: str) -> bool:
+def can_fail_over(workload: Workload, slot: str) -> bool:
     """Return whether a slot may fail over to another device without the hub."""
     return workload.failover != "none" and "@" not in slot
 
 
-def has_cause(
-    spec: Asked | None,
+def has_cause_to_leave(
+    spec: WorkloadSpec | None,
     place: ReplicaPlace,
-    node: Standing | None,
+    node: DeviceStatus | None,
     *,
     is_staged: bool = False,
 ) -> bool:
@@ -74,20 +86,27 @@ def has_cause(
         return True
     deployment, workload = spec
     is_older = deployment.version > place.version and not is_staged
-    if is_older or not slot_kinds.is_alike(workload, place.slot):
+    if is_older or not slot_kinds.has_slot_kind(workload, place.slot):
         return True
-    return not (slot_kinds.is_at(place.slot, node.site) and fits(spec, node))
+    return not (
+        slot_kinds.is_allowed_at_site(place.slot, node.site)
+        and is_allowed_on(spec, node)
+    )
 
 
-def is_requested(spec: Asked | None, place: ReplicaPlace, target: str | None) -> bool:
+def is_move_requested(
+    spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None
+) -> bool:
     """Return whether a newer revision moves a replica back to its data on a device."""
     if spec is None or target is None or spec[0].version <= place.version:
         return False
-    ask = together.ask(*spec, copy=together.number(place.slot))
+    ask = colocation.ask(*spec, copy=colocation.replica_number(place.slot))
     return locality.requested_move(ask, Slot(place.slot)) == target
 
 
-def follows_service(spec: Asked | None, slot: str, node: Standing | None) -> bool:
+def follows_service(
+    spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None
+) -> bool:
     """Return whether a slot is a job that may move to the service it shares data with.
 
     A device that reports no volumes is too old to give a job up for that reason.
@@ -99,12 +118,12 @@ def follows_service(spec: Asked | None, slot: str, node: Standing | None) -> boo
     return bool(services) and not deployment.together
 
 
-def must_leave(node: Standing) -> bool:
+def must_leave(node: DeviceStatus) -> bool:
     """Return whether the operator drained or revoked a device."""
     return node.is_revoked or node.scheduling == "drained"
 
 
-def fits(spec: Asked, node: Standing) -> bool:
+def is_allowed_on(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     """Return whether a device's site and labels allow a workload, as far as known.
 
     The workloads co-located with it must be allowed too.
@@ -116,15 +135,15 @@ def fits(spec: Asked, node: Standing) -> bool:
             labels={**_unknown_facts(each, node), **node.all_labels},
         )
         is None
-        for each in together.company(*spec)
+        for each in colocation.colocated_workloads(*spec)
     )
 
 
-def is_kept(
-    spec: Asked | None,
+def stays_during_drain(
+    spec: WorkloadSpec | None,
     place: ReplicaPlace,
-    node: Standing | None,
-    successor: Standing | None,
+    node: DeviceStatus | None,
+    successor: DeviceStatus | None,
     *,
     is_staged: bool = False,
 ) -> bool:
@@ -146,7 +165,7 @@ def is_kept(
     )
 
 
-def _unknown_facts(workload: Workload, node: Standing) -> dict[str, str]:
+def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
     """Return required facts as satisfied while a device has reported no facts."""
     if node.facts_labels:
         return {}
@@ -157,10 +176,10 @@ def _unknown_facts(workload: Workload, node: Standing) -> dict[str, str]:
     }
 
 
-def _is_healthy(successor: Standing, slot: str, version: int) -> bool:
-    if successor.heard is None or not successor.is_reporting:
+def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
+    if successor.latest is None or not successor.is_reporting:
         return False
     return any(
         each.slot == slot and each.version >= version and each.healthy
-        for each in successor.heard.report.replicas
+        for each in successor.latest.report.replicas
     )

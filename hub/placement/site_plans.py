@@ -24,41 +24,41 @@ from msgspec import Struct, field
 
 from edge import documents, envelope
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
-from edge.documents.voices import NUMBER_MAX, Door
-from edge.legible import counted, few
+from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
-from edge.placement import devices
-from edge.services.policy import is_reached_from_afar
-from hub.fleet.devices import Standing
-from hub.placement import doors, moves
-from hub.placement.doors import Meeting
-from hub.placement.moves import Asked, Ground
+from edge.placement import device_files
+from edge.services.policy import is_reached_via_peers
+from edge.text_utils import join_some, pluralise
+from hub.fleet.devices import DeviceStatus
+from hub.placement import gateways, moves
+from hub.placement.gateways import RelayAddress
+from hub.placement.moves import PlacementTargets, WorkloadSpec
 
 SLOTS_MAX = 1024  # the limit of `edge.documents.Plan`
-TOLD_EACH_SECOND = 10_000.0
+MEMBER_ENTRIES_PER_SECOND = 10_000.0
 """Rate limit per site, summed over all copies of a plan: about 4 MB.
 
 A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
 """
-SLOWEST = 4
+MAX_DELAY_FACTOR = 4
 """Maximum multiple of the plan interval to wait while a device lacks the last plan."""
-LOOK_EVERY = 1.0
+RECHECK_INTERVAL = 1.0
 """Seconds between checks whether all devices have the last plan."""
 
 
-class PlanInput(Struct, frozen=True, kw_only=True):
+class SitePlanInput(Struct, frozen=True, kw_only=True):
     """The input for site plans: device statuses and the new assignments."""
 
     fleet: str
     generation: int
-    standings: Mapping[NodeName, Standing]
-    ground: Ground
+    statuses: Mapping[NodeName, DeviceStatus]
+    targets: PlacementTargets
     assignments: Mapping[str, Assignment]
     """By device id."""
     term: int = 1
     """The leader hub's term; a new term alone does not cause a new plan."""
-    outranked: frozenset[int] = frozenset()
+    stale_terms: frozenset[int] = frozenset()
     """Terms whose documents must be signed again."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """Device id → names of the secrets sealed to it."""
@@ -66,15 +66,15 @@ class PlanInput(Struct, frozen=True, kw_only=True):
     """Device id → versions of its member and node document, the latter 0 for none."""
     last: Mapping[str, Plan] = field(default_factory=dict)
     """Site → the last plan signed for it."""
-    floors: Mapping[str, int] = field(default_factory=dict)
+    seq_floors: Mapping[str, int] = field(default_factory=dict)
     """``plan/<site>`` → a sequence number already used, if ``last`` was lost."""
     signed_at: Mapping[str, float] = field(default_factory=dict)
     """Site → when its last plan was signed; absent means long ago."""
-    relay: Meeting | None = None
+    relay: RelayAddress | None = None
     """The address of the UDP relay between sites; None if it is off."""
 
 
-class Succession(Struct, frozen=True, kw_only=True):
+class SitePlanUpdate(Struct, frozen=True, kw_only=True):
     """The site plans to sign, and what did not fit in them."""
 
     plans: tuple[Plan, ...] = ()
@@ -86,12 +86,12 @@ class Succession(Struct, frozen=True, kw_only=True):
     """When to check again, because a plan was postponed."""
 
 
-class Links(Struct, frozen=True, kw_only=True):
+class SiteNetwork(Struct, frozen=True, kw_only=True):
     """The network part of a site plan: device numbers and gateways."""
 
     numbers: Mapping[str, int] = field(default_factory=dict)
     """By device id."""
-    doors: tuple[Door, ...] = ()
+    gateways: tuple[Door, ...] = ()
 
 
 class _Movable(Struct, frozen=True, kw_only=True):
@@ -109,25 +109,29 @@ class _Needs(Struct, frozen=True, kw_only=True):
     ports: frozenset[tuple[int, str]]
 
 
-def plan(inputs: PlanInput, now: float = 0.0) -> Succession:
+def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
     """Return the site plans that must be signed; empty if nothing changed."""
     plans: list[Plan] = []
     problems: list[tuple[str, str]] = []
     postponed: list[float] = []
     movable = _movable(inputs)
-    devices = (each.device for each in inputs.standings.values())
+    devices = (each.device for each in inputs.statuses.values())
     numbers = allocate_numbers(devices, inputs.last)
-    sites = _sites(inputs.standings)
-    site_gateways = doors.between(
-        _gateway_input(inputs, sites, numbers), inputs.ground.deployments
+    sites = _sites(inputs.statuses)
+    site_gateways = gateways.plan_gateways(
+        _gateway_input(inputs, sites, numbers), inputs.targets.deployments
     )
     for site, members in sorted(sites.items()):
-        network = Links(numbers=numbers, doors=site_gateways.get(site, ()))
+        network = SiteNetwork(numbers=numbers, gateways=site_gateways.get(site, ()))
         slots, unsupported = _supported_slots(movable.get(site, []), members)
         new_plan, problem = _fit_plan(inputs, site, members, slots, network)
         problem = "; ".join(filter(None, (problem, unsupported)))
         last = inputs.last.get(site)
-        if last and last.term not in inputs.outranked and _is_unchanged(last, new_plan):
+        if (
+            last
+            and last.term not in inputs.stale_terms
+            and _is_unchanged(last, new_plan)
+        ):
             continue
         wake_at = _postponed_until(
             last, members, inputs.signed_at.get(site, -math.inf), now
@@ -137,7 +141,7 @@ def plan(inputs: PlanInput, now: float = 0.0) -> Succession:
             continue
         plans.append(new_plan)
         problems += [(site, problem)] if problem else []
-    return Succession(
+    return SitePlanUpdate(
         plans=tuple(plans),
         problems=tuple(problems),
         signed_at={each.site: now for each in plans},
@@ -145,9 +149,9 @@ def plan(inputs: PlanInput, now: float = 0.0) -> Succession:
     )
 
 
-def rest(members: int) -> float:
+def min_plan_interval(members: int) -> float:
     """Return the minimum seconds between two plans of a site with this many devices."""
-    return members**2 / TOLD_EACH_SECOND
+    return members**2 / MEMBER_ENTRIES_PER_SECOND
 
 
 def allocate_numbers(
@@ -166,33 +170,35 @@ def allocate_numbers(
                 owners.setdefault(member.number, member.device)
     existing = {device: number for number, device in owners.items()}
     used = {existing[device] for device in ordered if device in existing}
-    free = (number for number in range(1, NUMBER_MAX + 1) if number not in used)
+    free = (number for number in range(1, DEVICE_NUMBER_MAX + 1) if number not in used)
     return {
         device: existing[device] if device in existing else next(free, 0)
         for device in ordered
     }
 
 
-def _sites(statuses: Mapping[NodeName, Standing]) -> dict[str, list[Standing]]:
-    sites: dict[str, list[Standing]] = {}
+def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceStatus]]:
+    sites: dict[str, list[DeviceStatus]] = {}
     for _, status in sorted(statuses.items()):
         is_member = status.is_approved and not status.is_revoked
-        if is_member and status.heard is not None:
+        if is_member and status.latest is not None:
             sites.setdefault(status.site, []).append(status)
     return sites
 
 
 def _gateway_input(
-    inputs: PlanInput, sites: Mapping[str, list[Standing]], numbers: Mapping[str, int]
-) -> doors.Sites:
+    inputs: SitePlanInput,
+    sites: Mapping[str, list[DeviceStatus]],
+    numbers: Mapping[str, int],
+) -> gateways.GatewayInput:
     """Return the devices and workloads of each site."""
     places = (
         (status.site, (place.deployment, place.workload))
-        for status in inputs.standings.values()
+        for status in inputs.statuses.values()
         for place in _places(inputs, status)
     )
-    running = doors.running(places)
-    return doors.Sites(
+    running = gateways.workloads_by_site(places)
+    return gateways.GatewayInput(
         members=sites,
         running=running,
         numbers=numbers,
@@ -201,10 +207,10 @@ def _gateway_input(
     )
 
 
-def _movable(inputs: PlanInput) -> dict[str, list[_Movable]]:
+def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
     """Return each site's slots in order; the highest term decides the owner."""
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
-    for name, status in inputs.standings.items():
+    for name, status in inputs.statuses.items():
         for place in _places(inputs, status):
             best = holders.get(place.slot)
             if best is None or (place.term, name) > best[:2]:
@@ -214,9 +220,9 @@ def _movable(inputs: PlanInput) -> dict[str, list[_Movable]]:
         spec = _spec_for(inputs, place)
         if spec is None:
             continue
-        if not (moves.can_move(spec[1], slot) or is_reached_from_afar(spec[1])):
+        if not (moves.can_fail_over(spec[1], slot) or is_reached_via_peers(spec[1])):
             continue
-        holder = inputs.standings[name]
+        holder = inputs.statuses[name]
         entry = PlanSlot(
             slot=slot,
             node=name,
@@ -228,48 +234,51 @@ def _movable(inputs: PlanInput) -> dict[str, list[_Movable]]:
     return sites
 
 
-def _places(inputs: PlanInput, status: Standing) -> tuple[ReplicaPlace, ...]:
+def _places(inputs: SitePlanInput, status: DeviceStatus) -> tuple[ReplicaPlace, ...]:
     assignment = inputs.assignments.get(status.device)
     return () if status.is_revoked or assignment is None else assignment.replicas
 
 
-def _spec_for(inputs: PlanInput, place: ReplicaPlace) -> Asked | None:
+def _spec_for(inputs: SitePlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
     """Return a place's deployment and workload, at its own revision if known."""
-    before = inputs.ground.before.get(place.deployment)
+    before = inputs.targets.previous.get(place.deployment)
     if before is not None and before.version == place.version:
-        return moves.workload_of({before.name: before}, Slot(place.slot))
-    return inputs.ground.asked(Slot(place.slot))
+        return moves.spec_for({before.name: before}, Slot(place.slot))
+    return inputs.targets.spec_for(Slot(place.slot))
 
 
 def _supported_slots(
-    movable: list[_Movable], members: Iterable[Standing]
+    movable: list[_Movable], members: Iterable[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
     """Return the slots that all devices' releases support, and any problem."""
-    since = schemas.SINCE[schemas.SITE_SLOTS]
+    since = schemas.FEATURE_SCHEMAS[schemas.SITE_SLOTS]
     old = [each.name for each in members if each.schema < since]
     supported = [each for each in movable if not old or "~" not in each.slot.slot]
     if len(supported) == len(movable):
         return movable, ""
-    omitted = few(each.slot.slot for each in movable if each not in supported)
-    return supported, f"{omitted} cannot fail over: upgrade edge-node on {few(old)}"
+    omitted = join_some(each.slot.slot for each in movable if each not in supported)
+    return (
+        supported,
+        f"{omitted} cannot fail over: upgrade edge-node on {join_some(old)}",
+    )
 
 
 def _fit_plan(
-    inputs: PlanInput,
+    inputs: SitePlanInput,
     site: str,
-    members: list[Standing],
+    members: list[DeviceStatus],
     movable: Iterable[_Movable],
-    network: Links,
+    network: SiteNetwork,
 ) -> tuple[Plan, str]:
     """Return a site's plan, cut to fit one document, and what was omitted."""
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
     included = slots[:SLOTS_MAX]
     is_supported = all(
-        each.schema >= schemas.SINCE[schemas.NUMBERED] for each in members
+        each.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED] for each in members
     )
-    is_needed = any(is_reached_from_afar(each.workload) for each in slots)
-    if not is_supported or not (is_needed or network.doors):
-        network = Links()
+    is_needed = any(is_reached_via_peers(each.workload) for each in slots)
+    if not is_supported or not (is_needed or network.gateways):
+        network = SiteNetwork()
     new_plan = _build_plan(inputs, site, listed, included, network)
     while included and len(documents.encode(new_plan)) > envelope.PAYLOAD_MAX:
         included = included[: len(included) // 2]
@@ -277,13 +286,13 @@ def _fit_plan(
     omitted = len(members) - len(listed), len(slots) - len(included)
     if not any(omitted):
         return new_plan, ""
-    counts = f"{counted(omitted[0], 'device')} and {counted(omitted[1], 'slot')}"
+    counts = f"{pluralise(omitted[0], 'device')} and {pluralise(omitted[1], 'slot')}"
     return new_plan, f"{counts} do not fit in its failover plan"
 
 
-def _listed_members(members: list[Standing]) -> list[Standing]:
+def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
     """Return the members that fit in a plan, preferring those with old releases."""
-    limit = schemas.plan_members(each.schema for each in members)
+    limit = schemas.max_plan_members(each.schema for each in members)
     listed = sorted(members, key=lambda each: (each.schema, each.name))[:limit]
     return sorted(listed, key=lambda each: each.name)
 
@@ -294,15 +303,15 @@ def _is_droppable(movable: _Movable) -> bool:
 
 
 def _build_plan(
-    inputs: PlanInput,
+    inputs: SitePlanInput,
     site: str,
-    members: Iterable[Standing],
+    members: Iterable[DeviceStatus],
     movable: list[_Movable],
-    network: Links,
+    network: SiteNetwork,
 ) -> Plan:
     needs = _needs(movable)
     last = inputs.last.get(site)
-    floor = inputs.floors.get(f"plan/{site}", 0)
+    floor = inputs.seq_floors.get(f"plan/{site}", 0)
     return Plan(
         fleet=inputs.fleet,
         site=site,
@@ -313,7 +322,7 @@ def _build_plan(
             _member(inputs, each, needs, network.numbers) for each in members
         ),
         slots=tuple(sorted((each.slot for each in movable), key=lambda it: it.slot)),
-        doors=network.doors,
+        doors=network.gateways,
     )
 
 
@@ -322,11 +331,11 @@ def _is_unchanged(last: Plan, new_plan: Plan) -> bool:
 
 
 def _postponed_until(
-    last: Plan | None, members: list[Standing], signed_at: float, now: float
+    last: Plan | None, members: list[DeviceStatus], signed_at: float, now: float
 ) -> float:
     """Return when to check a site again, or ``now`` if its plan may be signed."""
-    interval = rest(len(members))
-    if last is None or not 0 <= now - signed_at < SLOWEST * interval:
+    interval = min_plan_interval(len(members))
+    if last is None or not 0 <= now - signed_at < MAX_DELAY_FACTOR * interval:
         return now  # or the clock was set
     if now < signed_at + interval:
         return signed_at + interval
@@ -334,11 +343,11 @@ def _postponed_until(
     online = (each for each in members if each.is_reporting and each.device in listed)
     if all(_holds(each, last) for each in online):
         return now
-    return min(now + LOOK_EVERY, signed_at + SLOWEST * interval)
+    return min(now + RECHECK_INTERVAL, signed_at + MAX_DELAY_FACTOR * interval)
 
 
-def _holds(status: Standing, last: Plan) -> bool:
-    held = status.heard.report.held if status.heard else ()
+def _holds(status: DeviceStatus, last: Plan) -> bool:
+    held = status.latest.report.held if status.latest else ()
     return any(each.stream == last.stream and each.version >= last.seq for each in held)
 
 
@@ -374,12 +383,15 @@ def _needs(movable: Iterable[_Movable]) -> _Needs:
 
 
 def _member(
-    inputs: PlanInput, status: Standing, needs: _Needs, numbers: Mapping[str, int]
+    inputs: SitePlanInput,
+    status: DeviceStatus,
+    needs: _Needs,
+    numbers: Mapping[str, int],
 ) -> SiteMember:
     fixed = tuple(_fixed(inputs, status))
     sealed = inputs.sealed.get(status.device, frozenset())
     versions = inputs.versions.get(status.device, (1, 0))
-    latest = status.heard
+    latest = status.latest
     return SiteMember(
         name=status.name,
         device=status.device,
@@ -393,11 +405,11 @@ def _member(
     )
 
 
-def _fixed(inputs: PlanInput, status: Standing) -> Iterator[Workload]:
+def _fixed(inputs: SitePlanInput, status: DeviceStatus) -> Iterator[Workload]:
     """Yield the workloads on a device that never fail over, once per replica."""
     for place in _places(inputs, status):
         spec = _spec_for(inputs, place)
-        if spec is not None and not moves.can_move(spec[1], place.slot):
+        if spec is not None and not moves.can_fail_over(spec[1], place.slot):
             yield spec[1]
 
 
@@ -414,7 +426,9 @@ def _facts(
         memory=0 if "memory" in facts.unlimited else facts.memory,
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
-        devices=devices.given(needs.devices, facts.devices, facts.device_marks),
+        devices=device_files.available_paths(
+            needs.devices, facts.devices, facts.device_marks
+        ),
         ports=_ports(p for p in used if (p.host, p.protocol) in needs.ports),
     )
 

@@ -4,7 +4,7 @@
   equal or lower term changes nothing, and neither does a replica that is stopping or
   still waiting for a lease or for its neighbours.
 - A claim is ignored if the slot cannot move or is in no deployment, if the device is
-  revoked, unapproved or at another site, or if the term is more than `JUMP_MAX` ahead.
+  revoked, unapproved or at another site, or if the term is more than `VERSION_JUMP_MAX` ahead.
 - Of two devices that report the same term, the larger id wins, as on the devices
   (`node.failover.conflicts`).
 """
@@ -16,52 +16,57 @@ from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import NodeName, Slot
 from edge.placement import slot_kinds
 from edge.trust import Ledger
-from edge.trust.versions import JUMP_MAX
-from hub.placement import companies, moves
-from hub.placement.assignments import Holding
-from hub.placement.moves import Ground
+from edge.trust.versions import VERSION_JUMP_MAX
+from hub.placement import colocation, moves
+from hub.placement.assignments import SlotOwner
+from hub.placement.moves import PlacementTargets
 
-IDLE = frozenset({"waiting", "stopping"})
-Taken = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
+IDLE_STATES = frozenset({"waiting", "stopping"})
+TakenOverSlots = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
 """Slot → the device that took it over, and its place as reported."""
 
 
-def learn(
+def find_takeovers(
     ledger: Ledger,
-    owners: Mapping[Slot, Holding],
+    owners: Mapping[Slot, SlotOwner],
     reports: Iterable[Report],
-    targets: Ground,
-) -> Taken:
+    targets: PlacementTargets,
+) -> TakenOverSlots:
     """Return the slots whose owner or term differs from the hub's record."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
-        for replica in claimed(ledger, owners, report, targets):
+        for replica in valid_claims(ledger, owners, report, targets):
             slot, rank = Slot(replica.slot), (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
-    return dict(sorted(companies.followed(targets.deployments, taken, terms).items()))
+    return dict(
+        sorted(colocation.extend_takeovers(targets.deployments, taken, terms).items())
+    )
 
 
-def claimed(
-    ledger: Ledger, owners: Mapping[Slot, Holding], report: Report, targets: Ground
+def valid_claims(
+    ledger: Ledger,
+    owners: Mapping[Slot, SlotOwner],
+    report: Report,
+    targets: PlacementTargets,
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas that a device validly reports in a higher term."""
     for replica in report.replicas:
         owner = owners.get(Slot(replica.slot))
         known_term = owner.term if owner else 0
-        is_newer = known_term < replica.term <= known_term + JUMP_MAX
-        if not is_newer or replica.state in IDLE:
+        is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX
+        if not is_newer or replica.state in IDLE_STATES:
             continue
-        spec = targets.asked(Slot(replica.slot))
+        spec = targets.spec_for(Slot(replica.slot))
         if spec is not None and _may_hold(
             ledger, owner, report, (replica.slot, spec[1])
         ):
             yield replica
 
 
-def highest(reports: Iterable[Report]) -> dict[Slot, int]:
+def highest_terms(reports: Iterable[Report]) -> dict[Slot, int]:
     """Return the highest term reported for each slot, whether valid or not.
 
     The hub's next term for a slot is higher than this.
@@ -75,23 +80,23 @@ def highest(reports: Iterable[Report]) -> dict[Slot, int]:
 
 
 def _may_hold(
-    ledger: Ledger, owner: Holding | None, report: Report, entry: tuple[str, Workload]
+    ledger: Ledger, owner: SlotOwner | None, report: Report, entry: tuple[str, Workload]
 ) -> bool:
     slot, workload = entry
-    if not moves.can_move(workload, slot):
+    if not moves.can_fail_over(workload, slot):
         return False
     device = report.device
     if ledger.is_revoked(device) or not ledger.may_run(device):
         return False
     site = ledger.site_of(device)
-    if not slot_kinds.is_at(slot, site):
+    if not slot_kinds.is_allowed_at_site(slot, site):
         return False
     if owner is None:
         return not workload.sites or site in workload.sites
     return _belongs_to_site(ledger, owner, slot, site)
 
 
-def _belongs_to_site(ledger: Ledger, owner: Holding, slot: str, site: str) -> bool:
+def _belongs_to_site(ledger: Ledger, owner: SlotOwner, slot: str, site: str) -> bool:
     """Return whether a slot's owner is at a site, or that site's plan lists it."""
     plan = ledger.plans.get(site)
     is_planned = plan is not None and any(each.slot == slot for each in plan.slots)

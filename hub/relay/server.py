@@ -13,25 +13,25 @@ from contextlib import suppress
 
 import msgspec
 
-from hub.relay.pair import Pair
+from hub.relay.routing import PortRouter
 
 DATAGRAM_MAX = 65535
-AT_ONCE = 64
+DATAGRAMS_PER_READ = 64
 """Datagrams handled on one port before other ports are served."""
 TABLE_MAX = 1 << 20
 """Maximum bytes of a port table; a thousand ports need a tenth of this."""
-LOOK_EVERY = 5.0
+ACTIVITY_INTERVAL = 5.0
 """Seconds between checks which ports are active."""
-Table = dict[int, tuple[str, str]]
+PortTable = dict[int, tuple[str, str]]
 
 
-class Relay:
+class UdpRelay:
     """The relay's open UDP ports and their routing state."""
 
     def __init__(self) -> None:
-        self._open: dict[int, tuple[socket.socket, Pair]] = {}
+        self._open: dict[int, tuple[socket.socket, PortRouter]] = {}
 
-    def serve(self, table: Table) -> None:
+    def set_ports(self, table: PortTable) -> None:
         """Open and close ports to match the table."""
         loop = asyncio.get_running_loop()
         keys = {
@@ -49,18 +49,18 @@ class Relay:
             except OSError as error:
                 sys.stderr.write(f"cannot relay on UDP port {port}: {error}\n")
                 continue
-            router = Pair(keys=keys[port])
+            router = PortRouter(keys=keys[port])
             self._open[port] = sock, router
             loop.add_reader(sock, _forward, sock, router)
 
-    async def watch(self) -> None:
+    async def report_activity(self) -> None:
         """Print the active ports whenever they change, until cancelled."""
         reported: list[int] = []
         while True:
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(ACTIVITY_INTERVAL)
             for _, router in self._open.values():
-                router.look()
-            active = sorted(port for port, (_, e) in self._open.items() if e.is_passing)
+                router.check_activity()
+            active = sorted(port for port, (_, e) in self._open.items() if e.is_active)
             if active != reported:
                 sys.stdout.write(f"{msgspec.json.encode(active).decode()}\n")
                 sys.stdout.flush()
@@ -78,27 +78,27 @@ def _listen(port: int) -> socket.socket:
     return sock
 
 
-def _forward(sock: socket.socket, router: Pair) -> None:
-    for _ in range(AT_ONCE):
+def _forward(sock: socket.socket, router: PortRouter) -> None:
+    for _ in range(DATAGRAMS_PER_READ):
         try:
             datagram, source = sock.recvfrom(DATAGRAM_MAX)
         except OSError:  # no datagram is left, or a peer is unreachable
             return
-        for target in router.take(datagram, source[:2]):
+        for target in router.route(datagram, source[:2]):
             with suppress(OSError):  # UDP tolerates loss
                 sock.sendto(datagram, target)
 
 
 async def main() -> None:
     """Apply the port tables from stdin until it closes."""
-    relay, reader = Relay(), asyncio.StreamReader(limit=TABLE_MAX)
+    relay, reader = UdpRelay(), asyncio.StreamReader(limit=TABLE_MAX)
     await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin
     )
     async with asyncio.TaskGroup() as group:
-        watching = group.create_task(relay.watch())
+        watching = group.create_task(relay.report_activity())
         while line := await reader.readline():
-            relay.serve(msgspec.json.decode(line, type=Table))
+            relay.set_ports(msgspec.json.decode(line, type=PortTable))
         watching.cancel()
 
 

@@ -2,26 +2,30 @@
 
 from collections.abc import Iterator, Mapping
 
-from edge.legible import few
-from hub.rollouts.health_reports import Evidence
-from hub.rollouts.shapes import Memory
-from hub.rollouts.under_way import Course, Memories
+from edge.text_utils import join_some
+from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.manager import RolloutRecords, RolloutState
+from hub.rollouts.models import RolloutMemory
 
-Courses = Mapping[str, Course]
+RolloutStates = Mapping[str, RolloutState]
 
 
-def of(before: Memories, after: Courses) -> Iterator[tuple[str, str]]:
+def progress_events(
+    before: RolloutRecords, after: RolloutStates
+) -> Iterator[tuple[str, str]]:
     """Yield (deployment, event text) for each new wave and each change of phase."""
     for name, rollout in sorted(after.items()):
         record = before.get(name)
-        if record is not None and record.version == rollout.fleet.version:
+        if record is not None and record.version == rollout.scope.version:
             yield from ((name, text) for text in _changes(rollout, record.memory))
         else:
             yield name, _wave_text(rollout)
 
 
-def stranded(
-    before: Mapping[str, Evidence], after: Mapping[str, Evidence], rollouts: Courses
+def blocked_events(
+    before: Mapping[str, RolloutEvidence],
+    after: Mapping[str, RolloutEvidence],
+    rollouts: RolloutStates,
 ) -> Iterator[tuple[str, str]]:
     """Yield (deployment, event text) for devices that newly need an operator's help."""
     for name, evidence in sorted(after.items()):
@@ -30,34 +34,34 @@ def stranded(
         reported = previous.stranded if previous is not None and is_same else ()
         new = [node for node in evidence.stranded if node not in reported]
         if new:
-            yield name, _blocked_text(rollouts[name], few(new))
+            yield name, _blocked_text(rollouts[name], join_some(new))
 
 
-def _blocked_text(rollout: Course, names: str) -> str:
-    name, revision = rollout.fleet.deployment, f"revision {rollout.fleet.version}"
-    if rollout.stage.memory.is_back:
+def _blocked_text(rollout: RolloutState, names: str) -> str:
+    name, revision = rollout.scope.deployment, f"revision {rollout.scope.version}"
+    if rollout.step.memory.is_rollback:
         problem = f"{revision} stays on {names}: no valid report of its failure is left"
         return f"{problem}; `edgectl rollout abort {name}` rolls it back"
     problem = f"{revision} cannot reach {names}: no valid health proof is left"
     return f"{problem}; `edgectl rollout promote {name}` overrides this"
 
 
-def _changes(rollout: Course, before: Memory) -> Iterator[str]:
-    memory = rollout.stage.memory
+def _changes(rollout: RolloutState, before: RolloutMemory) -> Iterator[str]:
+    memory = rollout.step.memory
     if memory.wave > before.wave:
         yield _wave_text(rollout)
     if memory.phase != before.phase:
         yield _phase_text(rollout, before)
 
 
-def _wave_text(rollout: Course) -> str:
-    wave, waves = rollout.stage.memory.wave + 1, len(rollout.terms.rollout.waves)
-    return f"revision {rollout.fleet.version}: wave {wave} of {waves} started"
+def _wave_text(rollout: RolloutState) -> str:
+    wave, waves = rollout.step.memory.wave + 1, len(rollout.spec.rollout.waves)
+    return f"revision {rollout.scope.version}: wave {wave} of {waves} started"
 
 
-def _phase_text(rollout: Course, before: Memory) -> str:
+def _phase_text(rollout: RolloutState, before: RolloutMemory) -> str:
     """Describe the phase that a rollout has entered."""
-    memory, fleet = rollout.stage.memory, rollout.fleet
+    memory, fleet = rollout.step.memory, rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
     texts = {
         "rolling": "resumed" if before.phase != "waiting" else "started in its window",
@@ -72,12 +76,12 @@ def _phase_text(rollout: Course, before: Memory) -> str:
     return f"revision {fleet.version} {texts[memory.phase]}"
 
 
-def _rollback_text(rollout: Course) -> str:
+def _rollback_text(rollout: RolloutState) -> str:
     """Describe which devices have rolled back."""
-    remaining = few(rollout.fleet.left)
+    remaining = join_some(rollout.scope.nodes_on_new_revision)
     devices = f"all devices but {remaining}" if remaining else "all devices"
     return f"{devices} rolled back to {_fallback_text(rollout)}"
 
 
-def _fallback_text(rollout: Course) -> str:
-    return f"revision {rollout.fleet.fallback}"
+def _fallback_text(rollout: RolloutState) -> str:
+    return f"revision {rollout.scope.fallback}"

@@ -25,21 +25,21 @@ from edge.rollout.waves import wave_of
 from edge.trust import Ledger, evidence
 from edge.trust.evidence import Seen
 from hub.fleet import devices
-from hub.fleet.devices import Heard, Standing
-from hub.fleet.envelopes import Kept, Shelf
+from hub.fleet.devices import DeviceStatus, ReceivedReport
+from hub.fleet.document_cache import CachedDocument, DocumentCache
 from hub.rollouts import progress
-from hub.rollouts.shapes import Fleet
-from hub.rollouts.under_way import Course
+from hub.rollouts.manager import RolloutState
+from hub.rollouts.models import RolloutScope
 
 
-class Proof(Struct, frozen=True, kw_only=True):
+class HealthProof(Struct, frozen=True, kw_only=True):
     """A selected health report, with the identity that its device had at the time."""
 
     device: str
     node: str
     member: str
     """Digest of its member document."""
-    report: Kept
+    report: CachedDocument
 
     @property
     def schema(self) -> int:
@@ -47,91 +47,95 @@ class Proof(Struct, frozen=True, kw_only=True):
         return self.report.schema
 
 
-class Evidence(Struct, frozen=True, kw_only=True):
+class RolloutEvidence(Struct, frozen=True, kw_only=True):
     """The health reports selected for one revision; stored in the database."""
 
     version: int
-    waves: Mapping[int, tuple[Proof, ...]] = field(default_factory=dict)
+    waves: Mapping[int, tuple[HealthProof, ...]] = field(default_factory=dict)
     """Wave → the reports that justify starting it."""
-    bad: tuple[Proof, ...] = ()
+    bad: tuple[HealthProof, ...] = ()
     stranded: tuple[str, ...] = ()
     """Devices that still have to change but would reject the remaining evidence."""
 
     @property
-    def proofs(self) -> Iterator[Proof]:
+    def proofs(self) -> Iterator[HealthProof]:
         """Yield all selected reports."""
         yield from self.bad
         for proofs in self.waves.values():
             yield from proofs
 
 
-class Sources(Struct, frozen=True, kw_only=True):
+class EvidenceSources(Struct, frozen=True, kw_only=True):
     """The documents and reports to select evidence from, and the current selection."""
 
     ledger: Ledger
-    shelf: Shelf
-    courses: Mapping[str, Course] = field(default_factory=dict)
-    evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    cache: DocumentCache
+    rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
     """By deployment."""
-    heard: Mapping[str, Heard] = field(default_factory=dict)
+    reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """The newest report of each device, by its id."""
 
 
-class Brought(Struct, frozen=True, kw_only=True):
+class DeviceEvidence(Struct, frozen=True, kw_only=True):
     """The rollout evidence that accompanies one device's assignment."""
 
-    documents: tuple[Kept, ...] = ()
-    spare: frozenset[str] = frozenset()
+    documents: tuple[CachedDocument, ...] = ()
+    surplus: frozenset[str] = frozenset()
     """Digests of the evidence that it may have been sent before."""
 
 
-def gather(sources: Sources) -> dict[str, Evidence]:
+def select_evidence(sources: EvidenceSources) -> dict[str, RolloutEvidence]:
     """Return the evidence for every rollout, keeping earlier selections."""
     return {
         name: _select(sources, state, sources.evidence.get(name))
-        for name, state in sources.courses.items()
+        for name, state in sources.rollouts.items()
     }
 
 
-def brought(
-    sources: Sources, status: Standing, assignment: Assignment | None
-) -> Brought:
+def evidence_for_device(
+    sources: EvidenceSources, status: DeviceStatus, assignment: Assignment | None
+) -> DeviceEvidence:
     """Return the evidence that a device needs to accept its assignment."""
     names = _relevant_rollouts(sources, status, assignment)
     if assignment is None or not names:
-        return Brought()
+        return DeviceEvidence()
     controls = [
         each
         for name in names
-        for each in status.readable(_control_document(sources, name))
+        for each in status.filter_readable(_control_document(sources, name))
     ]
     needed = [
         proof
         for name in names
-        for proof in status.readable(_needed_proofs(sources, name, status, assignment))
+        for proof in status.filter_readable(
+            _needed_proofs(sources, name, status, assignment)
+        )
         if proof.device != status.device
     ]
     all_proofs = [each for name in names for each in sources.evidence[name].proofs]
-    return Brought(
+    return DeviceEvidence(
         documents=(*controls, *_documents(sources, needed)),
-        spare=frozenset(each.digest for each in _documents(sources, all_proofs)),
+        surplus=frozenset(each.digest for each in _documents(sources, all_proofs)),
     )
 
 
 def _relevant_rollouts(
-    sources: Sources, status: Standing, assignment: Assignment | None
+    sources: EvidenceSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
     """Return the rollouts that affect a device, including replicas it must stop."""
-    running = status.heard.report.replicas if status.heard else ()
+    running = status.latest.report.replicas if status.latest else ()
     names = {each.deployment for each in (assignment.replicas if assignment else ())}
-    return sorted(names.union(e.deployment for e in running) & sources.courses.keys())
+    return sorted(names.union(e.deployment for e in running) & sources.rollouts.keys())
 
 
-def _select(sources: Sources, state: Course, before: Evidence | None) -> Evidence:
-    fleet, memory = state.fleet, state.stage.memory
-    rollout, name = state.terms.rollout, fleet.deployment
+def _select(
+    sources: EvidenceSources, state: RolloutState, before: RolloutEvidence | None
+) -> RolloutEvidence:
+    fleet, memory = state.scope, state.step.memory
+    rollout, name = state.spec.rollout, fleet.deployment
     if before is None or before.version != fleet.version:
-        before = Evidence(version=fleet.version)
+        before = RolloutEvidence(version=fleet.version)
     waves = {
         wave: _wave_proofs(sources, state, before.waves.get(wave, ()), wave)
         for wave in range(1, memory.wave + 1)
@@ -139,32 +143,34 @@ def _select(sources: Sources, state: Course, before: Evidence | None) -> Evidenc
     bad = before.bad
     if memory.verdict == "failed":
         bad = _still_valid(sources, bad)
-        for schema in schemas.numbers():
-            if not any(devices.readable(bad, schema)):
+        for schema in schemas.supported_schemas():
+            if not any(devices.filter_readable(bad, schema)):
                 failures = _readable_results(
                     sources, _failure_results(sources, fleet), schema
                 )
                 bad += _current_proofs(
                     sources, evidence.pick(name, rollout, 0, failures)
                 )
-    selected = Evidence(version=fleet.version, waves=waves, bad=bad)
+    selected = RolloutEvidence(version=fleet.version, waves=waves, bad=bad)
     return replace(selected, stranded=_blocked_devices(sources, state, selected))
 
 
 def _blocked_devices(
-    sources: Sources, state: Course, selected: Evidence
+    sources: EvidenceSources, state: RolloutState, selected: RolloutEvidence
 ) -> tuple[str, ...]:
     """Return the devices that must change but now need an operator's order for it.
 
     Proofs from devices that were revoked since do not count, nor do those that a device
     cannot read.
     """
-    fleet, memory = state.fleet, state.stage.memory
-    if memory.is_back:
+    fleet, memory = state.scope, state.step.memory
+    if memory.is_rollback:
         informed = {
-            n for n in schemas.numbers() if any(devices.readable(selected.bad, n))
+            n
+            for n in schemas.supported_schemas()
+            if any(devices.filter_readable(selected.bad, n))
         }
-        waiting = () if fleet.is_aborted else fleet.left
+        waiting = () if fleet.is_aborted else fleet.nodes_on_new_revision
         blocked = {
             node for node in waiting if _device_schema(sources, node) not in informed
         }
@@ -172,42 +178,48 @@ def _blocked_devices(
     closed = {
         (wave, schema)
         for wave in range(1, memory.wave + 1)
-        for schema in schemas.numbers()
+        for schema in schemas.supported_schemas()
         if not _is_wave_justified(state, selected, wave, schema)
     }
-    behind = (u for u in fleet.units if closed and u.has != fleet.version and not u.bad)
+    behind = (
+        u for u in fleet.units if closed and u.running != fleet.version and not u.bad
+    )
     stuck = {
         u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed
     }
     return tuple(sorted(stuck))
 
 
-def _device_schema(sources: Sources, node: str) -> int:
+def _device_schema(sources: EvidenceSources, node: str) -> int:
     """Return a device's schema number, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
-    latest = sources.heard.get(enrolled.member.device) if enrolled else None
-    schema = schemas.read(latest.report.schemas) if latest else schemas.FIRST
-    return min(schema, schemas.newest())
+    latest = sources.reports.get(enrolled.member.device) if enrolled else None
+    schema = (
+        schemas.reported_schema(latest.report.schemas)
+        if latest
+        else schemas.FIRST_SCHEMA
+    )
+    return min(schema, schemas.newest_schema())
 
 
 def _is_wave_justified(
-    state: Course, selected: Evidence, wave: int, schema: int
+    state: RolloutState, selected: RolloutEvidence, wave: int, schema: int
 ) -> bool:
     """Return whether the evidence that a wave's devices can read is sufficient."""
-    control = state.fleet.control
+    control = state.scope.control
     if control is not None and control.wave >= wave:
         return True
-    proofs = devices.readable(selected.waves.get(wave, ()), schema)
+    proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
     return _is_enough(state, proofs, wave)
 
 
-def _is_enough(state: Course, proofs: Iterable[Proof], wave: int) -> bool:
+def _is_enough(state: RolloutState, proofs: Iterable[HealthProof], wave: int) -> bool:
     results = [Seen(node=each.node, proved=True) for each in proofs]
-    name, rollout = state.fleet.deployment, state.terms.rollout
+    name, rollout = state.scope.deployment, state.spec.rollout
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(sources: Sources, fleet: Fleet) -> list[Seen]:
+def _failure_results(sources: EvidenceSources, fleet: RolloutScope) -> list[Seen]:
     """Return the results of the devices on which the revision failed.
 
     This includes devices without a unit: the failed slot may not exist in the previous
@@ -215,26 +227,31 @@ def _failure_results(sources: Sources, fleet: Fleet) -> list[Seen]:
     """
     results = (
         evidence.seen(each.report, fleet.deployment, fleet.version)
-        for device, each in sources.heard.items()
+        for device, each in sources.reports.items()
         if not sources.ledger.is_revoked(device)
     )
     return [each for each in results if each is not None and each.bad]
 
 
 def _wave_proofs(
-    sources: Sources, state: Course, before: tuple[Proof, ...], wave: int
-) -> tuple[Proof, ...]:
+    sources: EvidenceSources,
+    state: RolloutState,
+    before: tuple[HealthProof, ...],
+    wave: int,
+) -> tuple[HealthProof, ...]:
     """Return a wave's proofs: the earlier selection, topped up if insufficient.
 
     A promoted wave can start before there are enough.
     """
     selected = _still_valid(sources, before)
-    name, rollout = state.fleet.deployment, state.terms.rollout
-    for schema in schemas.numbers():
-        readable = tuple(devices.readable(selected, schema))
+    name, rollout = state.scope.deployment, state.spec.rollout
+    for schema in schemas.supported_schemas():
+        readable = tuple(devices.filter_readable(selected, schema))
         if _is_enough(state, readable, wave):
             continue
-        proved = [each for each in progress.seen(state.fleet.units) if each.proved]
+        proved = [
+            each for each in progress.device_results(state.scope.units) if each.proved
+        ]
         included = {each.node for each in readable}
         candidates = _readable_results(sources, proved, schema)
         chosen = evidence.pick(name, rollout, wave, candidates)
@@ -246,63 +263,67 @@ def _wave_proofs(
 
 
 def _readable_results(
-    sources: Sources, results: Iterable[Seen], schema: int
+    sources: EvidenceSources, results: Iterable[Seen], schema: int
 ) -> list[Seen]:
     """Return the results whose reports a device with this schema can read."""
     by_node = {each.node: each for each in results}
-    proofs = devices.readable(_current_proofs(sources, by_node), schema)
+    proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
     return [by_node[each.node] for each in proofs]
 
 
-def _still_valid(sources: Sources, proofs: tuple[Proof, ...]) -> tuple[Proof, ...]:
+def _still_valid(
+    sources: EvidenceSources, proofs: tuple[HealthProof, ...]
+) -> tuple[HealthProof, ...]:
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
 
 
-def _is_valid(ledger: Ledger, proof: Proof) -> bool:
+def _is_valid(ledger: Ledger, proof: HealthProof) -> bool:
     enrolled = ledger.members.get(proof.device)
     is_same = enrolled is not None and enrolled.digest == proof.member
     return is_same and not ledger.is_revoked(proof.device)
 
 
-def _current_proofs(sources: Sources, nodes: Iterable[str]) -> tuple[Proof, ...]:
-    proofs: list[Proof] = []
+def _current_proofs(
+    sources: EvidenceSources, nodes: Iterable[str]
+) -> tuple[HealthProof, ...]:
+    proofs: list[HealthProof] = []
     for node in nodes:
         enrolled = sources.ledger.member_named(node)
         device = enrolled.member.device if enrolled else ""
-        report = sources.shelf.get(f"report/{device}")
+        report = sources.cache.get(f"report/{device}")
         if enrolled and report and not sources.ledger.is_revoked(device):
             member = enrolled.digest
-            proof = Proof(device=device, node=node, member=member, report=report)
+            proof = HealthProof(device=device, node=node, member=member, report=report)
             proofs.append(proof)
     return tuple(proofs)
 
 
-def _control_document(sources: Sources, name: str) -> Iterator[Kept]:
-    control = sources.courses[name].fleet.control
-    cached = sources.shelf.get(f"control/{name}")
+def _control_document(sources: EvidenceSources, name: str) -> Iterator[CachedDocument]:
+    control = sources.rollouts[name].scope.control
+    cached = sources.cache.get(f"control/{name}")
     is_for_devices = control is not None and (control.action == "abort" or control.wave)
     if cached is not None and is_for_devices:
         yield cached
 
 
 def _needed_proofs(
-    sources: Sources, name: str, status: Standing, assignment: Assignment
-) -> Iterable[Proof]:
+    sources: EvidenceSources, name: str, status: DeviceStatus, assignment: Assignment
+) -> Iterable[HealthProof]:
     """Return the evidence that a device needs for a change it has not made yet."""
-    fleet, selected = sources.courses[name].fleet, sources.evidence[name]
-    report = status.heard.report if status.heard else None
+    fleet, selected = sources.rollouts[name].scope, sources.evidence[name]
+    report = status.latest.report if status.latest else None
     running = _slots_on_new_revision(report.replicas if report else (), fleet)
     assigned = _slots_on_new_revision(assignment.replicas, fleet)
     # Removing a slot of the new revision counts as a rollback too.
     updates, rolls_back = bool(assigned - running), bool(running - assigned)
-    rollout = sources.courses[name].terms.rollout
+    rollout = sources.rollouts[name].spec.rollout
     wave = wave_of(name, rollout, status.name)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
     return (*wave_proofs, *(selected.bad if rolls_back else ()))
 
 
 def _slots_on_new_revision(
-    replicas: Iterable[ReplicaPlace | ReplicaStatus], fleet: Fleet
+    replicas: Iterable[ReplicaPlace | ReplicaStatus], fleet: RolloutScope
 ) -> set[str]:
     """Return the slots that run, or are assigned, the new revision."""
     return {
@@ -312,13 +333,15 @@ def _slots_on_new_revision(
     }
 
 
-def _documents(sources: Sources, proofs: Iterable[Proof]) -> tuple[Kept, ...]:
+def _documents(
+    sources: EvidenceSources, proofs: Iterable[HealthProof]
+) -> tuple[CachedDocument, ...]:
     """Return the proofs after their signers' documents, in verification order.
 
     Two rollouts may have selected different reports from one device. The older one must
     come first, or the device would refuse it as a replay.
     """
-    ledger, cache = sources.ledger, sources.shelf
+    ledger, cache = sources.ledger, sources.cache
     reports = {
         (each.device, each.report.counter, each.report.digest): each.report
         for each in proofs

@@ -9,30 +9,30 @@ closed windows. A blue-green rollout is done only when the operator promotes it.
 
 from collections.abc import Iterable, Mapping
 
-from edge.legible import few
 from edge.rollout import strategies
+from edge.text_utils import join_some
 from edge.trust import evidence
 from edge.trust.evidence import Seen
-from hub.rollouts.blame import changed
-from hub.rollouts.shapes import Memory, Moment, Unit
+from hub.rollouts.failures import update_memory
+from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutUnit
 
-Opens = Mapping[str, float | None]
+WindowTimes = Mapping[str, float | None]
 """Slot that is ready to update → when its window opens, or None for never."""
 
 
-def advance(inputs: Moment, *, is_halted: bool) -> Memory:
+def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
     """Return the memory with all possible waves started, and done if complete.
 
     A paused rollout never completes, or devices that come back would update at once.
     """
-    fleet, memory = inputs.fleet, inputs.memory
+    fleet, memory = inputs.scope, inputs.memory
     wave = memory.wave if is_halted else _current_wave(inputs)
     proved = sum(unit.proved for unit in fleet.units)
     has_moved = proved > memory.proved or wave > memory.wave
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
-    is_done = is_last and proved and not (is_pending or has_two_sets(inputs))
-    return changed(
+    is_done = is_last and proved and not (is_pending or awaits_promote(inputs))
+    return update_memory(
         memory,
         wave=wave,
         proved=proved,
@@ -41,9 +41,9 @@ def advance(inputs: Moment, *, is_halted: bool) -> Memory:
     )
 
 
-def timed(
-    inputs: Moment, windows: Opens, *, is_halted: bool
-) -> tuple[Memory, float | None]:
+def update_deadline(
+    inputs: RolloutInput, windows: WindowTimes, *, is_halted: bool
+) -> tuple[RolloutMemory, float | None]:
     """Return the updated memory and the progress deadline, or None if there is none.
 
     The timer restarts whenever a unit starts or passes its health checks, and when
@@ -51,74 +51,79 @@ def timed(
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
-        return changed(memory, is_timed=False), None
+        return update_memory(memory, is_timed=False), None
     if not memory.is_timed:
-        memory = changed(memory, is_timed=True, progress_at=inputs.now)
+        memory = update_memory(memory, is_timed=True, progress_at=inputs.now)
     started = _start_times(inputs, _active_units(inputs, windows))
-    return memory, inputs.given_up_at(max([memory.progress_at, *started]))
+    return memory, inputs.deadline_from(max([memory.progress_at, *started]))
 
 
-def _start_times(inputs: Moment, active: Iterable[Unit]) -> Iterable[float]:
+def _start_times(
+    inputs: RolloutInput, active: Iterable[RolloutUnit]
+) -> Iterable[float]:
     """Return when the units that are updating started.
 
     A unit that waits for an offline unit's share of the budget starts when that times
     out.
     """
-    fleet, changing = inputs.fleet, inputs.memory.changing
-    if any(fleet.is_given(unit) for unit in active):
+    fleet, changing = inputs.scope, inputs.memory.changing
+    if any(fleet.has_new_revision(unit) for unit in active):
         return changing.values()
     offline = (u.slot for u in fleet.units if u.slot in changing and not u.online)
-    free_at = {slot: inputs.given_up_at(changing[slot]) for slot in offline}
+    free_at = {slot: inputs.deadline_from(changing[slot]) for slot in offline}
     return {**changing, **free_at}.values()
 
 
-def stalled(inputs: Moment, windows: Opens) -> str:
+def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
     """Describe the units that missed the progress deadline."""
-    rollout, fleet = inputs.rollout, inputs.fleet
+    rollout, fleet = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
     if not active:
         wave = inputs.memory.wave + 1
         return f"no device in wave {wave} can verify revision {fleet.version}"
-    details = few(
-        f"{each.slot} on {each.node}: {_describe(each, is_given=fleet.is_given(each))}"
+    details = join_some(
+        f"{each.slot} on {each.node}: {_describe(each, is_given=fleet.has_new_revision(each))}"
         for each in active
     )
     deadline = f"{rollout.progress_deadline:g} s"
     return f"no replica passed its health checks within {deadline}: {details}"
 
 
-def away(inputs: Moment) -> list[Unit]:
+def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
     """Return the offline units in started waves that have not passed health checks."""
-    excused, wave = inputs.memory.excused, inputs.memory.wave
+    excused, wave = inputs.memory.ignored_slots, inputs.memory.wave
     return [
         unit
-        for unit in inputs.fleet.units
+        for unit in inputs.scope.units
         if unit.wave <= wave and not (unit.online or unit.proved)
         if unit.slot not in excused
     ]
 
 
-def is_waiting(inputs: Moment) -> bool:
+def is_waiting(inputs: RolloutInput) -> bool:
     """Return whether an online unit has yet to pass its health checks."""
     return any(_awaited(inputs, inputs.memory.wave))
 
 
-def has_two_sets(inputs: Moment) -> bool:
+def awaits_promote(inputs: RolloutInput) -> bool:
     """Return whether the old (blue) replicas stay until the operator promotes."""
-    control = inputs.fleet.control
+    control = inputs.scope.control
     is_promoted = control is not None and control.action == "promote"
-    return strategies.of(inputs.rollout.strategy).has_two_sets and not is_promoted
+    return (
+        strategies.get_strategy(inputs.rollout.strategy).has_two_sets
+        and not is_promoted
+    )
 
 
-def is_promotable(inputs: Moment) -> bool:
+def is_promotable(inputs: RolloutInput) -> bool:
     """Return whether the new (green) replicas are healthy on all online devices."""
     memory = inputs.memory
     is_pending = memory.verdict or memory.paused or memory.doubted or is_waiting(inputs)
-    return has_two_sets(inputs) and memory.proved > 0 and not is_pending
+    return awaits_promote(inputs) and memory.proved > 0 and not is_pending
 
 
-def _current_wave(inputs: Moment) -> int:
-    rollout, fleet, memory = inputs.rollout, inputs.fleet, inputs.memory
+def _current_wave(inputs: RolloutInput) -> int:
+    rollout, fleet, memory = inputs.rollout, inputs.scope, inputs.memory
     last = len(rollout.waves) - 1
     wave, control = min(max(0, memory.wave), last), fleet.control
     if control is not None:
@@ -126,7 +131,7 @@ def _current_wave(inputs: Moment) -> int:
     frontier = min((unit.wave for unit in _awaited(inputs, last)), default=last + 1)
     if wave >= min(frontier, last):
         return wave
-    results = seen(fleet.units)
+    results = device_results(fleet.units)
     while wave < min(frontier, last) and evidence.is_enough(
         fleet.deployment, rollout, wave + 1, results
     ):
@@ -134,36 +139,38 @@ def _current_wave(inputs: Moment) -> int:
     return wave
 
 
-def _awaited(inputs: Moment, wave: int) -> Iterable[Unit]:
+def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
     """Yield the online units up to a wave that have not passed health checks."""
-    excused = inputs.memory.excused
-    for unit in inputs.fleet.units:
+    excused = inputs.memory.ignored_slots
+    for unit in inputs.scope.units:
         if unit.wave > wave or unit.proved or not unit.online:
             continue
         if unit.slot not in excused:
             yield unit
 
 
-def _is_timed(inputs: Moment, windows: Opens) -> bool:
+def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
     """Return whether the progress deadline applies: some unit could make progress."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
-    if is_over or not inputs.fleet.units:
+    if is_over or not inputs.scope.units:
         return False
     is_closed = any(at != inputs.now for at in windows.values())
-    return bool(_active_units(inputs, windows)) or not (is_closed or away(inputs))
+    return bool(_active_units(inputs, windows)) or not (
+        is_closed or offline_units(inputs)
+    )
 
 
-def _active_units(inputs: Moment, windows: Opens) -> list[Unit]:
+def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUnit]:
     """Return the units that could pass their health checks now."""
-    fleet, wave = inputs.fleet, inputs.memory.wave
+    fleet, wave = inputs.scope, inputs.memory.wave
     return [
         unit
         for unit in _awaited(inputs, wave)
-        if fleet.is_given(unit) or windows.get(unit.slot) == inputs.now
+        if fleet.has_new_revision(unit) or windows.get(unit.slot) == inputs.now
     ]
 
 
-def seen(units: Iterable[Unit]) -> tuple[Seen, ...]:
+def device_results(units: Iterable[RolloutUnit]) -> tuple[Seen, ...]:
     """Return each device's result for the revision, as other devices would read it."""
     by_node: dict[str, Seen] = {}
     for unit in units:
@@ -174,7 +181,7 @@ def seen(units: Iterable[Unit]) -> tuple[Seen, ...]:
     return tuple(by_node.values())
 
 
-def _describe(unit: Unit, *, is_given: bool) -> str:
+def _describe(unit: RolloutUnit, *, is_given: bool) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     if not is_given:
         return "waits for its turn"

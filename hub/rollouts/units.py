@@ -15,26 +15,26 @@ from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, workload_of
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
-from edge.runs import needs
-from hub.fleet.devices import Standing
+from edge.runs import dependencies
+from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
-from hub.placement.assignments import SoFar
-from hub.rollouts.shapes import Fleet, Stray, Unit
+from hub.placement.assignments import CurrentPlacement
+from hub.rollouts.models import RolloutScope, RolloutUnit, StrayReplica
 
-FAILING = frozenset({"failed", "backing-off"})
+FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
 
 
-Runs = tuple[str, str]
+ReportedSlot = tuple[str, str]
 """A slot, and a device that reports it."""
 
 
-class Terms(Struct, frozen=True, kw_only=True):
+class RolloutSpec(Struct, frozen=True, kw_only=True):
     """A deployment with a rollout, its previous revision and its controls."""
 
     newest: Deployment
     rollout: Rollout
-    before: Deployment | None = None
+    previous: Deployment | None = None
     """The revision to roll back to; None if the hub does not have it."""
     control: Control | None = None
     """The operator's latest control document, for any revision."""
@@ -42,28 +42,30 @@ class Terms(Struct, frozen=True, kw_only=True):
     """The newest revision that was aborted."""
 
 
-class Scene(Struct, frozen=True, kw_only=True):
+class RolloutFleetView(Struct, frozen=True, kw_only=True):
     """The fleet as rollouts see it, with cached lookups of the reports."""
 
-    standings: Mapping[NodeName, Standing]
-    had: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+    statuses: Mapping[NodeName, DeviceStatus]
+    previous_places: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
     """The devices that were assigned each slot."""
-    known: SoFar
-    known_at: float = 0.0
+    current: CurrentPlacement
+    presence_known_at: float = 0.0
     """When the hub knows which devices are online."""
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
-    _runs: dict[tuple[str, int], list[Runs]] = field(default_factory=dict)
+    _runs: dict[tuple[str, int], list[ReportedSlot]] = field(default_factory=dict)
 
     def reported(self, node: str) -> "_Reported":
         """Return the replica statuses and failures that a device reported."""
         if node not in self._reports:
-            self._reports[node] = _reported(self.standings.get(NodeName(node)))
+            self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
 
-    def runs(self, deployment: str, version: int) -> Iterable[Runs]:
+    def slots_at_revision(
+        self, deployment: str, version: int
+    ) -> Iterable[ReportedSlot]:
         """Return the slots that are reported at a revision, with their devices."""
         if not self._runs:
-            for status in self.standings.values():
+            for status in self.statuses.values():
                 for replica in self.reported(status.name).statuses.values():
                     key = (replica.deployment, replica.version)
                     self._runs.setdefault(key, []).append((replica.slot, status.name))
@@ -75,40 +77,45 @@ class _Reported(Struct, frozen=True):
     failures: Mapping[tuple[str, int], Failure]
 
 
-class Folded(Struct, frozen=True, kw_only=True):
+class DeploymentUnits(Struct, frozen=True, kw_only=True):
     """A deployment's rollout units, and the other slots, which keep their revision."""
 
-    fleet: Fleet
-    kept: Mapping[Slot, int] = field(default_factory=dict)
+    scope: RolloutScope
+    pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def scene(current: SoFar, known_at: float = 0.0) -> Scene:
+def take_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetView:
     """Return a snapshot of the fleet that all rollouts can share."""
-    previous = assignments.had(current)
-    return Scene(
-        standings=current.standings, had=previous, known=current, known_at=known_at
+    previous = assignments.previous_places(current)
+    return RolloutFleetView(
+        statuses=current.statuses,
+        previous_places=previous,
+        current=current,
+        presence_known_at=known_at,
     )
 
 
-def fold(spec: Terms, snapshot: Scene, places: Mapping[Slot, NodeName]) -> Folded:
+def build_units(
+    spec: RolloutSpec, snapshot: RolloutFleetView, places: Mapping[Slot, NodeName]
+) -> DeploymentUnits:
     """Return the units of a deployment; ``places`` are those of its slots."""
     newest, control = spec.newest, spec.control
     deployments = {newest.name: newest}
-    units: list[Unit] = []
+    units: list[RolloutUnit] = []
     pinned: dict[Slot, int] = {}
     workloads = {each.name: each for each in newest.workloads}
     ranks = {
-        name: needs.rank(workloads, name)
+        name: dependencies.count_dependencies(workloads, name)
         for name, each in workloads.items()
         if each.needs
     }
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
-        status = snapshot.standings.get(node)
-        workload = moves.workload_of(deployments, slot)
+        status = snapshot.statuses.get(node)
+        workload = moves.spec_for(deployments, slot)
         if status is None:
             continue
-        if workload is not None and moves.fits(workload, status):
+        if workload is not None and moves.is_allowed_on(workload, status):
             unit = _unit(spec, snapshot, slot, status, wave_of(node))
             units.append(replace(unit, rank=ranks.get(workload_of(slot), 0)))
         else:
@@ -117,26 +124,28 @@ def fold(spec: Terms, snapshot: Scene, places: Mapping[Slot, NodeName]) -> Folde
             is_pinned = place is not None and place.version != newest.version
             pinned |= {slot: place.version} if place and is_pinned else {}
     is_current = control is not None and control.target == newest.version
-    fleet = Fleet(
+    fleet = RolloutScope(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
         together=newest.together,
         units=tuple(units),
         strays=_strays(spec, snapshot, units),
-        known_at=snapshot.known_at,
+        presence_known_at=snapshot.presence_known_at,
         control=control if is_current else None,
         is_aborted=spec.aborted == newest.version,
     )
-    return Folded(fleet=fleet, kept=pinned)
+    return DeploymentUnits(scope=fleet, pinned=pinned)
 
 
 def is_failing(status: ReplicaStatus) -> bool:
     """Return whether a replica was started but does not stay healthy."""
-    return not status.healthy and (status.state in FAILING or status.restarts > 0)
+    return not status.healthy and (
+        status.state in FAILING_STATES or status.restarts > 0
+    )
 
 
-def told(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
+def rollout_facts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
     return {
         (each.slot, each.version, each.healthy, each.proved, is_failing(each))
@@ -145,19 +154,23 @@ def told(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
 
 
 def _unit(
-    spec: Terms, snapshot: Scene, slot: Slot, device: Standing, wave: int
-) -> Unit:
+    spec: RolloutSpec,
+    snapshot: RolloutFleetView,
+    slot: Slot,
+    device: DeviceStatus,
+    wave: int,
+) -> RolloutUnit:
     newest, name = spec.newest, device.name
     source, place = _source(snapshot, slot, name)
     reported = snapshot.reported(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
-    return Unit(
+    return RolloutUnit(
         slot=slot,
         node=name,
         site=device.site,
         wave=wave,
-        has=status.version if status else 0,
+        running=status.version if status else 0,
         assigned=place.version if place else 0,
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
@@ -165,36 +178,40 @@ def _unit(
         proved=_is_proved(status, newest.version) and failure is None,
         bad=failure is not None,
         online=device.is_reporting,
-        has_way_back=_can_roll_back(spec, slot, device),
+        can_roll_back=_can_roll_back(spec, slot, device),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
 
 
-def _strays(spec: Terms, snapshot: Scene, units: Iterable[Unit]) -> tuple[Stray, ...]:
+def _strays(
+    spec: RolloutSpec, snapshot: RolloutFleetView, units: Iterable[RolloutUnit]
+) -> tuple[StrayReplica, ...]:
     """Return the devices that report the newest revision outside any unit."""
     newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
     online = {
-        node: snapshot.standings[NodeName(node)].is_reporting
-        for slot, node in snapshot.runs(newest.name, newest.version)
+        node: snapshot.statuses[NodeName(node)].is_reporting
+        for slot, node in snapshot.slots_at_revision(newest.name, newest.version)
         if (slot, node) not in unit_keys
     }
-    return tuple(Stray(node=n, online=is_up) for n, is_up in sorted(online.items()))
+    return tuple(
+        StrayReplica(node=n, online=is_up) for n, is_up in sorted(online.items())
+    )
 
 
 def _source(
-    snapshot: Scene, slot: Slot, node: NodeName
+    snapshot: RolloutFleetView, slot: Slot, node: NodeName
 ) -> tuple[NodeName, ReplicaPlace | None]:
     """Return the device whose report describes a slot, and its assignment there.
 
     While a slot is moving, that is its current owner, unless that is drained or
     revoked.
     """
-    nodes = snapshot.had.get(slot, {})
+    nodes = snapshot.previous_places.get(slot, {})
     if node in nodes or not nodes:
         return node, nodes.get(node)
-    holder = assignments.had_last(snapshot.known, slot, nodes)
-    status = snapshot.standings.get(holder)
+    holder = assignments.current_owner(snapshot.current, slot, nodes)
+    status = snapshot.statuses.get(holder)
     if status is None or moves.must_leave(status):
         return node, None
     return holder, nodes[holder]
@@ -204,20 +221,20 @@ def _is_proved(status: ReplicaStatus | None, version: int) -> bool:
     return status is not None and status.proved and status.version == version
 
 
-def _can_roll_back(spec: Terms, slot: Slot, status: Standing) -> bool:
+def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
     """Return whether the previous revision has this slot and may run on the device.
 
     If the hub lost that revision, the devices still have it on disk.
     """
-    before = spec.before
+    before = spec.previous
     if before is None:
         return True
-    workload = moves.workload_of({before.name: before}, slot)
-    return workload is not None and moves.fits(workload, status)
+    workload = moves.spec_for({before.name: before}, slot)
+    return workload is not None and moves.is_allowed_on(workload, status)
 
 
-def _reported(status: Standing | None) -> _Reported:
-    report = status.heard.report if status and status.heard else None
+def _reported(status: DeviceStatus | None) -> _Reported:
+    report = status.latest.report if status and status.latest else None
     if report is None or status is None or status.is_revoked:
         return _Reported({}, {})
     return _Reported(

@@ -21,19 +21,21 @@ from edge import files, sealing
 from edge.errors import ConfigError, StoreError
 from hub.keys import identity
 from hub.settings import Settings
-from hub.store import credentials, opening, state, thread
-from hub.store.database import Store
+from hub.store import connect, credentials, database_thread, state
+from hub.store.connect import IN_USE, OWNER_KEY, USAGE_KEY
+from hub.store.database import Database
 from hub.store.engines import sqlite
-from hub.store.engines.sqlite import BUSY_FOR
-from hub.store.opening import LIVE, OWNER, STANDING
+from hub.store.engines.sqlite import BUSY_TIMEOUT_MS
 
-TABLE = "files"
-MAKE = f"CREATE TABLE {TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
-BESIDE = (*identity.FILES, "hub.toml", "alerts.toml", opening.PASSWORDS)
+FILES_TABLE = "files"
+CREATE_FILES_TABLE = (
+    f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
+)
+BACKED_UP_FILES = (*identity.FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
 """The files in the state folder that are backed up with the database."""
 
 
-def write(database: Path, target: Path, server: str = "") -> None:
+def write_backup(database: Path, target: Path, server: str = "") -> None:
     """Back up the hub to ``target``, overwriting only an older backup of this hub.
 
     If ``server`` is a PostgreSQL URL, that database is backed up instead of the file.
@@ -43,23 +45,27 @@ def write(database: Path, target: Path, server: str = "") -> None:
     _check_replaceable(target, contents[identity.KEY])
     with _translate_errors("write", target), _temp_folder(target.parent) as temp_folder:
         temp_file = temp_folder / target.name
-        temp_file.touch(mode=files.PRIVATE)
+        temp_file.touch(mode=files.PRIVATE_MODE)
         if server:
             config = Settings(state=database.parent, database=server)
             database = _copy_from_server(
                 config, temp_folder / f"{target.name}.db", _public_key(contents)
             )
-        with closing(sqlite3.connect(database, timeout=BUSY_FOR / 1000)) as source:
+        with closing(
+            sqlite3.connect(database, timeout=BUSY_TIMEOUT_MS / 1000)
+        ) as source:
             source.execute("VACUUM INTO ?", [str(temp_file)])
         with closing(sqlite3.connect(temp_file)) as copy, copy:
-            copy.execute(MAKE)
-            copy.executemany(f"INSERT INTO {TABLE} VALUES (?, ?)", contents.items())  # noqa: S608 - a constant
+            copy.execute(CREATE_FILES_TABLE)
+            copy.executemany(
+                f"INSERT INTO {FILES_TABLE} VALUES (?, ?)", contents.items()
+            )  # noqa: S608 - a constant
         _sync(temp_file)
         temp_file.replace(target)
         files.sync_folder(target.parent)
 
 
-def read(source: Path) -> dict[str, bytes]:
+def read_files(source: Path) -> dict[str, bytes]:
     """Return the files in a backup; raise `StoreError` if it is not a valid backup."""
     if not source.is_file():
         raise StoreError(f"cannot read {source}: there is no such file")
@@ -67,13 +73,13 @@ def read(source: Path) -> dict[str, bytes]:
         result = backup.execute("PRAGMA quick_check(1)").fetchone()[0]
         if result != "ok":
             raise sqlite3.DatabaseError(result.splitlines()[-1])
-        contents = dict(backup.execute(f"SELECT name, content FROM {TABLE}"))  # noqa: S608
+        contents = dict(backup.execute(f"SELECT name, content FROM {FILES_TABLE}"))  # noqa: S608
         if identity.KEY not in contents:
             raise sqlite3.DatabaseError("it contains no signing key")
         return contents
 
 
-def restore(
+def restore_backup(
     source: Path,
     database: Path,
     contents: Mapping[str, bytes],
@@ -97,14 +103,14 @@ def restore(
         copy = temp_folder / database.name
         shutil.copyfile(source, copy)
         with closing(sqlite3.connect(copy, isolation_level=None)) as fresh:
-            fresh.execute(f"DROP TABLE {TABLE}")
+            fresh.execute(f"DROP TABLE {FILES_TABLE}")
             fresh.execute("VACUUM")  # erases the keys from the free pages
         # Opening refuses a newer release's database, and migrates an older one's.
-        with closing(Store(copy)) as store:
+        with closing(Database(copy)) as store:
             if revoke_at is not None:
                 revoked = _revoke_credentials(store, _public_key(contents), revoke_at)
         _sync(copy)
-        for name in BESIDE:
+        for name in BACKED_UP_FILES:
             if name in contents and name != identity.KEY:
                 files.write(folder / name, contents[name])
         if server:
@@ -113,16 +119,16 @@ def restore(
             ):
                 revoked = ()
         else:
-            sqlite.remove(database)  # left over from a half-removed hub
+            sqlite.remove_database(database)  # left over from a half-removed hub
             copy.replace(database)
             files.sync_folder(folder)
-    hand_over(folder)
+    chown_to_owner(folder)
     files.write(folder / identity.KEY, contents[identity.KEY])
-    hand_over(folder)
+    chown_to_owner(folder)
     return revoked
 
 
-def hand_over(folder: Path) -> None:
+def chown_to_owner(folder: Path) -> None:
     """When running as root, give the folder's files to the folder's owner.
 
     systemd gives the state folder to the unit's user, but does not look inside a folder
@@ -135,9 +141,9 @@ def hand_over(folder: Path) -> None:
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _revoke_credentials(store: Store, key: str, now: float) -> tuple[str, ...]:
-    disk = thread.read(store)
-    batch = credentials.revoke_all(state.restore(key, disk), disk.meta, now)
+def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...]:
+    disk = database_thread.read_snapshot(store)
+    batch = credentials.revoke_all(state.load_state(key, disk), disk.meta, now)
     store.commit(batch)
     return tuple(event.text for event in batch.events)
 
@@ -145,22 +151,25 @@ def _revoke_credentials(store: Store, key: str, now: float) -> tuple[str, ...]:
 def _copy_from_server(config: Settings, path: Path, key: str) -> Path:
     """Copy a PostgreSQL database into an SQLite file; return its path."""
     with (
-        closing(opening.store(config, writes=False)) as postgres,
-        closing(Store(path)) as copy,
+        closing(connect.open_database(config, writes=False)) as postgres,
+        closing(Database(path)) as copy,
     ):
-        opening.check_own(postgres.engine.name, postgres.meta(), key)
-        copy.become(postgres, {})
+        connect.check_owner(postgres.engine.name, postgres.meta(), key)
+        copy.copy_from(postgres, {})
     return path
 
 
 def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
     """Copy an SQLite file into PostgreSQL; False if this fleet is already there."""
-    with closing(opening.store(config)) as postgres, closing(Store(path)) as copy:
-        is_empty = not postgres.meta().get(OWNER)
+    with (
+        closing(connect.open_database(config)) as postgres,
+        closing(Database(path)) as copy,
+    ):
+        is_empty = not postgres.meta().get(OWNER_KEY)
         if is_empty:
-            with postgres.engine.alone():
-                postgres.become(copy, {OWNER: key, STANDING: LIVE})
-        opening.check_own(postgres.engine.name, postgres.meta(), key)
+            with postgres.engine.exclusive():
+                postgres.copy_from(copy, {OWNER_KEY: key, USAGE_KEY: IN_USE})
+        connect.check_owner(postgres.engine.name, postgres.meta(), key)
     return is_empty
 
 
@@ -170,7 +179,9 @@ def _public_key(contents: Mapping[str, bytes]) -> str:
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BESIDE)
+    pairs = (
+        (n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BACKED_UP_FILES
+    )
     return {name: content for name, content in pairs if content is not None}
 
 
@@ -179,7 +190,7 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     if not target.exists():
         return
     try:
-        is_ours = read(target).get(identity.KEY) == key
+        is_ours = read_files(target).get(identity.KEY) == key
     except StoreError:
         is_ours = False
     if not is_ours:

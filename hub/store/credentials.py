@@ -10,14 +10,14 @@ from collections.abc import Mapping
 
 from edge.api.hub import Event
 from hub.keys import links, viewers
-from hub.store.records import Batch
-from hub.store.state import State
+from hub.store.records import WriteBatch
+from hub.store.state import HubState
 
 REVOKED_TOKENS = "revoked-tokens"
 """Key in the meta table: digests of revoked metrics tokens, separated by spaces."""
 
 
-def revoke_all(state: State, meta: Mapping[str, str], now: float) -> Batch:
+def revoke_all(state: HubState, meta: Mapping[str, str], now: float) -> WriteBatch:
     """Return the batch that revokes all read credentials, with an event for each."""
     ledger = state.ledger
     revoked_tokens = set(meta.get(REVOKED_TOKENS, "").split())
@@ -27,7 +27,9 @@ def revoke_all(state: State, meta: Mapping[str, str], now: float) -> Batch:
         if each.is_on and each.token and each.token not in revoked_tokens
     ]
     revoked_tokens.update(each.token for each in integrations)
-    valid_links = links.good(links.parse(meta.get(links.KEPT, "")), ledger, now)
+    valid_links = links.valid_links(
+        links.parse(meta.get(links.LINKS_KEY, "")), ledger, now
+    )
     rows = state.viewers.rows(state.issued, ledger, now)
     names = {
         "dashboard link": [each.name for each in valid_links],
@@ -36,9 +38,9 @@ def revoke_all(state: State, meta: Mapping[str, str], now: float) -> Batch:
     }
     certificates = viewers.certificates(state.issued)
     revoked_keys = viewers.add_revoked(meta.get(viewers.REVOKED, ""), certificates)
-    return Batch(
+    return WriteBatch(
         meta={
-            links.KEPT: links.written(()),
+            links.LINKS_KEY: links.encode(()),
             REVOKED_TOKENS: " ".join(sorted(revoked_tokens)),
             viewers.REVOKED: revoked_keys,
         },

@@ -25,37 +25,37 @@ from edge import files
 from edge.api.hub import Event
 from edge.documents import kinds
 from edge.errors import StoreError
-from edge.events.sought import Sought
+from edge.events.query import EventFilter
 from edge.names import NodeName, Slot
-from hub.keys.enrolment import Issued
-from hub.placement.assignments import Holding
-from hub.rollouts.health_reports import Evidence
-from hub.rollouts.shapes import Memory
-from hub.rollouts.under_way import KeptRollout
-from hub.store.engines.sqlite import Sqlite
-from hub.store.records import Batch, ReportRow, Stored
+from hub.keys.enrolment import IssuedCertificate
+from hub.placement.assignments import SlotOwner
+from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.manager import RolloutRecord
+from hub.rollouts.models import RolloutMemory
+from hub.store.engines.sqlite import SqliteEngine
+from hub.store.records import DocumentRow, ReportRow, WriteBatch
 from hub.store.tables import (
     CERTIFICATES,
     DOCUMENTS,
     EVENTS,
     EVIDENCE,
-    META,
+    META_VALUES,
+    METADATA,
     PLACEMENTS,
     REPORTS,
     ROLLOUTS,
-    VALUES,
 )
 
-SCHEMA = "0004"
+SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
 MIGRATIONS = Path(__file__).parent / "migrations"
 EVENTS_MAX = 10_000
 """Events kept; at about 150 bytes each, 1.5 MB."""
-ANY = Sought()
-ROWS_AT_ONCE = 500
+NO_FILTER = EventFilter()
+ROWS_PER_BATCH = 500
 
 
-class Engine(Protocol):
+class DatabaseEngine(Protocol):
     """The operations that differ between SQLite and PostgreSQL."""
 
     name: str
@@ -63,77 +63,84 @@ class Engine(Protocol):
     def transaction(self, verb: str) -> AbstractContextManager[Connection]:
         """Yield a connection and commit afterwards; failures raise `StoreError`."""
 
-    def alone(self) -> AbstractContextManager[None]:
+    def exclusive(self) -> AbstractContextManager[None]:
         """Stop other hubs from becoming leader; raise `StoreError` if one is."""
 
-    def hold_still(self, connection: Connection) -> None:
+    def begin_snapshot(self, connection: Connection) -> None:
         """Make a transaction read one consistent snapshot."""
 
-    def count_on(self, connection: Connection, table: sa.Table) -> None:
+    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Make a table's id sequence continue after the rows copied into it."""
 
     def close(self) -> None: ...
 
 
-class Store:
+class Database:
     """The hub's database; opening it creates or migrates the schema."""
 
-    def __init__(self, target: Path | Engine) -> None:
+    def __init__(self, target: Path | DatabaseEngine) -> None:
         """Open an engine or an SQLite file; raise `StoreError` if it is unusable."""
-        self.engine: Engine = Sqlite(target) if isinstance(target, Path) else target
+        self.engine: DatabaseEngine = (
+            SqliteEngine(target) if isinstance(target, Path) else target
+        )
         try:
-            if not self.is_current():
-                with self.engine.alone(), self.engine.transaction("open") as connection:
+            if not self.is_migrated():
+                with (
+                    self.engine.exclusive(),
+                    self.engine.transaction("open") as connection,
+                ):
                     _migrate(connection)
         except StoreError:
             self.close()  # also removes SQLite's -wal and -shm files
             raise
 
-    def is_current(self) -> bool:
+    def is_migrated(self) -> bool:
         """Return whether the schema is current; raise `StoreError` if it is newer."""
         with self.engine.transaction("open") as connection:
             revision = _schema(connection)
-        if revision > SCHEMA:
-            raise files.too_new(self.engine.name, revision, SCHEMA, "edge-hub")
-        return revision == SCHEMA
+        if revision > SCHEMA_REVISION:
+            raise files.newer_format_error(
+                self.engine.name, revision, SCHEMA_REVISION, "edge-hub"
+            )
+        return revision == SCHEMA_REVISION
 
     def close(self) -> None:
         self.engine.close()
 
-    def become(self, other: "Store", meta: Mapping[str, str]) -> None:
+    def copy_from(self, other: "Database", meta: Mapping[str, str]) -> None:
         """Atomically replace all data with a snapshot of ``other``, plus ``meta``."""
         with self.engine.transaction("write") as connection:
-            for table in META.sorted_tables:
+            for table in METADATA.sorted_tables:
                 connection.execute(sa.delete(table))
-            with closing(other.rows()) as batches:
+            with closing(other.dump_rows()) as batches:
                 for table, rows in batches:
                     connection.execute(sa.insert(table), [*map(_without_nul, rows)])
             for table in (DOCUMENTS, EVENTS):
-                self.engine.count_on(connection, table)
-            _upsert(connection, VALUES, _value_rows(Batch(meta=meta)))
+                self.engine.reset_sequence(connection, table)
+            _upsert(connection, META_VALUES, _value_rows(WriteBatch(meta=meta)))
 
-    def rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
+    def dump_rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
         """Yield all rows of one snapshot, in batches."""
         with self.engine.transaction("read") as connection:
-            self.engine.hold_still(connection)
-            for table in META.sorted_tables:
+            self.engine.begin_snapshot(connection)
+            for table in METADATA.sorted_tables:
                 result = connection.execute(sa.select(table)).mappings()
-                for rows in result.partitions(ROWS_AT_ONCE):
+                for rows in result.partitions(ROWS_PER_BATCH):
                     yield table, [dict(row) for row in rows]
 
-    def commit(self, batch: Batch) -> None:
+    def commit(self, batch: WriteBatch) -> None:
         """Write a batch durably and atomically."""
         with self.engine.transaction("write") as connection:
             _write_documents(connection, batch.documents)
             _upsert(connection, PLACEMENTS, _placement_rows(batch))
             _upsert(connection, CERTIFICATES, _certificate_rows(batch))
             _upsert(connection, REPORTS, _report_rows(batch))
-            _upsert(connection, VALUES, _value_rows(batch))
+            _upsert(connection, META_VALUES, _value_rows(batch))
             _upsert(connection, ROLLOUTS, _rollout_rows(batch))
             _upsert(connection, EVIDENCE, _evidence_rows(batch))
             _write_events(connection, batch.events)
 
-    def documents(self) -> tuple[Stored, ...]:
+    def documents(self) -> tuple[DocumentRow, ...]:
         """Return all stored documents, in the order they were accepted."""
         query = sa.select(DOCUMENTS).order_by(DOCUMENTS.c.id)
         return tuple(_stored(row) for row in self._read(query))
@@ -143,7 +150,7 @@ class Store:
         query = sa.select(REPORTS).order_by(REPORTS.c.device)
         return tuple(_report(row) for row in self._read(query))
 
-    def documents_after(self, number: int) -> dict[int, Stored]:
+    def documents_after(self, number: int) -> dict[int, DocumentRow]:
         """Return the documents after a row id, by row id.
 
         Ids only increase in PostgreSQL; SQLite reuses the id of a deleted row.
@@ -152,7 +159,7 @@ class Store:
         rows = self._read(query.order_by(DOCUMENTS.c.id))
         return {row["id"]: _stored(row) for row in rows}
 
-    def reports_but(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
+    def changed_reports(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
         """Return the reports whose timestamp differs from the one in ``known``.
 
         It need not be later, because two leaders' clocks may disagree.
@@ -160,46 +167,48 @@ class Store:
         with self.engine.transaction("read") as connection:
             times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
         new = [device for device, at in times if known.get(device) != at]
-        batches = (new[n : n + ROWS_AT_ONCE] for n in range(0, len(new), ROWS_AT_ONCE))
+        batches = (
+            new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH)
+        )
         queries = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in batches)
         return tuple(_report(row) for query in queries for row in self._read(query))
 
-    def holdings(self) -> dict[Slot, Holding]:
+    def slot_owners(self) -> dict[Slot, SlotOwner]:
         """Return the current or last owner of each numbered slot."""
         rows = self._read(sa.select(PLACEMENTS))
         return {
-            Slot(row["slot"]): Holding(node=NodeName(row["node"]), term=row["term"])
+            Slot(row["slot"]): SlotOwner(node=NodeName(row["node"]), term=row["term"])
             for row in rows
         }
 
-    def rollouts(self) -> dict[str, KeptRollout]:
+    def rollouts(self) -> dict[str, RolloutRecord]:
         """Return the stored rollout records, skipping damaged ones."""
         rows = self._read(sa.select(ROLLOUTS))
         records = {row["deployment"]: _rollout_record(row) for row in rows}
         return {name: record for name, record in records.items() if record}
 
-    def evidence(self) -> dict[str, Evidence]:
+    def evidence(self) -> dict[str, RolloutEvidence]:
         """Return the stored rollout evidence; damaged entries are selected again."""
         rows = self._read(sa.select(EVIDENCE))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
         return {name: each for name, each in decoded.items() if each}
 
-    def certificates(self) -> tuple[Issued, ...]:
+    def certificates(self) -> tuple[IssuedCertificate, ...]:
         """Return the certificates issued, oldest first."""
         query = sa.select(CERTIFICATES).order_by(CERTIFICATES.c.issued_at)
         return tuple(
-            Issued(**{**row, "serial": int(row["serial"], 16)})
+            IssuedCertificate(**{**row, "serial": int(row["serial"], 16)})
             for row in self._read(query)
         )
 
-    def forget_certificates(self, before: float) -> None:
+    def delete_expired_certificates(self, before: float) -> None:
         """Delete certificates that expired ``before``; no CRL needs to list them."""
         is_expired = CERTIFICATES.c.not_after < before
         with self.engine.transaction("write") as connection:
             connection.execute(sa.delete(CERTIFICATES).where(is_expired))
 
     def events(
-        self, after: int | None, limit: int, sought: Sought = ANY
+        self, after: int | None, limit: int, sought: EventFilter = NO_FILTER
     ) -> tuple[Event, ...]:
         """Return the events after an id, oldest first; None returns the latest."""
         query = sa.select(EVENTS).where(
@@ -213,14 +222,14 @@ class Store:
 
     def meta(self) -> dict[str, str]:
         """Return the meta table: the hub's own key-value data."""
-        return {row["key"]: row["value"] for row in self._read(sa.select(VALUES))}
+        return {row["key"]: row["value"] for row in self._read(sa.select(META_VALUES))}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
         with self.engine.transaction("read") as connection:
             return [dict(row) for row in connection.execute(query).mappings()]
 
 
-def _event_filters(sought: Sought) -> Iterator[sa.ColumnElement[bool]]:
+def _event_filters(sought: EventFilter) -> Iterator[sa.ColumnElement[bool]]:
     """Yield the SQL conditions for an event filter."""
     columns = EVENTS.c
     if sought.site:
@@ -246,7 +255,7 @@ def _migrate(connection: Connection) -> None:
     config = Config()
     config.set_main_option("script_location", str(MIGRATIONS))
     config.attributes["connection"] = connection
-    command.upgrade(config, SCHEMA)
+    command.upgrade(config, SCHEMA_REVISION)
 
 
 def _schema(connection: Connection) -> str:
@@ -257,7 +266,7 @@ def _schema(connection: Connection) -> str:
     return str(connection.execute(sa.select(version.c.version_num)).scalar() or "")
 
 
-def _write_documents(connection: Connection, documents: Sequence[Stored]) -> None:
+def _write_documents(connection: Connection, documents: Sequence[DocumentRow]) -> None:
     """Insert documents, and delete the older versions that are no longer kept."""
     if not documents:
         return
@@ -277,11 +286,17 @@ def _write_documents(connection: Connection, documents: Sequence[Stored]) -> Non
     connection.execute(sa.insert(DOCUMENTS), rows)
 
 
-def _delete_old_versions(connection: Connection, documents: Sequence[Stored]) -> None:
+def _delete_old_versions(
+    connection: Connection, documents: Sequence[DocumentRow]
+) -> None:
     parameters = [
-        {"of": each.stream, "up_to": _newest_obsolete(each), "spared": each.spares}
+        {
+            "of": each.stream,
+            "up_to": _newest_obsolete(each),
+            "spared": each.pinned_version,
+        }
         for each in documents
-        if kinds.versions(each.stream)
+        if kinds.versions_to_keep(each.stream)
     ]
     if not parameters:
         return
@@ -292,13 +307,13 @@ def _delete_old_versions(connection: Connection, documents: Sequence[Stored]) ->
     connection.execute(sa.delete(DOCUMENTS).where(is_obsolete), parameters)
 
 
-def _newest_obsolete(document: Stored) -> int:
+def _newest_obsolete(document: DocumentRow) -> int:
     """Return the highest version to delete; if one is kept, all existing ones.
 
     The hub's own documents share their first counter (root's generation), so that
     version is deleted too.
     """
-    limit = kinds.versions(document.stream)
+    limit = kinds.versions_to_keep(document.stream)
     return document.counter[0] - (limit if limit > 1 else 0)
 
 
@@ -315,28 +330,28 @@ def _upsert(
     connection.execute(sa.insert(table), cleaned)
 
 
-def _placement_rows(batch: Batch) -> list[dict[str, object]]:
+def _placement_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
         {"slot": slot, "node": owner.node, "term": owner.term}
-        for slot, owner in batch.holdings.items()
+        for slot, owner in batch.slot_owners.items()
     ]
 
 
-def _certificate_rows(batch: Batch) -> list[dict[str, object]]:
+def _certificate_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
         {**structs.asdict(each), "serial": f"{each.serial:x}"}
         for each in batch.certificates
     ]
 
 
-def _report_rows(batch: Batch) -> list[dict[str, object]]:
+def _report_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
         {**asdict(each), "instances": " ".join(each.instances)}
         for each in batch.reports
     ]
 
 
-def _rollout_rows(batch: Batch) -> list[dict[str, object]]:
+def _rollout_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
         {
             "deployment": name,
@@ -347,15 +362,15 @@ def _rollout_rows(batch: Batch) -> list[dict[str, object]]:
     ]
 
 
-def _rollout_record(row: Mapping[str, Any]) -> KeptRollout | None:
+def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
     try:
-        memory = msgspec.json.decode(row["memory"], type=Memory)
+        memory = msgspec.json.decode(row["memory"], type=RolloutMemory)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return KeptRollout(version=row["version"], memory=memory)
+    return RolloutRecord(version=row["version"], memory=memory)
 
 
-def _evidence_rows(batch: Batch) -> list[dict[str, object]]:
+def _evidence_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
         {
             "deployment": name,
@@ -366,15 +381,15 @@ def _evidence_rows(batch: Batch) -> list[dict[str, object]]:
     ]
 
 
-def _evidence(row: Mapping[str, Any]) -> Evidence | None:
+def _evidence(row: Mapping[str, Any]) -> RolloutEvidence | None:
     try:
-        evidence = msgspec.json.decode(row["proofs"], type=Evidence)
+        evidence = msgspec.json.decode(row["proofs"], type=RolloutEvidence)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return evidence if all(each.report.is_whole for each in evidence.proofs) else None
+    return evidence if all(each.report.is_intact for each in evidence.proofs) else None
 
 
-def _value_rows(batch: Batch) -> list[dict[str, object]]:
+def _value_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [{"key": key, "value": value} for key, value in batch.meta.items()]
 
 
@@ -402,8 +417,8 @@ def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
     }
 
 
-def _stored(row: Mapping[str, Any]) -> Stored:
-    return Stored(
+def _stored(row: Mapping[str, Any]) -> DocumentRow:
+    return DocumentRow(
         kind=row["kind"],
         stream=row["stream"],
         counter=tuple(int(number) for number in row["counter"].split(".")),

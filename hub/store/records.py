@@ -8,15 +8,15 @@ from edge.api.hub import Event
 from edge.documents import Document
 from edge.names import Slot
 from edge.trust import Accepted
-from hub.fleet.versions import spared_by
-from hub.keys.enrolment import Issued
-from hub.placement.assignments import Holding
-from hub.rollouts.health_reports import Evidence
-from hub.rollouts.under_way import KeptRollout
+from hub.fleet.revisions import pinned_revision
+from hub.keys.enrolment import IssuedCertificate
+from hub.placement.assignments import SlotOwner
+from hub.rollouts.health_reports import RolloutEvidence
+from hub.rollouts.manager import RolloutRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Stored:
+class DocumentRow:
     """An accepted signed document, as stored in the database."""
 
     kind: str
@@ -26,7 +26,7 @@ class Stored:
     envelope: bytes = field(repr=False)
     at: float
     """When the hub accepted it, in seconds since the epoch."""
-    spares: int = 0
+    pinned_version: int = 0
     """An older version of the stream that must be kept for rollback."""
 
 
@@ -43,19 +43,19 @@ class ReportRow:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Batch:
+class WriteBatch:
     """The rows that one transaction writes atomically."""
 
-    documents: tuple[Stored, ...] = ()
-    holdings: Mapping[Slot, Holding] = field(default_factory=dict)
-    certificates: tuple[Issued, ...] = ()
+    documents: tuple[DocumentRow, ...] = ()
+    slot_owners: Mapping[Slot, SlotOwner] = field(default_factory=dict)
+    certificates: tuple[IssuedCertificate, ...] = ()
     reports: tuple[ReportRow, ...] = ()
     events: tuple[Event, ...] = ()
     """Their ``id`` is 0 until they are stored."""
     meta: Mapping[str, str] = field(default_factory=dict)
-    rollouts: Mapping[str, KeptRollout] = field(default_factory=dict)
+    rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """By deployment."""
-    evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    evidence: Mapping[str, RolloutEvidence] = field(default_factory=dict)
     """By deployment."""
 
     def __bool__(self) -> bool:
@@ -63,31 +63,33 @@ class Batch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Seat:
+class HubSession:
     """A hub's connection to a shared database; times use the server's clock."""
 
-    process: int
+    pid: int
     address: str
     """``address:port`` at which other hubs reach its API."""
     since: float
-    heard_at: float
+    last_seen: float
     """When its last query began or ended; 0.0 if the server does not report it."""
     has_lock: bool
 
 
-def stored(accepted: Accepted, at: float) -> Stored:
+def accepted_row(accepted: Accepted, at: float) -> DocumentRow:
     """Return the database row for an accepted document."""
-    return of(accepted.document, accepted.digest, accepted.envelope, at)
+    return document_row(accepted.document, accepted.digest, accepted.envelope, at)
 
 
-def of(document: Document, digest: str, envelope: bytes, at: float) -> Stored:
+def document_row(
+    document: Document, digest: str, envelope: bytes, at: float
+) -> DocumentRow:
     """Return the database row for a document."""
-    return Stored(
+    return DocumentRow(
         kind=documents.kind_of(type(document)),
         stream=document.stream,
         counter=document.counter,
         digest=digest,
         envelope=envelope,
         at=at,
-        spares=spared_by(document),
+        pinned_version=pinned_revision(document),
     )

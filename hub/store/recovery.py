@@ -21,31 +21,31 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Assignment, Report, kinds
-from edge.legible import few
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import NodeName, Slot
-from hub.fleet.envelopes import Shelf
-from hub.placement.assignments import Holding
-from hub.store.strangers import Strangers
+from edge.text_utils import join_some
+from hub.fleet.document_cache import DocumentCache
+from hub.placement.assignments import SlotOwner
+from hub.store.unknown_devices import UnknownDevices
 
-ASK_FOR = 60.0
+REQUEST_TIMEOUT = 60.0
 """Seconds for a device to return what it listed; a slow uplink needs half of that."""
-CALM_FOR = 10.0
+QUIET_PERIOD = 10.0
 """Seconds to wait after the last document arrived or was found missing.
 
 Devices reconnect one by one, and each may hold something that the others did not.
 """
-DOUBT_FOR = 3600.0
+DISTRUST_PERIOD = 3600.0
 """Seconds in which a device that returned nothing cannot pause the hub again."""
-ASKED_MAX = 3
+DEVICES_PER_STREAM = 3
 """Devices asked for the same stream, in case one does not answer."""
 STREAMS_MAX = 256
 """Streams per request; the next ones are requested once these have arrived."""
-WISHES_MAX = 20_000
+MAX_REQUESTS = 20_000
 
 
-class Wish(Struct, frozen=True, kw_only=True):
+class DocumentRequest(Struct, frozen=True, kw_only=True):
     """A lost document, the devices asked for it, and the deadline."""
 
     held: Held
@@ -53,73 +53,75 @@ class Wish(Struct, frozen=True, kw_only=True):
     until: float
 
 
-class Given(Struct, frozen=True, kw_only=True):
+class ExpiredRequests(Struct, frozen=True, kw_only=True):
     """The outcome of the document requests that timed out."""
 
     streams: tuple[str, ...] = ()
     """Streams that no device returned."""
-    doubted: tuple[str, ...] = ()
+    distrusted: tuple[str, ...] = ()
     """Devices that were online but returned nothing."""
 
 
-class Recovery(Struct, kw_only=True):
+class RecoveryTracker(Struct, kw_only=True):
     """The open requests for lost documents; the hub signs nothing while `is_active`."""
 
-    wishes: dict[str, Wish] = field(default_factory=dict)
+    requests: dict[str, DocumentRequest] = field(default_factory=dict)
     """By stream."""
     refused: dict[str, Held] = field(default_factory=dict)
     """Stream → the returned document that failed verification."""
-    doubted: dict[str, float] = field(default_factory=dict)
+    distrusted: dict[str, float] = field(default_factory=dict)
     """Device id → until when its claims to hold lost documents are ignored."""
 
-    calm_at: float = 0.0
+    quiet_at: float = 0.0
     """When the quiet period ends; 0.0 while nothing is lost."""
-    strangers: Strangers = field(default_factory=Strangers)
+    unknown_devices: UnknownDevices = field(default_factory=UnknownDevices)
     """Devices whose own enrolment the hub lost."""
-    starts: dict[str, int] = field(default_factory=dict)
+    boot_counters: dict[str, int] = field(default_factory=dict)
     """Device with a restored disk → the boot counter that it must continue after."""
 
     @property
-    def is_asking(self) -> bool:
+    def is_active(self) -> bool:
         """Return whether a request is open or the quiet period is still running."""
-        return bool(self.wishes or self.strangers.waiting or self.calm_at)
+        return bool(self.requests or self.unknown_devices.waiting or self.quiet_at)
 
     @property
-    def devices(self) -> tuple[str, ...]:
+    def asked_devices(self) -> tuple[str, ...]:
         """Return the ids of the devices that have an open request."""
-        ids = {device for each in self.wishes.values() for device in each.devices}
+        ids = {device for each in self.requests.values() for device in each.devices}
         return tuple(sorted(ids))
 
     @property
-    def said(self) -> str:
+    def summary(self) -> str:
         """Describe what the hub is waiting for, or return "" if nothing."""
-        streams = kinds.in_order(self.wishes)
+        streams = kinds.in_verification_order(self.requests)
         streams += [
-            f"the identity of {node}" for node in sorted(self.strangers.waiting)
+            f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)
         ]
         if not streams:
-            return "documents that more devices may hold" if self.is_asking else ""
-        return few(streams)
+            return "documents that more devices may hold" if self.is_active else ""
+        return join_some(streams)
 
-    def asked(self, device: str) -> tuple[str, ...]:
+    def requested_streams(self, device: str) -> tuple[str, ...]:
         """Return the streams now requested from a device, in verification order."""
-        streams = (s for s, each in self.wishes.items() if device in each.devices)
-        return tuple(kinds.in_order(streams)[:STREAMS_MAX])
+        streams = (s for s, each in self.requests.items() if device in each.devices)
+        return tuple(kinds.in_verification_order(streams)[:STREAMS_MAX])
 
-    def hear(self, cache: Shelf, report: Report, now: float) -> bool:
+    def check_report(self, cache: DocumentCache, report: Report, now: float) -> bool:
         """Request the listed documents that the hub lacks; return whether any."""
-        if now < self.doubted.get(report.device, 0.0):
+        if now < self.distrusted.get(report.device, 0.0):
             return False
         lost = [held for held in report.held if self._is_lost(cache, held)]
         for held in lost:
             self._request(held, report.device, now)
-            self.calm_at = now + CALM_FOR
+            self.quiet_at = now + QUIET_PERIOD
         return bool(lost)
 
-    def take(self, cache: Shelf, device: str, versions: Mapping[str, int]) -> None:
+    def record_returned(
+        self, cache: DocumentCache, device: str, versions: Mapping[str, int]
+    ) -> None:
         """Record the returned versions; one that is still missing was refused."""
         for stream, number in versions.items():
-            request = self.wishes.get(stream)
+            request = self.requests.get(stream)
             cached = cache.get(stream)
             # A hub document with a higher term but a lower number has replaced it.
             is_replaced = (
@@ -135,46 +137,53 @@ class Recovery(Struct, kw_only=True):
                 self.refused[stream] = request.held
         self._drop_fulfilled(cache)
 
-    def extend(self, device: str, now: float) -> None:
+    def extend_deadline(self, device: str, now: float) -> None:
         """Give a device that returned valid documents more time for the rest."""
-        for stream, request in self.wishes.items():
+        for stream, request in self.requests.items():
             if device in request.devices:
-                self.wishes[stream] = replace(request, until=now + ASK_FOR)
+                self.requests[stream] = replace(request, until=now + REQUEST_TIMEOUT)
 
-    def settle(self, cache: Shelf, online: Iterable[str], now: float) -> Given:
+    def expire(
+        self, cache: DocumentCache, online: Iterable[str], now: float
+    ) -> ExpiredRequests:
         """Drop fulfilled and timed-out requests; distrust the ``online`` devices.
 
         An offline device could not answer; its next report starts a new request.
         """
         self._drop_fulfilled(cache)
-        if now >= self.calm_at:
-            self.calm_at = 0.0
-        expired = {s: each for s, each in self.wishes.items() if now >= each.until}
+        if now >= self.quiet_at:
+            self.quiet_at = 0.0
+        expired = {s: each for s, each in self.requests.items() if now >= each.until}
         devices = {device for each in expired.values() for device in each.devices}
         distrusted = sorted(devices & set(online))
-        self.doubted.update(dict.fromkeys(distrusted, now + DOUBT_FOR))
+        self.distrusted.update(dict.fromkeys(distrusted, now + DISTRUST_PERIOD))
         for stream in expired:
-            del self.wishes[stream]
-        return Given(streams=tuple(kinds.in_order(expired)), doubted=tuple(distrusted))
+            del self.requests[stream]
+        return ExpiredRequests(
+            streams=tuple(kinds.in_verification_order(expired)),
+            distrusted=tuple(distrusted),
+        )
 
     def _request(self, held: Held, device: str, now: float) -> None:
-        request = self.wishes.get(held.stream)
+        request = self.requests.get(held.stream)
         if request is None or held.version > request.held.version:
-            if request is None and len(self.wishes) >= WISHES_MAX:
+            if request is None and len(self.requests) >= MAX_REQUESTS:
                 return
-            new = Wish(held=held, devices=(device,), until=now + ASK_FOR)
-            self.wishes[held.stream] = new
-        elif held == request.held and len(request.devices) < ASKED_MAX:
+            new = DocumentRequest(
+                held=held, devices=(device,), until=now + REQUEST_TIMEOUT
+            )
+            self.requests[held.stream] = new
+        elif held == request.held and len(request.devices) < DEVICES_PER_STREAM:
             devices = tuple(sorted({*request.devices, device}))
-            self.wishes[held.stream] = replace(request, devices=devices)
+            self.requests[held.stream] = replace(request, devices=devices)
 
-    def _drop_fulfilled(self, cache: Shelf) -> None:
-        for stream, request in list(self.wishes.items()):
+    def _drop_fulfilled(self, cache: DocumentCache) -> None:
+        for stream, request in list(self.requests.items()):
             if not self._is_lost(cache, request.held):
-                del self.wishes[stream]
+                del self.requests[stream]
 
-    def _is_lost(self, cache: Shelf, held: Held) -> bool:
-        if held.stream.partition("/")[0] not in kinds.KINDS:
+    def _is_lost(self, cache: DocumentCache, held: Held) -> bool:
+        if held.stream.partition("/")[0] not in kinds.STORED_KINDS:
             return False
         refused = self.refused.get(held.stream)
         if refused is not None and held.version <= refused.version:
@@ -183,7 +192,7 @@ class Recovery(Struct, kw_only=True):
         return cached is None or held.version > cached.counter[-1]
 
 
-def question(streams: tuple[str, ...], behind: int = 0) -> bytes:
+def encode_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
     """Return the payload for a device's ``wanted`` topic; b"" if there is none.
 
     ``behind`` is the boot counter that a device with a restored disk must continue
@@ -194,22 +203,22 @@ def question(streams: tuple[str, ...], behind: int = 0) -> bytes:
     return msgspec.json.encode(Question(streams=streams, behind=behind))
 
 
-def holdings(
-    assignments: Iterable[Assignment], current: Mapping[Slot, Holding]
-) -> dict[Slot, Holding]:
+def recovered_owners(
+    assignments: Iterable[Assignment], current: Mapping[Slot, SlotOwner]
+) -> dict[Slot, SlotOwner]:
     """Return the slot owners that recovered assignments add or update."""
-    owners: dict[Slot, Holding] = {}
+    owners: dict[Slot, SlotOwner] = {}
     for assignment in assignments:
         for place in assignment.replicas:
             slot = Slot(place.slot)
             before = owners.get(slot) or current.get(slot)
             if "@" in slot or (before and before.term >= place.term):
                 continue
-            owners[slot] = Holding(node=NodeName(assignment.node), term=place.term)
+            owners[slot] = SlotOwner(node=NodeName(assignment.node), term=place.term)
     return owners
 
 
-def behind(cache: Shelf, report: Report) -> tuple[str, ...]:
+def lost_streams(cache: DocumentCache, report: Report) -> tuple[str, ...]:
     """Return the streams that a device has in a newer or different version.
 
     Devices keep their documents, so this means that the hub lost some.
@@ -221,7 +230,7 @@ def behind(cache: Shelf, report: Report) -> tuple[str, ...]:
     )
 
 
-def _is_newer_or_different(cache: Shelf, held: Held) -> bool:
+def _is_newer_or_different(cache: DocumentCache, held: Held) -> bool:
     cached = cache.get(held.stream)
     if cached is None or len(cached.counter) > 1:
         return cached is None  # the hub's own documents have multi-part counters

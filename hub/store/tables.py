@@ -2,12 +2,12 @@
 
 import sqlalchemy as sa
 
-META = sa.MetaData()
-NUMBER = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
+METADATA = sa.MetaData()
+ROW_ID = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 DOCUMENTS = sa.Table(
     "documents",
-    META,
-    sa.Column("id", NUMBER, primary_key=True),
+    METADATA,
+    sa.Column("id", ROW_ID, primary_key=True),
     sa.Column("kind", sa.Text),
     sa.Column("stream", sa.Text),
     sa.Column("version", sa.BigInteger),
@@ -18,7 +18,7 @@ DOCUMENTS = sa.Table(
 )
 REPORTS = sa.Table(
     "reports",
-    META,
+    METADATA,
     sa.Column("device", sa.Text, primary_key=True),
     sa.Column("envelope", sa.LargeBinary),
     sa.Column("facts", sa.LargeBinary),
@@ -27,14 +27,14 @@ REPORTS = sa.Table(
 )
 PLACEMENTS = sa.Table(
     "placements",
-    META,
+    METADATA,
     sa.Column("slot", sa.Text, primary_key=True),
     sa.Column("node", sa.Text),
     sa.Column("term", sa.BigInteger),
 )
 CERTIFICATES = sa.Table(
     "certificates",
-    META,
+    METADATA,
     sa.Column("serial", sa.Text, primary_key=True),
     sa.Column("subject", sa.Text),
     sa.Column("key", sa.Text),
@@ -44,22 +44,22 @@ CERTIFICATES = sa.Table(
 )
 ROLLOUTS = sa.Table(
     "rollouts",
-    META,
+    METADATA,
     sa.Column("deployment", sa.Text, primary_key=True),
     sa.Column("version", sa.BigInteger),
     sa.Column("memory", sa.LargeBinary),
 )
 EVIDENCE = sa.Table(
     "evidence",
-    META,
+    METADATA,
     sa.Column("deployment", sa.Text, primary_key=True),
     sa.Column("version", sa.BigInteger),
     sa.Column("proofs", sa.LargeBinary),
 )
 EVENTS = sa.Table(
     "events",
-    META,
-    sa.Column("id", NUMBER, primary_key=True),
+    METADATA,
+    sa.Column("id", ROW_ID, primary_key=True),
     sa.Column("at", sa.Double),
     sa.Column("kind", sa.Text),
     sa.Column("subject", sa.Text),
@@ -83,9 +83,9 @@ EVENTS = sa.Table(
     sa.Column("code", sa.BigInteger),
     sa.Column("took", sa.Double),
 )
-VALUES = sa.Table(
+META_VALUES = sa.Table(
     "meta",
-    META,
+    METADATA,
     sa.Column("key", sa.Text, primary_key=True),
     sa.Column("value", sa.Text),
 )

@@ -12,67 +12,69 @@ from collections.abc import Iterator
 import msgspec
 
 from edge.api.telemetry import Point
-from edge.telemetry.stretches import Span
+from edge.telemetry.aggregation import SeriesSummary
 
-POINT_FOR = 300.0
-BLOCK_FOR = 3600
-PACKED_MAX = 1024 * 1024
+POINT_SECONDS = 300.0
+BLOCK_SECONDS = 3600
+UNPACKED_MAX = 1024 * 1024
 """Bytes of a decompressed block.
 
 A device with the most metrics allowed (`hub.telemetry.history.KEYS_MAX`) needs a tenth
 of this.
 """
-WIDTH = 4  # at, low, last, high
-Rows = dict[str, "array[float]"]
-UNREADABLE = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
+POINT_WIDTH = 4  # at, low, last, high
+OpenBlock = dict[str, "array[float]"]
+DECODE_ERRORS = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
 
-def number(at: float) -> int:
+def hour_index(at: float) -> int:
     """Return the index of the block that contains a time."""
-    return int(at // BLOCK_FOR)
+    return int(at // BLOCK_SECONDS)
 
 
-def add(rows: Rows, key: str, at: float, span: Span) -> None:
+def add_point(rows: OpenBlock, key: str, at: float, span: SeriesSummary) -> None:
     """Add a value to an open block; a late one is inserted in time order."""
     row = rows.setdefault(key, array("d"))
-    begins_at = at // POINT_FOR * POINT_FOR
+    begins_at = at // POINT_SECONDS * POINT_SECONDS
     index = len(row)
-    while index and row[index - WIDTH] > begins_at:
-        index -= WIDTH
-    if index and row[index - WIDTH] == begins_at:
-        _, low, _, high = row[index - WIDTH : index]
+    while index and row[index - POINT_WIDTH] > begins_at:
+        index -= POINT_WIDTH
+    if index and row[index - POINT_WIDTH] == begins_at:
+        _, low, _, high = row[index - POINT_WIDTH : index]
         merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
-        row[index - WIDTH : index] = array("d", merged)
+        row[index - POINT_WIDTH : index] = array("d", merged)
     else:
         row[index:index] = array("d", (begins_at, *span))
 
 
 def points(row: "array[float]") -> Iterator[Point]:
     """Yield the points of one metric, oldest first."""
-    for index in range(0, len(row), WIDTH):
-        at, low, last, high = row[index : index + WIDTH]
+    for index in range(0, len(row), POINT_WIDTH):
+        at, low, last, high = row[index : index + POINT_WIDTH]
         yield Point(at=at, low=low, last=last, high=high)
 
 
-def pack(rows: Rows) -> bytes:
+def pack(rows: OpenBlock) -> bytes:
     """Compress an open block for storage."""
     columns = {
-        key: b"".join(row[column::WIDTH].tobytes() for column in range(WIDTH))
+        key: b"".join(
+            row[column::POINT_WIDTH].tobytes() for column in range(POINT_WIDTH)
+        )
         for key, row in rows.items()
     }
     return zlib.compress(msgspec.msgpack.encode(columns), level=1)
 
 
-def unpack(data: bytes) -> Rows:
+def unpack(data: bytes) -> OpenBlock:
     """Decompress a block; raise `ValueError` if it is invalid."""
     try:
         decompressor = zlib.decompressobj()
-        body = decompressor.decompress(data, PACKED_MAX)
+        body = decompressor.decompress(data, UNPACKED_MAX)
         if not decompressor.eof:
             raise ValueError("it is truncated or too large")
         columns = msgspec.msgpack.decode(body, type=dict[str, bytes])
         return {key: _row(column) for key, column in columns.items()}
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise ValueError(f"cannot read a block of telemetry: {error}") from error
 
 
@@ -80,10 +82,10 @@ def _row(column: bytes) -> "array[float]":
     """Interleave four stored columns into consecutive points."""
     values = array("d")
     values.frombytes(column)
-    count, odd = divmod(len(values), WIDTH)
+    count, odd = divmod(len(values), POINT_WIDTH)
     if odd:
         raise ValueError("half a point is missing")
     row = array("d", bytes(len(column)))
-    for offset in range(WIDTH):
-        row[offset::WIDTH] = values[offset * count : (offset + 1) * count]
+    for offset in range(POINT_WIDTH):
+        row[offset::POINT_WIDTH] = values[offset * count : (offset + 1) * count]
     return row

@@ -12,9 +12,9 @@ from msgspec import Struct
 
 from edge.api.cost import CostRow, WorkloadCost
 from edge.api.telemetry import Point
-from hub.telemetry.history import History
+from hub.telemetry.history import MetricsHistory
 
-MESSAGE = 200
+MESSAGE_OVERHEAD = 200
 """Bytes of overhead per message, with its acknowledgement; measured at QoS 1."""
 RECEIVED, SENT, WRITTEN = "net_rx_bytes", "net_tx_bytes", "disk_written_bytes"
 COUNTERS = (RECEIVED, SENT, WRITTEN)
@@ -32,7 +32,7 @@ FEATURES: Mapping[str, str] = {
 """Topic segment after the device's name → the feature that it is counted for."""
 
 
-class Traffic(Struct, kw_only=True):
+class MqttTraffic(Struct, kw_only=True):
     """Bytes exchanged over the broker, by device and feature."""
 
     since: float
@@ -43,10 +43,10 @@ class Traffic(Struct, kw_only=True):
         """Count a message of ``size`` bytes, including its topic."""
         feature = FEATURES.get(leaf.partition("/")[0])
         if feature:
-            self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE
+            self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE_OVERHEAD
 
 
-def grown(points: Iterable[Point]) -> float:
+def counter_increase(points: Iterable[Point]) -> float:
     """Return a counter's total increase, allowing for resets when a device boots."""
     total, before = 0.0, None
     for point in points:
@@ -57,19 +57,21 @@ def grown(points: Iterable[Point]) -> float:
     return total
 
 
-def row(history: History, traffic: Traffic, node: str, site: str) -> CostRow:
+def cost_row(
+    history: MetricsHistory, traffic: MqttTraffic, node: str, site: str
+) -> CostRow:
     """Return a device's cost over the last day, or since its first metrics."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in COUNTERS]
-    day = history.day(node, keys)
-    costs = {key: grown(points) for key, points in day.items()}
+    day = history.last_day(node, keys)
+    costs = {key: counter_increase(points) for key, points in day.items()}
     workloads = sorted({key.rpartition("/")[0] for key in keys} - {""})
     own = [points for key, points in day.items() if "/" not in key and points]
     begins_at = min((points[0].at for points in own), default=0.0)
     return CostRow(
         node=node,
         site=site,
-        measured_for=history.heard_at(node) - begins_at if own else 0.0,
+        measured_for=history.last_measured_at(node) - begins_at if own else 0.0,
         received=costs.get(RECEIVED, 0.0),
         sent=costs.get(SENT, 0.0),
         written=costs.get(WRITTEN, 0.0),

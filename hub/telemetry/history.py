@@ -14,14 +14,14 @@ from typing import SupportsBytes
 from msgspec import Struct
 
 from edge.api.telemetry import Point
-from edge.telemetry.messages import Told
+from edge.telemetry.messages import MetricsMessage
 from hub.telemetry import block
-from hub.telemetry.block import Rows
+from hub.telemetry.block import OpenBlock
 
-__all__ = ["History", "Point"]
+__all__ = ["MetricsHistory", "Point"]
 
-KEPT_FOR = 24 * 3600.0
-TRAFFIC = ("net_rx_bytes", "net_tx_bytes")
+RETENTION = 24 * 3600.0
+TRAFFIC_KEYS = ("net_rx_bytes", "net_tx_bytes")
 """The device counters for which a current rate is computed."""
 KEYS_MAX = 256
 """Metrics per device: its own 30, and those of 20 workloads."""
@@ -44,28 +44,28 @@ class _Device(Struct):
     """Time of its newest metrics, by the hub's clock."""
     latest: dict[str, float] = {}
     traffic: dict[str, _CounterSample] = {}
-    open: dict[int, Rows] = {}
+    open: dict[int, OpenBlock] = {}
     """Uncompressed blocks, by hour index."""
     packed: dict[int, SupportsBytes] = {}
 
 
-class History:
+class MetricsHistory:
     """Device metrics by device name; ``now`` is Unix time in seconds."""
 
     def __init__(self) -> None:
         self._devices: dict[str, _Device] = {}
-        self.changed: set[int] = set()
+        self.unsaved_hours: set[int] = set()
         """Hours that have changed since they were last saved."""
 
-    def take(self, node: str, message: Told, now: float) -> int:
+    def record(self, node: str, message: MetricsMessage, now: float) -> int:
         """Store metrics; return how many were dropped because of the per-device limit.
 
         Timestamps in the future count as now. Data older than a day is ignored.
         """
         prefix = f"{message.workload}/" if message.workload else ""
-        values = {prefix + key: span for key, span in message.stretch.series.items()}
-        measured_at = min(message.stretch.at, now)
-        if measured_at <= now - KEPT_FOR:
+        values = {prefix + key: span for key, span in message.window.series.items()}
+        measured_at = min(message.window.at, now)
+        if measured_at <= now - RETENTION:
             return 0
         device = self._devices.setdefault(node, _Device())
         accepted = {
@@ -73,20 +73,20 @@ class History:
             for key, span in values.items()
             if key in device.latest or len(device.latest) < KEYS_MAX
         }
-        hour = block.number(measured_at)
+        hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
         for key, span in accepted.items():
-            block.add(rows, key, measured_at, span)
+            block.add_point(rows, key, measured_at, span)
         if measured_at >= device.at:
             device.latest.update({key: span.last for key, span in accepted.items()})
             device.at = measured_at
-            for key in TRAFFIC:
+            for key in TRAFFIC_KEYS:
                 if counter := accepted.get(key):
                     before = device.traffic.get(key)
                     device.traffic[key] = _update_counter(
                         before, measured_at, counter.last
                     )
-        self.changed.add(hour)
+        self.unsaved_hours.add(hour)
         return len(values) - len(accepted)
 
     def latest(self, node: str) -> Mapping[str, float]:
@@ -94,26 +94,26 @@ class History:
         device = self._devices.get(node)
         return MappingProxyType(device.latest if device else {})
 
-    def speeds(self, node: str) -> dict[str, float]:
+    def rates(self, node: str) -> dict[str, float]:
         """Return a device's latest network traffic rates, in bytes per second."""
         device = self._devices.get(node) or _Device()
         pairs = ((key, each.speed) for key, each in device.traffic.items())
         return {key: speed for key, speed in pairs if speed is not None}
 
-    def heard_at(self, node: str) -> float:
+    def last_measured_at(self, node: str) -> float:
         """Return the time of a device's newest metrics, or 0 if there are none."""
         device = self._devices.get(node)
         return device.at if device else 0.0
 
     def series(self, node: str, key: str) -> tuple[Point, ...]:
         """Return the last day of one metric, oldest first."""
-        return self.day(node, (key,))[key]
+        return self.last_day(node, (key,))[key]
 
-    def day(self, node: str, keys: Keys) -> dict[str, tuple[Point, ...]]:
+    def last_day(self, node: str, keys: Keys) -> dict[str, tuple[Point, ...]]:
         """Return the last day of several metrics; cheaper than one call for each."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
-        since = device.at - KEPT_FOR
+        since = device.at - RETENTION
         return {
             key: tuple(
                 point
@@ -130,12 +130,12 @@ class History:
         """Return the names of the devices that have metrics."""
         return tuple(sorted(self._devices))
 
-    def settle(self, node: str, now: float) -> None:
+    def compact(self, node: str, now: float) -> None:
         """Compress a device's finished hours and drop those older than a day."""
         device = self._devices.get(node)
         if device is None:
             return
-        first, current = block.number(now - KEPT_FOR), block.number(now)
+        first, current = block.hour_index(now - RETENTION), block.hour_index(now)
         for hour in [each for each in device.open if each != current]:
             device.packed[hour] = block.pack(device.open.pop(hour))
         for hour in [each for each in device.packed if each < first]:
@@ -143,7 +143,7 @@ class History:
         if not device.packed and not device.open:
             del self._devices[node]
 
-    def block(self, node: str, hour: int) -> bytes:
+    def packed_hour(self, node: str, hour: int) -> bytes:
         """Return one compressed hour of a device for saving, or b"" if it has none."""
         device = self._devices.get(node) or _Device()
         rows = device.open.get(hour)
@@ -153,23 +153,23 @@ class History:
         """Add a saved hour; restore the newest one last."""
         self._devices.setdefault(node, _Device()).packed[hour] = packed
 
-    def shelve(self, node: str, hour: int, written: SupportsBytes) -> None:
+    def evict_to_disk(self, node: str, hour: int, written: SupportsBytes) -> None:
         """Replace an hour in memory by its copy on disk, unless it has changed."""
         device = self._devices.get(node)
-        if device and hour in device.packed and hour not in self.changed:
+        if device and hour in device.packed and hour not in self.unsaved_hours:
             device.packed[hour] = written
 
-    def recall(self) -> None:
+    def rebuild_latest(self) -> None:
         """Rebuild each device's latest values from its newest hour."""
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
-                *_, last = block.points(row[-block.WIDTH :])
+                *_, last = block.points(row[-block.POINT_WIDTH :])
                 device.latest[sys.intern(key)] = last.last
                 device.at = max(device.at, last.at)
 
     @staticmethod
-    def _open_hour(device: _Device, hour: int) -> Rows:
+    def _open_hour(device: _Device, hour: int) -> OpenBlock:
         if hour not in device.open:
             for finished in [each for each in device.open if each < hour]:
                 device.packed[finished] = block.pack(device.open.pop(finished))
@@ -187,14 +187,14 @@ def _update_counter(
     return _CounterSample(at, value, increase / (at - before.at))
 
 
-def _hours(device: _Device) -> Iterator[tuple[int, Rows]]:
+def _hours(device: _Device) -> Iterator[tuple[int, OpenBlock]]:
     """Yield each hour's index and uncompressed block."""
     yield from device.open.items()
     for hour, packed in device.packed.items():
         yield hour, _rows(packed)
 
 
-def _rows(packed: SupportsBytes) -> Rows:
+def _rows(packed: SupportsBytes) -> OpenBlock:
     """Decompress an hour; one that is corrupt on disk counts as empty."""
     try:
         return block.unpack(data) if (data := bytes(packed)) else {}

@@ -30,19 +30,19 @@ from netmesh import addresses, netlink
 if TYPE_CHECKING:
     from zeroconf import Zeroconf
 
-SERVICE = "_tutti-hub._tcp.local."
+SERVICE_TYPE = "_tutti-hub._tcp.local."
 VERSION = "1"
 NAMES_MAX = 32  # instances resolved; a hub has one, an attacker may have thousands
 ADDRESSES_MAX = 8  # of one instance
-FOUND_MAX = 64  # addresses in all
-SETTLE_FOR = 1.0  # seconds to wait for more hubs after the first
-RESOLVE_WITHIN = 3000  # zeroconf uses milliseconds
-LOOK_EVERY = 30.0  # seconds
-START_WITHIN = 10.0  # seconds for the subprocess to start on a slow board
+RESULTS_MAX = 64  # addresses in all
+EXTRA_LISTEN_TIME = 1.0  # seconds to wait for more hubs after the first
+RESOLVE_TIMEOUT_MS = 3000  # zeroconf uses milliseconds
+ADDRESS_POLL_INTERVAL = 30.0  # seconds
+START_TIMEOUT = 10.0  # seconds for the subprocess to start on a slow board
 OUTPUT_MAX = 64 * 1024
 
 
-class Announcement(Struct, frozen=True, kw_only=True):
+class HubAnnouncement(Struct, frozen=True, kw_only=True):
     """The data that a hub advertises by mDNS."""
 
     fleet: FleetName
@@ -62,17 +62,17 @@ class Announcement(Struct, frozen=True, kw_only=True):
         return f"{self.fleet[:room]}-{self.instance}"
 
 
-async def advertise(announcement: Announcement) -> None:
+async def advertise(announcement: HubAnnouncement) -> None:
     """Advertise a hub until cancelled; having no network is not an error."""
     while True:
         own = own_addresses()
         if not own:
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(ADDRESS_POLL_INTERVAL)
             continue
         try:
             await _respond(announcement, own)
         except OSError:  # an interface is going up or down
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(ADDRESS_POLL_INTERVAL)
 
 
 async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
@@ -91,7 +91,7 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
         env={**os.environ, "PYTHONPATH": import_path()},
     )
     try:
-        async with asyncio.timeout(within + START_WITHIN):
+        async with asyncio.timeout(within + START_TIMEOUT):
             printed = await _output(process)
     except TimeoutError:
         return ()
@@ -99,7 +99,7 @@ async def find_hubs(fleet: FleetName, *, within: float) -> tuple[str, ...]:
         if process.returncode is None:
             process.kill()
             await process.wait()
-    return tuple(printed.decode("ascii", "replace").split())[:FOUND_MAX]
+    return tuple(printed.decode("ascii", "replace").split())[:RESULTS_MAX]
 
 
 async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
@@ -116,18 +116,20 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
                 task = group.create_task(search.resolve(zeroconf, name))
                 search.names[name] = task
 
-        browser = AsyncServiceBrowser(client.zeroconf, SERVICE, handlers=[on_service])
+        browser = AsyncServiceBrowser(
+            client.zeroconf, SERVICE_TYPE, handlers=[on_service]
+        )
         with suppress(TimeoutError):
             async with asyncio.timeout(within):
                 await search.has_found.wait()
-                await asyncio.sleep(SETTLE_FOR)
+                await asyncio.sleep(EXTRA_LISTEN_TIME)
         await browser.async_cancel()
         for task in search.names.values():
             task.cancel()
-    return tuple(search.found)[:FOUND_MAX]
+    return tuple(search.urls)[:RESULTS_MAX]
 
 
-def candidates(
+def candidate_urls(
     fleet: FleetName,
     properties: Mapping[bytes, bytes | None],
     advertised_addresses: Iterable[str],
@@ -145,7 +147,7 @@ def candidates(
 
 def own_addresses() -> tuple[str, ...]:
     """Return this machine's external addresses, the likeliest first."""
-    return addresses.outward(netlink.machine())[:ADDRESSES_MAX]
+    return addresses.external_addresses(netlink.read_network_state())[:ADDRESSES_MAX]
 
 
 def import_path() -> str:
@@ -164,7 +166,7 @@ class _Search(Struct, kw_only=True):
     """The state and results of one mDNS search."""
 
     fleet: FleetName
-    found: dict[str, None] = field(default_factory=dict)  # a set in order of arrival
+    urls: dict[str, None] = field(default_factory=dict)  # a set in order of arrival
     names: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     has_found: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -175,25 +177,25 @@ class _Search(Struct, kw_only=True):
         from zeroconf import Error  # noqa: PLC0415
         from zeroconf.asyncio import AsyncServiceInfo  # noqa: PLC0415
 
-        info = AsyncServiceInfo(SERVICE, name)
+        info = AsyncServiceInfo(SERVICE_TYPE, name)
         with suppress(Error, OSError):
-            if await info.async_request(zeroconf, RESOLVE_WITHIN):
+            if await info.async_request(zeroconf, RESOLVE_TIMEOUT_MS):
                 places = info.parsed_addresses()
-                urls = candidates(self.fleet, info.properties, places, info.port)
-                self.found.update(dict.fromkeys(urls))
-        if self.found:
+                urls = candidate_urls(self.fleet, info.properties, places, info.port)
+                self.urls.update(dict.fromkeys(urls))
+        if self.urls:
             self.has_found.set()
 
 
-async def _respond(announcement: Announcement, own: tuple[str, ...]) -> None:
+async def _respond(announcement: HubAnnouncement, own: tuple[str, ...]) -> None:
     """Advertise the hub for as long as this machine's addresses stay the same."""
     from zeroconf import Error  # noqa: PLC0415
     from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf  # noqa: PLC0415
 
     name = announcement.name
     info = AsyncServiceInfo(
-        SERVICE,
-        f"{name}.{SERVICE}",
+        SERVICE_TYPE,
+        f"{name}.{SERVICE_TYPE}",
         port=announcement.port,
         properties={"fleet": announcement.fleet, "v": VERSION},
         server=f"{name}.local.",
@@ -203,7 +205,7 @@ async def _respond(announcement: Announcement, own: tuple[str, ...]) -> None:
         with suppress(Error):
             await (await responder.async_register_service(info, allow_name_change=True))
         while own_addresses() == own:  # noqa: ASYNC110 - there is no notification
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(ADDRESS_POLL_INTERVAL)
 
 
 async def _output(process: asyncio.subprocess.Process) -> bytes:

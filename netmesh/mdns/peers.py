@@ -7,7 +7,7 @@ Results are only addresses to try; the mesh's encryption establishes the identit
   is mutual: a new device misses all others, and they all miss it.
 * A peer that stays missing is searched for periodically. The first search lasts longer
   than any pause, so it overlaps with a search by every other device.
-* The output of `netmesh.mdns.lookout` is treated as untrusted.
+* The output of `netmesh.mdns.browser` is treated as untrusted.
 """
 
 import asyncio
@@ -21,20 +21,20 @@ from msgspec import Struct
 
 from netmesh import addresses
 from netmesh.mdns import discovery
-from netmesh.view import Address, View
+from netmesh.view import Address, MeshView
 
-FIRST_FOR = 330.0  # seconds; longer than a later search and its pause
-LOOK_FOR, PAUSE = 20.0, (180.0, 300.0)  # seconds
+FIRST_SEARCH_TIME = 330.0  # seconds; longer than a later search and its pause
+SEARCH_TIME, SEARCH_PAUSE_RANGE = 20.0, (180.0, 300.0)  # seconds
 MISSING_AFTER = 2.0  # seconds; known addresses are tried first
-LOOK_EVERY = 1.0  # seconds, while a peer is missing
-AGAIN_AFTER = 10.0  # seconds before restarting a subprocess that exited
-END_WITHIN = 2.0  # seconds for it to unregister and exit
+POLL_INTERVAL = 1.0  # seconds, while a peer is missing
+RESTART_DELAY = 10.0  # seconds before restarting a subprocess that exited
+EXIT_TIMEOUT = 2.0  # seconds for it to unregister and exit
 LINES_MAX = 10_000  # per search; a process that prints more is presumed compromised
 LINE_MAX = 128  # bytes
 PORT_MAX = 65535
 
 
-class Schedule(Struct, kw_only=True):
+class SearchSchedule(Struct, kw_only=True):
     """Decides when to search by mDNS; ``now`` is CLOCK_BOOTTIME."""
 
     rng: Random
@@ -45,18 +45,18 @@ class Schedule(Struct, kw_only=True):
     def is_due(self, missing: frozenset[str], now: float) -> bool:
         """Return whether to search now for these missing devices."""
         if missing - self.missing:
-            self._start_search(now + FIRST_FOR)
+            self._start_search(now + FIRST_SEARCH_TIME)
         elif now >= self._again:
-            self._start_search(now + LOOK_FOR)
+            self._start_search(now + SEARCH_TIME)
         self.missing = missing
         return bool(missing) and now < self._until
 
     def _start_search(self, until: float) -> None:
         self._until = until
-        self._again = until + self.rng.uniform(*PAUSE)
+        self._again = until + self.rng.uniform(*SEARCH_PAUSE_RANGE)
 
 
-def missing(view: View, after: float = MISSING_AFTER) -> frozenset[str]:
+def missing_devices(view: MeshView, after: float = MISSING_AFTER) -> frozenset[str]:
     """Return the devices not found at known addresses, except those that left."""
     return frozenset(
         each.device
@@ -65,7 +65,7 @@ def missing(view: View, after: float = MISSING_AFTER) -> frozenset[str]:
     )
 
 
-def read(line: bytes) -> tuple[str, Address] | None:
+def parse_line(line: bytes) -> tuple[str, Address] | None:
     """Parse a ``device address port`` line; return None if it is invalid."""
     fields = line.decode("ascii", "replace").split()
     if len(fields) != 3 or not fields[2].isdigit():  # noqa: PLR2004 - device address port
@@ -75,37 +75,37 @@ def read(line: bytes) -> tuple[str, Address] | None:
     return (device, (address, port)) if is_valid else None
 
 
-class Peers(Struct, kw_only=True):
+class PeerDiscovery(Struct, kw_only=True):
     """Runs the mDNS browser subprocess, and passes its results to the mesh."""
 
     fleet: str
     device: str
     port: int
-    view: Callable[[], View]
+    view: Callable[[], MeshView]
     changed: asyncio.Event
     """Set whenever the mesh view changes."""
     hint: Callable[[str, Address], None]
-    schedule: Schedule
+    schedule: SearchSchedule
 
     async def run(self) -> None:
         """Search whenever a search is due, until cancelled."""
         while True:
             self.changed.clear()
-            if not missing(self.view(), after=0.0):
+            if not missing_devices(self.view(), after=0.0):
                 await self.changed.wait()  # no peer is missing
-            await asyncio.sleep(LOOK_EVERY)
+            await asyncio.sleep(POLL_INTERVAL)
             if self._is_due():
                 await self._search()
-                await asyncio.sleep(AGAIN_AFTER if self._is_due() else 0)
+                await asyncio.sleep(RESTART_DELAY if self._is_due() else 0)
 
     def _is_due(self) -> bool:
         view = self.view()
-        return self.schedule.is_due(missing(view), view.at)
+        return self.schedule.is_due(missing_devices(view), view.at)
 
     async def _search(self) -> None:
         try:
             process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-Pm", "netmesh.mdns.lookout"),
+                *(sys.executable, "-Pm", "netmesh.mdns.browser"),
                 *(self.fleet, self.device, str(self.port)),
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
@@ -129,7 +129,7 @@ class Peers(Struct, kw_only=True):
                 if sent != self.schedule.missing and process.stdin is not None:
                     sent = self.schedule.missing
                     process.stdin.write(f"{' '.join(sorted(sent))}\n".encode())
-                await asyncio.sleep(LOOK_EVERY)
+                await asyncio.sleep(POLL_INTERVAL)
             reader.cancel()
 
     async def _read_results(self, process: asyncio.subprocess.Process) -> None:
@@ -138,7 +138,7 @@ class Peers(Struct, kw_only=True):
                 line = await process.stdout.readline() if process.stdout else b""
                 if not line:
                     return
-                result = read(line)
+                result = parse_line(line)
                 if result is not None and result[0] in self.schedule.missing:
                     self.hint(*result)
 
@@ -148,7 +148,7 @@ async def _stop(process: asyncio.subprocess.Process) -> None:
     if process.stdin is not None:
         process.stdin.close()
     try:
-        async with asyncio.timeout(END_WITHIN):
+        async with asyncio.timeout(EXIT_TIMEOUT):
             await process.wait()
     except (TimeoutError, asyncio.CancelledError) as error:
         with suppress(ProcessLookupError):

@@ -17,53 +17,53 @@ from pathlib import Path
 from edge.errors import ConfigError, RuntimeFailure
 from node.settings import Settings
 
-COUNTED = Path(
+BOOT_COUNT_EFIVAR = Path(
     "sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 )
 """Exists if the boot loader counts this boot (systemd's Boot Loader Interface)."""
-BLESS = ("/lib/systemd/systemd-bless-boot", "good")
-STEADY_FOR = 30.0
+BLESS_COMMAND = ("/lib/systemd/systemd-bless-boot", "good")
+STABLE_SECONDS = 30.0
 """How long the daemon must stay up. Most crashes happen in the first seconds."""
-LOOK_EVERY = 5.0
-GIVE_UP_AFTER = 900.0
+POLL_INTERVAL = 5.0
+BOOT_TIMEOUT = 900.0
 """Seconds. After that the unit fails, and the next boot is another attempt."""
-ANSWER_AFTER = 60.0
-NOTES = ("status.json", "enrolment.json")
+PING_TIMEOUT = 60.0
+STATUS_FILES = ("status.json", "enrolment.json")
 
 
-def is_counted(root: Path) -> bool:
+def is_boot_counted(root: Path) -> bool:
     """Return whether the boot loader is counting attempts for this boot."""
-    return (root / COUNTED).exists()
+    return (root / BOOT_COUNT_EFIVAR).exists()
 
 
-def wait(settings: Settings, pause: Callable[[float], None]) -> None:
+def wait_until_stable(settings: Settings, pause: Callable[[float], None]) -> None:
     """Wait until daemon and Podman are stable; raise `RuntimeFailure` on timeout."""
-    remaining, stable, last_pid = GIVE_UP_AFTER, 0.0, 0
+    remaining, stable, last_pid = BOOT_TIMEOUT, 0.0, 0
     while remaining > 0:
-        pid = daemon(settings.run)
-        is_good = pid != 0 and answers(settings.podman)
-        stable = stable + LOOK_EVERY if is_good and pid == last_pid else 0.0
-        if stable >= STEADY_FOR:
+        pid = daemon_pid(settings.run)
+        is_good = pid != 0 and ping_podman(settings.podman)
+        stable = stable + POLL_INTERVAL if is_good and pid == last_pid else 0.0
+        if stable >= STABLE_SECONDS:
             return
-        last_pid, remaining = pid, remaining - LOOK_EVERY
-        pause(LOOK_EVERY)
-    problem = f"edge-node and Podman were not stable within {GIVE_UP_AFTER:.0f} s"
+        last_pid, remaining = pid, remaining - POLL_INTERVAL
+        pause(POLL_INTERVAL)
+    problem = f"edge-node and Podman were not stable within {BOOT_TIMEOUT:.0f} s"
     advice = "see `edge-node status`"
     raise RuntimeFailure(f"cannot mark this boot as good: {problem}; {advice}")
 
 
-def bless() -> None:
+def mark_boot_good() -> None:
     """Run systemd-bless-boot; raise `ConfigError` with its output if it fails."""
     try:
-        subprocess.run(BLESS, check=True, capture_output=True, text=True)
+        subprocess.run(BLESS_COMMAND, check=True, capture_output=True, text=True)
     except (OSError, subprocess.CalledProcessError) as error:
         output = (getattr(error, "stderr", "") or str(error)).strip()
         raise ConfigError(f"cannot mark this boot as good: {output}") from error
 
 
-def daemon(run: Path) -> int:
+def daemon_pid(run: Path) -> int:
     """Return the running daemon's PID from its status files, or 0."""
-    for name in NOTES:
+    for name in STATUS_FILES:
         try:
             pid = int(json.loads((run / name).read_bytes())["pid"])
             os.kill(pid, 0)
@@ -73,12 +73,12 @@ def daemon(run: Path) -> int:
     return 0
 
 
-def answers(podman: str) -> bool:
+def ping_podman(podman: str) -> bool:
     """Return whether Podman's service answers a ping."""
-    connection = http.client.HTTPConnection("podman", timeout=ANSWER_AFTER)
+    connection = http.client.HTTPConnection("podman", timeout=PING_TIMEOUT)
     try:
         connection.sock = socket.socket(socket.AF_UNIX)
-        connection.sock.settimeout(ANSWER_AFTER)
+        connection.sock.settimeout(PING_TIMEOUT)
         connection.sock.connect(podman.removeprefix("unix://"))
         connection.request("GET", "/_ping")
         return connection.getresponse().status == http.client.OK

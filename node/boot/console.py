@@ -19,19 +19,19 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
-from edge import legible
+from edge import text_utils
 
-LOOK_EVERY = 3.0
+POLL_INTERVAL = 3.0
 """Seconds. Each poll costs three small reads."""
-RUN = Path("/run/tutti-node")
-PREPARED = Path("/run/tutti")
+NODE_RUN_DIR = Path("/run/tutti-node")
+BOOT_RUN_DIR = Path("/run/tutti")
 """Where earlier boot services report problems with the card and the disk."""
-NOTE_MAX = 1024 * 1024
+MAX_STATUS_BYTES = 1024 * 1024
 SIOCGIFADDR = 0x8915  # netdevice(7)
-IFREQ = "256s"
-CLEAR = "\x1b[2J\x1b[H"
+IFREQ_FORMAT = "256s"
+CLEAR_SCREEN = "\x1b[2J\x1b[H"
 """Escape sequence. A terminal that only logs shows it as two blank lines."""
-STATES = {
+STATE_LABELS = {
     "waiting": "waiting",
     "looking": "looking for the hub",
     "refused": "enrolment refused",
@@ -41,13 +41,13 @@ STATES = {
 }
 
 
-def facts(run: Path, boot_run: Path) -> dict[str, Any]:
+def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
     """Return the data to display. Anything unreadable is left out."""
     join = _read_json(run / "enrolment.json")
     status = _read_json(run / "status.json")
     return {
         "name": socket.gethostname(),
-        "addresses": addresses(Path("/")),
+        "addresses": interface_addresses(Path("/")),
         "card": _read_json(boot_run / "card.json").get("problem", ""),
         "disk": _read_json(boot_run / "state.json").get("problem", ""),
         "note": {key: join.get(key, "") for key in ("state", "text", "device", "hub")},
@@ -60,7 +60,7 @@ def facts(run: Path, boot_run: Path) -> dict[str, Any]:
     }
 
 
-def paint(info: Mapping[str, Any], qr_code: str) -> str:
+def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
     """Return the console text; ``qr_code`` is a QR code as text, or ""."""
     enrolment, status = info["note"], info["status"]
     rows = (
@@ -73,7 +73,9 @@ def paint(info: Mapping[str, Any], qr_code: str) -> str:
         ("device", fingerprint(info)),
     )
     # Values cannot start a new line, or a malicious hub could fake a device ID.
-    lines = [f"{label:<8}{legible.line(str(text))}" for label, text in rows if text]
+    lines = [
+        f"{label:<8}{text_utils.one_line(str(text))}" for label, text in rows if text
+    ]
     return "\r\n".join(("", *lines, *qr_code.splitlines(), ""))
 
 
@@ -86,16 +88,16 @@ def _format_state(
     join: Mapping[str, str], status: Mapping[str, Any], running: int
 ) -> str:
     if not status:
-        return STATES.get(join["state"] or "starts", join["state"])
+        return STATE_LABELS.get(join["state"] or "starts", join["state"])
     ready = "not ready" if status.get("trouble") else "ready"
     if not status.get("ready"):
         ready = "enrolled, awaiting operator approval"
     site = f"{status.get('fleet', '')}/{status.get('site', '')}"
-    replicas = legible.counted(running, "replica")
+    replicas = text_utils.pluralise(running, "replica")
     return f"{ready} in {site}, {replicas}, hub {status.get('hub', '')}"
 
 
-def addresses(root: Path) -> list[str]:
+def interface_addresses(root: Path) -> list[str]:
     """Return the addresses of the physical network interfaces, IPv4 first."""
     devices = sorted((root / "sys/class/net").glob("*/device"))
     names = [card.parent.name for card in devices]
@@ -104,7 +106,7 @@ def addresses(root: Path) -> list[str]:
 
 def _ipv4(interface: str) -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        request = struct.pack(IFREQ, interface[:15].encode())
+        request = struct.pack(IFREQ_FORMAT, interface[:15].encode())
         try:
             answer = fcntl.ioctl(any_socket, SIOCGIFADDR, request)
         except OSError:
@@ -125,13 +127,13 @@ def _ipv6(root: Path, names: Sequence[str]) -> list[str]:
 def _read_json(path: Path) -> dict[str, Any]:
     try:
         with path.open("rb") as file:
-            value = json.loads(file.read(NOTE_MAX))
+            value = json.loads(file.read(MAX_STATUS_BYTES))
     except (OSError, ValueError):
         return {}
     return value if isinstance(value, dict) else {}
 
 
-def qr(text: str) -> str:
+def render_qr_code(text: str) -> str:
     """Return a QR code as text, with two dots per character."""
     import io
 
@@ -142,7 +144,7 @@ def qr(text: str) -> str:
     return out.getvalue()
 
 
-def write(terminals: Sequence[Path], text: str) -> None:
+def write_to_terminals(terminals: Sequence[Path], text: str) -> None:
     """Write to each terminal, skipping those that do not exist."""
     for terminal in terminals:
         with suppress(OSError):
@@ -150,7 +152,7 @@ def write(terminals: Sequence[Path], text: str) -> None:
             flags = os.O_WRONLY | os.O_NOCTTY | os.O_NONBLOCK
             descriptor = os.open(terminal, flags)
             try:
-                os.write(descriptor, (CLEAR + text).encode())
+                os.write(descriptor, (CLEAR_SCREEN + text).encode())
             finally:
                 os.close(descriptor)
 
@@ -160,13 +162,13 @@ def main() -> None:
     terminals = [Path(each) for each in sys.argv[1:]]
     last, qr_code, qr_device = None, "", ""
     while True:
-        info = facts(RUN, PREPARED)
+        info = collect_status(NODE_RUN_DIR, BOOT_RUN_DIR)
         if info != last:
             if (device := fingerprint(info)) != qr_device:
-                qr_code, qr_device = qr(device), device
-            write(terminals, paint(info, qr_code))
+                qr_code, qr_device = render_qr_code(device), device
+            write_to_terminals(terminals, render_screen(info, qr_code))
             last = info
-        time.sleep(LOOK_EVERY)
+        time.sleep(POLL_INTERVAL)
 
 
 if __name__ == "__main__":

@@ -20,34 +20,36 @@ from pathlib import Path
 
 from edge import networkfile
 from edge.errors import ConfigError
-from edge.legible import decoded
 from edge.networkfile import NetworkFile
-from node.boot import hostfiles
+from edge.text_utils import decode_text
+from node.boot import network_config
 from node.device import hardware
 
-CARD = "run/tutti/card"
-NAMES = "var/lib/tutti-firstboot/name"
-NOTE = "run/tutti/card.json"
+CARD_DIR = "run/tutti/card"
+HOSTNAME_FILE = "var/lib/tutti-firstboot/name"
+CARD_STATUS_FILE = "run/tutti/card.json"
 """Reports a problem with the card to the console."""
-NO_CARD = "the partition TUTTI cannot be read"
-NAME_BYTES = 4
-NAME = re.compile(r"tutti-[0-9a-f]{8}")
+NO_CARD_MESSAGE = "the partition TUTTI cannot be read"
+HOSTNAME_HASH_BYTES = 4
+HOSTNAME_PATTERN = re.compile(r"tutti-[0-9a-f]{8}")
 
 
-def prepare(root: Path, is_mounted: Callable[[Path], bool] = Path.is_mount) -> str:
+def write_boot_config(
+    root: Path, is_mounted: Callable[[Path], bool] = Path.is_mount
+) -> str:
     """Write the configuration below ``root``/run; return the host name to set.
 
     ``is_mounted`` distinguishes a card from its empty mount point.
     """
-    card = root / CARD
-    network, problem = NetworkFile(), NO_CARD
+    card = root / CARD_DIR
+    network, problem = NetworkFile(), NO_CARD_MESSAGE
     with suppress(OSError):  # on a worn-out card, even stat() can fail
         if is_mounted(card):
             network, problem = read_card(card)
-    name = network.hostname or own_name(root)
-    for path, text in hostfiles.render(network, name).items():
+    name = network.hostname or default_hostname(root)
+    for path, text in network_config.render_files(network, name).items():
         _write(root / "run" / path, text)
-    _write(root / NOTE, json.dumps({"problem": problem}))
+    _write(root / CARD_STATUS_FILE, json.dumps({"problem": problem}))
     return name
 
 
@@ -55,7 +57,7 @@ def read_card(card: Path) -> tuple[NetworkFile, str]:
     """Return the card's network settings, and an error message or ""."""
     try:
         with (card / "network.toml").open("rb") as file:
-            text = decoded(file.read(networkfile.FILE_MAX + 1))
+            text = decode_text(file.read(networkfile.FILE_MAX + 1))
         return networkfile.parse(text), ""
     except FileNotFoundError:
         return NetworkFile(), ""
@@ -65,19 +67,19 @@ def read_card(card: Path) -> tuple[NetworkFile, str]:
         return NetworkFile(), f"cannot read network.toml: {error}"
 
 
-def own_name(root: Path) -> str:
+def default_hostname(root: Path) -> str:
     """Return the saved host name, or derive one from the hardware and save it.
 
     It is saved so that a network card that is detected late cannot rename the device.
     """
-    saved = hardware.text(root / NAMES)
-    if NAME.fullmatch(saved):
+    saved = hardware.read_text(root / HOSTNAME_FILE)
+    if HOSTNAME_PATTERN.fullmatch(saved):
         return saved
-    ids = f"{hardware.serial(root)} {hardware.mac(root)}".strip()
+    ids = f"{hardware.serial(root)} {hardware.mac_address(root)}".strip()
     digest = hashlib.sha256(ids.encode()).digest() if ids else secrets.token_bytes(8)
-    name = f"tutti-{digest[:NAME_BYTES].hex()}"
+    name = f"tutti-{digest[:HOSTNAME_HASH_BYTES].hex()}"
     try:
-        _write(root / NAMES, name)
+        _write(root / HOSTNAME_FILE, name)
     except OSError as error:
         print(f"firstboot: cannot save host name {name}: {error}", file=sys.stderr)
     return name
@@ -100,7 +102,7 @@ def _write(path: Path, text: str) -> None:
 def main() -> None:
     """Configure this device; exit with 1 if /run is not writable."""
     try:
-        name = prepare(Path("/"))
+        name = write_boot_config(Path("/"))
         socket.sethostname(name)
     except OSError as error:
         sys.exit(f"firstboot: cannot prepare this device: {error}")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, legible
+from edge import files, text_utils
 from edge.errors import (
     ConfigError,
     Damaged,
@@ -29,22 +29,22 @@ from node.device import device as devices
 from node.device import systemd
 from node.device.device import Device
 from node.settings import Settings
-from node.uplink import enrol, find
+from node.uplink import enrol, hub_discovery
 
-NOTE = "enrolment.json"
+STATUS_FILE = "enrolment.json"
 """Read by the console. Its keys are state, text, name, device, fleet and hub."""
-ASIDE = "aside"
-MOVING = "moving"
+QUARANTINE_DIR = "aside"
+STAGING_DIR = "moving"
 """Holds state while it is being moved. If it exists at start, a move was interrupted.
 """
 NAME_TAKEN = "name-taken"
-"""The hub's reason code for a name that another device has (`edge.trust.devices`)."""
-LOOK_FIRST, LOOK_LAST = 2.0, 60.0
+"""The hub's reason code for a name that another device has (`edge.trust.device_rules`)."""
+RETRY_MIN, RETRY_MAX = 2.0, 60.0
 """Seconds between attempts: exponential backoff, with up to half taken off as jitter.
 """
 
 
-class World(Struct, frozen=True, kw_only=True):
+class JoinDependencies(Struct, frozen=True, kw_only=True):
     """The I/O that enrolment needs, passed in so that tests can replace it.
 
     ``read`` returns the join file at a path or None, and raises `ConfigError` if it is
@@ -53,23 +53,23 @@ class World(Struct, frozen=True, kw_only=True):
 
     read: Callable[[Path], JoinFile | None]
     clock: Callable[[], float]
-    pause: Callable[[float], None]
-    draw: Callable[[], float]
-    tell: Callable[[str], None]
+    sleep: Callable[[float], None]
+    random: Callable[[], float]
+    log: Callable[[str], None]
 
 
-class Joining:
+class UnattendedEnrolment:
     """The retry loop that enrols this device in a fleet."""
 
-    def __init__(self, settings: Settings, path: Path, deps: World) -> None:
+    def __init__(self, settings: Settings, path: Path, deps: JoinDependencies) -> None:
         """``path`` is the join file, which need not exist yet."""
         self.settings = settings
         self.path = path
-        self.world = deps
-        self.pause = LOOK_FIRST
+        self.deps = deps
+        self.retry_delay = RETRY_MIN
         self.has_enrolled = False
-        self.told: dict[str, str] = {}
-        self.taken = 0
+        self.status_fields: dict[str, str] = {}
+        self.name_conflicts = 0
         """How many names the hub has rejected as already in use."""
 
     def run(self) -> Device:
@@ -80,7 +80,7 @@ class Joining:
             try:
                 device = self._attempt()
             except Damaged as error:
-                self.told = {}
+                self.status_fields = {}
                 self._report("damaged", str(error))
                 self._quarantine()
             except EdgeError as error:
@@ -92,8 +92,8 @@ class Joining:
 
     def _attempt(self) -> Device:
         """Make one enrolment attempt; raise `EdgeError` if it fails."""
-        if (self.settings.state / ASIDE / MOVING).exists():
-            set_aside(self.settings.state)
+        if (self.settings.state / QUARANTINE_DIR / STAGING_DIR).exists():
+            quarantine_state(self.settings.state)
         device = self._enrolled_device()
         if device is not None:
             return device
@@ -102,14 +102,14 @@ class Joining:
             raise problem or ConfigError(
                 "cannot join: there is no join file on the card"
             )
-        device = devices.open_device(self.settings, join, os.urandom, self.world.clock)
-        device.store.sweep()
+        device = devices.open_device(self.settings, join, os.urandom, self.deps.clock)
+        device.store.remove_temp_files()
         self._enrol(device, join)
         return device
 
     def _quarantine(self) -> None:
         try:
-            set_aside(self.settings.state)
+            quarantine_state(self.settings.state)
         except StoreError as error:
             self._report("damaged", str(error))
             self._wait()
@@ -118,7 +118,7 @@ class Joining:
         """Return the device if it is already enrolled, regardless of the card."""
         try:
             device = devices.open_device(
-                self.settings, None, os.urandom, self.world.clock
+                self.settings, None, os.urandom, self.deps.clock
             )
         except StoreError:
             raise
@@ -126,78 +126,80 @@ class Joining:
             return None  # no fleet yet
         if not device.is_enrolled:
             return None
-        device.store.sweep()
+        device.store.remove_temp_files()
         return device
 
     def _read_join_file(self) -> tuple[JoinFile | None, EdgeError | None]:
         """Return the join file or its error. Enrolled devices ignore the error."""
         try:
-            return self.world.read(self.path), None
+            return self.deps.read(self.path), None
         except ConfigError as error:
             return None, error
 
     def _enrol(self, device: Device, join: JoinFile) -> None:
         name = self._name()
-        known = find.known(self.settings.hub, join.hubs, device.ledger)
-        self.told = {"device": device.identity.device, "fleet": join.fleet}
+        known = hub_discovery.configured_urls(
+            self.settings.hub, join.hubs, device.ledger
+        )
+        self.status_fields = {"device": device.identity.device, "fleet": join.fleet}
         self._report("looking", f"contacting {', '.join(known) or 'mDNS'}")
-        candidates = find.candidates(join.fleet, known)
+        candidates = hub_discovery.candidate_urls(join.fleet, known)
         try:
             url = enrol.enrol(device, join, name, candidates)
         except RequestError as error:
             # The device lost its disk, or shares its serial number with others.
-            self.taken += error.reason == NAME_TAKEN
+            self.name_conflicts += error.reason == NAME_TAKEN
             raise
-        self.told["hub"] = url
+        self.status_fields["hub"] = url
         self.has_enrolled = True
         self._report("enrolled", f"{device.name} is enrolled at {url}")
 
     def _discard_join_file(self, device: Device) -> None:
         try:
-            enrol.forget(self.path, self._read_join_file()[0], device.ledger)
+            enrol.remove_join_file(self.path, self._read_join_file()[0], device.ledger)
         except StoreError as error:
             self._report("enrolled", str(error))
 
     def _report(self, state: str, text: str) -> None:
-        text = legible.line(text)  # the text may come from an untrusted server
+        text = text_utils.one_line(text)  # the text may come from an untrusted server
         status = {
             "state": state,
             "text": text,
             "name": self._name(),
-            **self.told,
+            **self.status_fields,
         }
-        self.world.tell(text)
-        systemd.tell("WATCHDOG=1", f"STATUS={state}: {text}")
+        self.deps.log(text)
+        systemd.notify("WATCHDOG=1", f"STATUS={state}: {text}")
         with suppress(OSError):  # only the console misses out
-            temporary = self.settings.run / f"{NOTE}.new"
+            temporary = self.settings.run / f"{STATUS_FILE}.new"
             temporary.write_text(json.dumps(status | {"pid": os.getpid()}))
-            temporary.replace(self.settings.run / NOTE)
+            temporary.replace(self.settings.run / STATUS_FILE)
 
     def _name(self) -> str:
-        return own_name(self.settings, self.taken)
+        return enrolment_name(self.settings, self.name_conflicts)
 
     def _wait(self) -> None:
         # Jitter, so that a thousand devices do not contact a new hub in the same
         # second.
-        self.world.pause(self.pause * (1.0 + self.world.draw()) / 2)
-        self.pause = min(2 * self.pause, LOOK_LAST)
+        self.deps.sleep(self.retry_delay * (1.0 + self.deps.random()) / 2)
+        self.retry_delay = min(2 * self.retry_delay, RETRY_MAX)
 
 
-def own_name(settings: Settings, taken: int = 0) -> str:
+def enrolment_name(settings: Settings, conflicts: int = 0) -> str:
     """Return the name to enrol with, numbered if earlier names are in use.
 
     The number grows with each quarantined state, because the fleet still knows the
     previous identity under its name, and with each of the name ``conflicts``.
     """
-    name = settings.name or enrol.name_of(os.uname().nodename)
-    used = taken + len(list((settings.state / ASIDE).glob("[0-9]*")))
+    name = settings.name or enrol.name_from_host(os.uname().nodename)
+    used = conflicts + len(list((settings.state / QUARANTINE_DIR).glob("[0-9]*")))
     if not used:
         return name
     number = f"-{used + 1}"
     return name[: LABEL_MAX - len(number)].rstrip("-") + number
 
 
-def set_aside(state: Path) -> Path:
+def quarantine_state(state: Path) -> Path:
     """Move the state directory's contents into a subdirectory; return its path.
 
     If it is interrupted at any point, the next call resumes the move.
@@ -205,9 +207,9 @@ def set_aside(state: Path) -> Path:
     Raises:
         StoreError: the disk cannot be written.
     """
-    aside = state / ASIDE
+    aside = state / QUARANTINE_DIR
     try:
-        moving = aside / MOVING
+        moving = aside / STAGING_DIR
         files.make_folder(moving)
         for path in state.iterdir():
             if path != aside:

@@ -12,39 +12,41 @@ from pathlib import Path
 from typing import Any
 
 from edge.errors import ConfigError, RuntimeFailure, Unreachable
-from edge.install import apparmor, machine
+from edge.install import apparmor, system
 from edge.model import Image, Volume, Workload
 from edge.names import DeploymentName, Slot, WorkloadName
 from node.containers import container_spec
-from node.containers.logs.log_config import Folders
-from node.containers.network import cable, joining
-from node.containers.podman_api import Call, PodmanApi
+from node.containers.log_config import LogLocations
+from node.containers.network import network_spec, veth
+from node.containers.podman_api import PodmanApi, PodmanCall
 from node.containers.replica import Replica
 from node.device import hardware
 
-NAME = "selftest"
-FLEET = "edge-node/selftest"
+CONTAINER_NAME = "selftest"
+FAKE_FLEET = "edge-node/selftest"
 """Not a valid fleet name, so a running daemon leaves the test container alone."""
 NO_INTERFACE, NO_SOCKET, NO_SIGNAL = 71, 72, 73
-SCRIPT = f"""\
+TEST_SCRIPT = f"""\
 test -e /sys/class/net/eth0 || exit {NO_INTERFACE}
 (exec 3<>/dev/udp/127.0.0.1/9) || exit {NO_SOCKET}
 sleep 60 &
 kill -TERM $! || exit {NO_SIGNAL}
 """
 """For bash, which opens a socket by itself; connecting UDP sends no packet."""
-DENIALS = "`journalctl -k -g apparmor` shows what AppArmor denied"
-PROBLEMS = {
+APPARMOR_HINT = "`journalctl -k -g apparmor` shows what AppArmor denied"
+EXIT_MESSAGES = {
     NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
     "containers.conf includes /usr/share/containers/oci/hooks.d",
-    NO_SOCKET: f"a container cannot open a socket; {DENIALS}. If it names crun, "
+    NO_SOCKET: f"a container cannot open a socket; {APPARMOR_HINT}. If it names crun, "
     'install runc and set `runtime = "runc"` under [engine] in containers.conf',
     NO_SIGNAL: "a process in a container cannot signal its child, so every stop would "
-    f"end in SIGKILL; {DENIALS}. Check that {apparmor.RULES.path} exists and that no "
+    f"end in SIGKILL; {APPARMOR_HINT}. Check that {apparmor.RULES_FILE.path} exists and that no "
     "other rule denies signals, and reboot to reload Podman's profile",
 }
 OUTPUT_MAX = 300  # characters of the container's log in an error
-HIDE_PROFILES = f'mount --bind /dev/null {apparmor.PROFILES} && exec "$@"'
+HIDE_PROFILES_SCRIPT = (
+    f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
+)
 
 
 def reload_profiles() -> None:
@@ -58,8 +60,8 @@ def reload_profiles() -> None:
     for profile in apparmor.loaded_podman_profiles():
         with _workspace() as folder:
             try:
-                machine.do(
-                    *("unshare", "--mount", "sh", "-c", HIDE_PROFILES, "sh"),
+                system.run_command(
+                    *("unshare", "--mount", "sh", "-c", HIDE_PROFILES_SCRIPT, "sh"),
                     *("podman", "run", "--rm", "--network", "none"),
                     # Podman's default limit fails without the pids controller.
                     *("--pids-limit", "0", "--log-driver", "none"),
@@ -77,8 +79,8 @@ def check_container() -> None:
     advice = "then run `edge-node install` again"
     with _workspace() as folder:
         try:
-            with machine.podman_service(folder / "podman.sock") as url:
-                code = _run(PodmanApi(url), render(folder))
+            with system.podman_service(folder / "podman.sock") as url:
+                code = _run(PodmanApi(url), render_spec(folder))
         except (ConfigError, RuntimeFailure, Unreachable) as error:
             problem = f"cannot start a container on this machine: {error}"
             raise ConfigError(f"{problem}; fix that, {advice}") from error
@@ -88,44 +90,46 @@ def check_container() -> None:
             texts = (line.split(" ", 3)[-1] for line in log.splitlines())
             output = " ".join(texts)[-OUTPUT_MAX:]
             other = f"exit code {code}, output {output!r}; fix that"
-            problem = PROBLEMS.get(code, other)
+            problem = EXIT_MESSAGES.get(code, other)
             raise ConfigError(f"the test container failed: {problem}, {advice}")
 
 
-def render(folder: Path) -> dict[str, Any]:
+def render_spec(folder: Path) -> dict[str, Any]:
     """Return a default workload's container, with ``folder``/rootfs as its image."""
     workload = Workload(
-        name=WorkloadName(NAME),
-        image=Image(reference=NAME, digest=f"sha256:{64 * '0'}", platforms=()),
-        command=("/bin/bash", "-c", SCRIPT),
+        name=WorkloadName(CONTAINER_NAME),
+        image=Image(
+            reference=CONTAINER_NAME, digest=f"sha256:{64 * '0'}", platforms=()
+        ),
+        command=("/bin/bash", "-c", TEST_SCRIPT),
         volumes=(Volume(source="/usr", target="/usr", read_only=True),),
     )
     replica = Replica(
-        slot=Slot(f"{NAME}/{NAME}.1"),
-        deployment=DeploymentName(NAME),
+        slot=Slot(f"{CONTAINER_NAME}/{CONTAINER_NAME}.1"),
+        deployment=DeploymentName(CONTAINER_NAME),
         version=1,
         workload=workload,
     )
-    host = container_spec.Host(
-        fleet=FLEET,
-        node=NAME,
+    host = container_spec.HostConfig(
+        fleet=FAKE_FLEET,
+        node=CONTAINER_NAME,
         architecture="",
         secrets=str(folder),
-        logs=Folders(str(folder), str(folder)),
-        unlimited=hardware.unlimited(Path("/")),
+        logs=LogLocations(str(folder), str(folder)),
+        unlimited=hardware.missing_cgroup_controllers(Path("/")),
     )
-    endpoint = cable.Plug(
-        name=NAME,
-        address=f"{cable.SUBNET}{cable.TRIAL}",
+    endpoint = veth.ContainerEndpoint(
+        name=CONTAINER_NAME,
+        address=f"{veth.SUBNET}{veth.SELFTEST_HOST}",
         slot=replica.slot,
         deployment=replica.deployment,
-        workload=WorkloadName(NAME),
+        workload=WorkloadName(CONTAINER_NAME),
     )
-    attachment = joining.Joint(plug=endpoint, folder=str(folder))
-    spec = container_spec.render(replica, host, joint=attachment)
+    attachment = network_spec.VethAttachment(endpoint=endpoint, folder=str(folder))
+    spec = container_spec.render(replica, host, attachment=attachment)
     del spec["image"], spec["restart_tries"]
     return spec | {
-        "name": f"edge-node-{NAME}",
+        "name": f"edge-node-{CONTAINER_NAME}",
         "rootfs": str(folder / "rootfs"),
         "restart_policy": "no",
     }
@@ -134,12 +138,12 @@ def render(folder: Path) -> dict[str, Any]:
 def _run(api: PodmanApi, spec: dict[str, Any]) -> int:
     """Return the container's exit code."""
     path = f"/containers/{spec['name']}"
-    remove = Call("DELETE", path, {"force": "true", "timeout": "0"})
+    remove = PodmanCall("DELETE", path, {"force": "true", "timeout": "0"})
     api.call(remove, missing_is_fine=True)  # left by an interrupted run
-    api.call(Call("POST", "/containers/create", body=spec))
+    api.call(PodmanCall("POST", "/containers/create", body=spec))
     try:
-        api.call(Call("POST", f"{path}/start"))
-        return int(api.call(Call("POST", f"{path}/wait")).json())
+        api.call(PodmanCall("POST", f"{path}/start"))
+        return int(api.call(PodmanCall("POST", f"{path}/wait")).json())
     finally:
         with suppress(RuntimeFailure, Unreachable):
             api.call(remove, missing_is_fine=True)
@@ -155,7 +159,7 @@ def _workspace() -> Iterator[Path]:
         for link in ("bin", "lib", "lib32", "lib64", "libx32", "sbin"):
             if Path("/", link).is_symlink():
                 (rootfs / link).symlink_to(Path("/", link).readlink())
-        for file in joining.FILES:
+        for file in network_spec.ETC_FILES:
             Path(name, file).touch()
         yield Path(name)
 

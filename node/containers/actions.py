@@ -39,7 +39,7 @@ class Create(Struct, frozen=True, kw_only=True):
         return _line("create", self.replica.slot, self.container, self.reason)
 
 
-class Provide(Struct, frozen=True, kw_only=True):
+class ProvideSecrets(Struct, frozen=True, kw_only=True):
     """Action: write a replica's current secrets to its container's secret files."""
 
     replica: Replica
@@ -106,7 +106,7 @@ class Remove(Struct, frozen=True, kw_only=True):
         return _line("remove", self.slot, self.container, self.reason)
 
 
-class Wipe(Struct, frozen=True, kw_only=True):
+class WipeSecrets(Struct, frozen=True, kw_only=True):
     """Action: delete a container's decrypted secrets."""
 
     container: str
@@ -120,7 +120,7 @@ class Wipe(Struct, frozen=True, kw_only=True):
 
 ContainerAction = Pull | Create | Reload | Start | Stop | Remove
 """The actions that the runtime performs; the vault performs the others."""
-Action = ContainerAction | Provide | Wipe
+Action = ContainerAction | ProvideSecrets | WipeSecrets
 
 
 def _line(verb: str, slot: Slot, container: str, reason: str) -> str:

@@ -37,15 +37,13 @@ from edge.model import (
 from edge.names import DeploymentName, Slot, WorkloadName, replica_of
 from edge.placement import platforms
 from edge.rollout import replacement
-from node.containers import secret_mounts
+from node.containers import log_config, secret_mounts, vm_spec
 from node.containers.config import config_mounts, run_mounts
-from node.containers.logs import log_config
-from node.containers.machines import machine_spec
-from node.containers.network import joining
-from node.containers.network.joining import Joint
-from node.containers.replica import Attempt, Replica
+from node.containers.network import network_spec
+from node.containers.network.network_spec import VethAttachment
+from node.containers.replica import JobAttempt, Replica
 from node.device import passthrough
-from node.device.passthrough import Known
+from node.device.passthrough import ResolvedDevices
 
 PREFIX = "tutti"
 FLEET_LABEL = f"{PREFIX}.fleet"
@@ -59,25 +57,25 @@ DEVICES_LABEL = f"{PREFIX}.devices"
 RUN_LABEL = f"{PREFIX}.run"
 ATTEMPT_LABEL = f"{PREFIX}.attempt"
 
-QUICK_REPAIRS = 5
+PODMAN_RESTART_TRIES = 5
 """Crashes that Podman restarts by itself before the daemon's backoff applies."""
-RENDERING = 1
+SPEC_VERSION = 1
 """Increment this only to force recreation of containers made by older releases."""
 CPU_PERIOD = 100_000  # microseconds; the kernel's default
 CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
-ANYBODY = 0o1777  # world-writable and sticky, like /tmp
+TMP_MODE = 0o1777  # world-writable and sticky, like /tmp
 UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 SHARED_MEMORY = 64 * MIB  # as Docker and Podman have it
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
 SECRET_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
-HANDED_OPTIONS = ("nosuid", "nodev", "z")
+JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
 # Without notmpcopyup, Podman copies the masked files into the tmpfs.
-COVER_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
+MASK_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
 
-class Host(Struct, frozen=True, kw_only=True):
+class HostConfig(Struct, frozen=True, kw_only=True):
     """The device-specific values that go into every container spec."""
 
     fleet: str
@@ -86,22 +84,22 @@ class Host(Struct, frozen=True, kw_only=True):
     """The OCI name: amd64, arm64, arm."""
     secrets: str
     """The vault's folder."""
-    logs: log_config.Folders
+    logs: log_config.LogLocations
     ulimits: tuple[tuple[str, int], ...] = ()
     """The device's hard ulimits; Podman's defaults can exceed them and then fail."""
     unlimited: tuple[str, ...] = ()
     """Missing cgroup controllers, as in `edge.model.Facts`."""
-    published: str = ""
+    metrics_folder: str = ""
     """The folder of the sockets on which workloads publish custom metrics."""
     files: str = ""
     """The folder of the config files from manifests."""
-    handed: str = ""
+    outputs_folder: str = ""
     """The folder of the outputs that workflow steps pass on."""
     networks: str = ""
     """The folder of each container's /etc/hosts and /etc/resolv.conf."""
 
 
-class Labels(Struct, frozen=True, kw_only=True):
+class ContainerLabels(Struct, frozen=True, kw_only=True):
     """The parsed labels of a Tutti container."""
 
     slot: Slot
@@ -114,7 +112,7 @@ class Labels(Struct, frozen=True, kw_only=True):
     """Its device numbers, from `node.device.passthrough.encode_label`."""
 
 
-def name(replica: Replica) -> str:
+def container_name(replica: Replica) -> str:
     """Return the container's name: ``tutti-web_web.2_r3``.
 
     Deployment and workload names cannot contain ``_`` or ``.``, so the name is unique.
@@ -131,33 +129,33 @@ def image_id(replica: Replica, architecture: str) -> str:
 
 def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
     """Return the IDs of a replica's image and, for a virtual machine, its disk."""
-    return tuple(platforms.wanted(replica.workload, architecture))
+    return tuple(platforms.images_to_pull(replica.workload, architecture))
 
 
-def digest(replica: Replica, host: Host) -> str:
+def spec_digest(replica: Replica, host: HostConfig) -> str:
     """Return the spec hash; a container whose `SPEC_LABEL` differs is replaced."""
-    shape, is_strict = replacement.shape(replica.workload)
+    shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
     if replica.workload.disk:  # a guest gets its secrets when it boots
         identity += [*image_ids(replica, host.architecture), replica.secrets]
-    elif secret_mounts.variables(replica.workload.secrets.values()):
+    elif secret_mounts.variable_names(replica.workload.secrets.values()):
         identity.append(replica.secrets)  # a program reads its variables once
     elif secret_files.readable_paths(replica.workload):
         identity.append(replica.secrets)  # like a changed entry of `files`
     device = [host.fleet, host.node, host.secrets]
-    parts = (RENDERING, shape, is_strict, fence, identity, device)
+    parts = (SPEC_VERSION, shape, is_strict, fence, identity, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
 
 
-def read_labels(labels: Mapping[str, str] | None, fleet: str) -> Labels | None:
+def read_labels(labels: Mapping[str, str] | None, fleet: str) -> ContainerLabels | None:
     """Parse a container's labels; return None if incomplete or of another fleet."""
     if not labels or labels.get(FLEET_LABEL) != fleet:
         return None
     version, term = labels.get(REVISION_LABEL, ""), labels.get(TERM_LABEL, "")
     if not (version.isdecimal() and term.isdecimal() and labels.get(SLOT_LABEL)):
         return None
-    return Labels(
+    return ContainerLabels(
         slot=Slot(labels[SLOT_LABEL]),
         deployment=DeploymentName(labels.get(DEPLOYMENT_LABEL, "")),
         workload=WorkloadName(labels.get(WORKLOAD_LABEL, "")),
@@ -168,20 +166,20 @@ def read_labels(labels: Mapping[str, str] | None, fleet: str) -> Labels | None:
     )
 
 
-def read_attempt(labels: Mapping[str, str]) -> Attempt | None:
+def read_attempt(labels: Mapping[str, str]) -> JobAttempt | None:
     """Return the job attempt that a container was created for, or None."""
     run, number = labels.get(RUN_LABEL, ""), labels.get(ATTEMPT_LABEL, "")
     if not run or not number.isdecimal():
         return None
-    return Attempt(run=run, number=int(number))
+    return JobAttempt(run=run, number=int(number))
 
 
 def render(
     replica: Replica,
-    host: Host,
+    host: HostConfig,
     masks: Iterable[str] = (),
-    known: Known = MappingProxyType({}),
-    joint: Joint | None = None,
+    devices: ResolvedDevices = MappingProxyType({}),
+    attachment: VethAttachment | None = None,
 ) -> dict[str, Any]:
     """Return the body of Podman's create request for a replica.
 
@@ -191,10 +189,10 @@ def render(
     """
     workload = replica.workload
     spec: dict[str, Any] = {
-        "name": name(replica),
+        "name": container_name(replica),
         # By ID, so that retagging an image on the device has no effect.
         "image": image_id(replica, host.architecture).removeprefix("sha256:"),
-        "labels": _labels(replica, host) | _device_label(known),
+        "labels": _labels(replica, host) | _device_label(devices),
         "env": dict(workload.env) | _environment(replica, host),
         "init": workload.init,
         "mounts": [
@@ -208,23 +206,25 @@ def render(
         ],
         "volumes": _named_volumes(replica),
         "resource_limits": _limits(workload.resources, host),
-        "log_configuration": log_config.render(workload.log, name(replica), host.logs),
+        "log_configuration": log_config.render(
+            workload.log, container_name(replica), host.logs
+        ),
         "healthconfig": {"Test": ["NONE"]},
         "systemd": "false",
         "stop_timeout": round(workload.stop_after),
     }
     spec |= _process(workload, host) | _security(workload)
     spec |= _restart(replica)
-    network = joining.render(replica, joint)
+    network = network_spec.render(replica, attachment)
     merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
-    spec = _with_hardware(spec | merged, workload, known)
+    spec = _with_hardware(spec | merged, workload, devices)
     if workload.disk:
         disk = image_ids(replica, host.architecture)[-1]
-        return machine_spec.render(spec, workload, disk)
+        return vm_spec.render(spec, workload, disk)
     return spec
 
 
-def folder(tmpfs: Tmpfs) -> bytes:
+def tmpfs_mode_archive(tmpfs: Tmpfs) -> bytes:
     """Return a tar archive that sets the mode of a tmpfs mount point in the image.
 
     runc 1.1 applies the mode only if the image lacks the folder, which would leave
@@ -234,7 +234,7 @@ def folder(tmpfs: Tmpfs) -> bytes:
     end marker, and padding sometimes causes a "broken pipe" error.
     """
     entry = tarfile.TarInfo("./")
-    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or ANYBODY
+    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or TMP_MODE
     return entry.tobuf() + END_OF_ARCHIVE
 
 
@@ -246,7 +246,7 @@ def volume_name(deployment: str, source: str) -> str:
     return f"{PREFIX}-{deployment}_{source}"
 
 
-def _labels(replica: Replica, host: Host) -> dict[str, str]:
+def _labels(replica: Replica, host: HostConfig) -> dict[str, str]:
     attempt = replica.attempt
     run = (
         {RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
@@ -258,12 +258,12 @@ def _labels(replica: Replica, host: Host) -> dict[str, str]:
         WORKLOAD_LABEL: replica.workload.name,
         REVISION_LABEL: str(replica.version),
         TERM_LABEL: str(replica.term),
-        SPEC_LABEL: digest(replica, host),
+        SPEC_LABEL: spec_digest(replica, host),
     }
 
 
 def _with_hardware(
-    spec: dict[str, Any], workload: Workload, devices: Known
+    spec: dict[str, Any], workload: Workload, devices: ResolvedDevices
 ) -> dict[str, Any]:
     """Add host devices to the spec, and the SELinux option needed for host access."""
     hardware = passthrough.render(
@@ -301,12 +301,12 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _device_label(devices: Known) -> dict[str, str]:
-    numbers = passthrough.numbers(devices)
+def _device_label(devices: ResolvedDevices) -> dict[str, str]:
+    numbers = passthrough.encode_label(devices)
     return {DEVICES_LABEL: numbers} if numbers else {}
 
 
-def _environment(replica: Replica, host: Host) -> dict[str, str]:
+def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
     attempt = replica.attempt
     run = (
         {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)}
@@ -323,7 +323,7 @@ def _environment(replica: Replica, host: Host) -> dict[str, str]:
     }
 
 
-def _process(workload: Workload, host: Host) -> dict[str, Any]:
+def _process(workload: Workload, host: HostConfig) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "command": list(workload.command),
         "entrypoint": list(workload.entrypoint),
@@ -378,10 +378,10 @@ def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a docume
 def _restart(replica: Replica) -> dict[str, Any]:
     if replica.is_strict or replica.workload.run:
         return {"restart_policy": "no"}
-    return {"restart_policy": "on-failure", "restart_tries": QUICK_REPAIRS}
+    return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
 
 
-def _limits(resources: Resources, host: Host) -> dict[str, Any]:
+def _limits(resources: Resources, host: HostConfig) -> dict[str, Any]:
     """Return the cgroup limits, dropping the default pids limit if it is unsupported.
 
     An explicit limit is kept, so that Podman fails and names the missing controller. 0
@@ -407,47 +407,49 @@ def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     ]
 
 
-def _secret_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
+def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     return [
         _mount(
-            secret_mounts.place(host.secrets, name(replica), folder),
+            secret_mounts.host_folder(host.secrets, container_name(replica), folder),
             folder,
             SECRET_OPTIONS,
         )
-        for folder in secret_mounts.folders(replica.workload.secrets.values())
+        for folder in secret_mounts.secret_folders(replica.workload.secrets.values())
     ]
 
 
-def telemetry_folder(replica: Replica, host: Host) -> str:
+def telemetry_folder(replica: Replica, host: HostConfig) -> str:
     """Return the host folder of the socket for a workload's custom metrics.
 
     It is on disk, not in /run, so that it can still be mounted after a power cut.
     """
-    return f"{host.published}/{replica.deployment}/{replica.workload.name}"
+    return f"{host.metrics_folder}/{replica.deployment}/{replica.workload.name}"
 
 
-def _file_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
+def _file_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     targets = replica.workload.files
-    paths = config_mounts.places(host.files, name(replica), targets)
+    paths = config_mounts.host_paths(host.files, container_name(replica), targets)
     return [_mount(path, target, SECRET_OPTIONS) for target, path in paths.items()]
 
 
-def _run_mounts(replica: Replica, host: Host) -> list[dict[str, Any]]:
-    paths = run_mounts.places(host.handed, replica)
+def _run_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
+    paths = run_mounts.host_paths(host.outputs_folder, replica)
     return [
-        _mount(path, target, ("rbind", "rw" if is_written else "ro", *HANDED_OPTIONS))
+        _mount(
+            path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS)
+        )
         for target, (path, is_written) in paths.items()
     ]
 
 
-def _telemetry_mount(replica: Replica, host: Host) -> list[dict[str, Any]]:
+def _telemetry_mount(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     if not replica.workload.telemetry:
         return []
     source = telemetry_folder(replica, host)
     return [_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
 
 
-def _ulimits(workload: Workload, host: Host) -> list[dict[str, Any]]:
+def _ulimits(workload: Workload, host: HostConfig) -> list[dict[str, Any]]:
     if not workload.ulimits:
         return []  # Podman's own defaults, which a device may have set
     defaults = {name: Ulimit(soft=limit, hard=limit) for name, limit in host.ulimits}
@@ -465,7 +467,7 @@ def _in_memory(folder: Tmpfs) -> dict[str, Any]:
     options = ["rw", "nosuid", "nodev", "notmpcopyup"]
     options += [] if folder.exec else ["noexec"]
     options += [f"size={folder.size}"] if folder.size else []
-    options.append(f"mode={folder.mode or ANYBODY:o}")
+    options.append(f"mode={folder.mode or TMP_MODE:o}")
     return {
         "Type": "tmpfs",
         "Source": "tmpfs",
@@ -479,7 +481,7 @@ def _mask(path: str) -> dict[str, Any]:
         "Type": "tmpfs",
         "Source": "tmpfs",
         "Destination": path,
-        "Options": list(COVER_OPTIONS),
+        "Options": list(MASK_OPTIONS),
     }
 
 

@@ -15,7 +15,7 @@ from edge import files
 from edge.errors import ConfigError, StoreError
 from node.containers.secret_mounts import LOADER_NAME, SHELL_NAME
 
-CANDIDATES = ("/bin/bash", "/bin/sh")
+SHELL_CANDIDATES = ("/bin/bash", "/bin/sh")
 """Bash comes first: dash drops variables with names such as ``discovery.type``."""
 EXECUTABLE = 0o755
 TRACE_TIMEOUT = 30.0  # seconds; it takes milliseconds
@@ -46,7 +46,7 @@ def install(folder: Path) -> None:
 
 def _sources() -> dict[str, str]:
     """Return the name in the copy → path on the device, with the shell last."""
-    for shell in filter(os.path.exists, CANDIDATES):
+    for shell in filter(os.path.exists, SHELL_CANDIDATES):
         # With this variable the loader lists the libraries instead of running it.
         traced = subprocess.run(
             [shell, "-c", ":"],
@@ -56,7 +56,7 @@ def _sources() -> dict[str, str]:
             check=False,
             timeout=TRACE_TIMEOUT,
         )
-        sources = libraries(traced.stdout)
+        sources = parse_ldd_output(traced.stdout)
         if LOADER_NAME in sources:
             return sources | {SHELL_NAME: shell}
     raise ConfigError(
@@ -65,7 +65,7 @@ def _sources() -> dict[str, str]:
     )
 
 
-def libraries(trace: str) -> dict[str, str]:
+def parse_ldd_output(trace: str) -> dict[str, str]:
     """Return the name in the copy → path on the device, from the output of ldd(1)."""
     sources = {}
     for name, path in LIBRARY.findall(trace):

@@ -21,12 +21,12 @@ from edge import image_volumes
 from edge.errors import RuntimeFailure
 from node.containers import container_spec, podman_api, stored_volumes, volume_store
 from node.containers.container_spec import FLEET_LABEL, SLOT_LABEL
-from node.containers.podman_api import NOT_FOUND, Call, PodmanApi
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
 from node.containers.replica import Container, Replica
-from node.containers.stored_volumes import Sibling
+from node.containers.stored_volumes import SiblingContainer
 from node.containers.volume_store import VolumeStore
 
-NEVER = "0001-"
+NEVER_STARTED = "0001-"
 """How Podman's start time begins for a container that was never started. Its state does
 not show that: after a power cut, a container that ran is "created" again."""
 
@@ -55,7 +55,7 @@ class ImageVolumeMounts:
         self._mounted: dict[str, tuple[str, ...]] = {}
         """Container ID → its image volumes, once all of them are adopted."""
 
-    def only(self, containers: Collection[str]) -> None:
+    def prune(self, containers: Collection[str]) -> None:
         """Forget all containers but these."""
         self._mounted = {k: v for k, v in self._mounted.items() if k in containers}
 
@@ -97,7 +97,7 @@ class ImageVolumeMounts:
         """
         named = [self._resolve(each, replica) for each in spec["volumes"]]
         taken = {each["Destination"] for each in spec["mounts"]}
-        uncovered = image_volumes.uncovered(replica.workload, declared)
+        uncovered = image_volumes.unmounted_paths(replica.workload, declared)
         paths = [each for each in uncovered if each not in taken]
         if declared and not (replica.workload.run or replica.workload.disk):
             # Podman would not see that "data" is "/data", and mount its own on top.
@@ -109,13 +109,13 @@ class ImageVolumeMounts:
             siblings = self._siblings(replica.slot, replaces)
             inventory = self._store.inventory()
             volumes = [
-                stored_volumes.choose(
+                stored_volumes.choose_image_volume(
                     replica, inventory.of_slot(replica.slot, path), siblings
                 )
                 or self._store.create(replica.slot, path, replica.version)
                 for path in paths
             ]
-            if not replica.is_elder and all(each.is_replaced for each in siblings):
+            if not replica.is_blue and all(each.is_replaced for each in siblings):
                 for volume in volumes:
                     self._store.make_current(volume)
             mounts = [
@@ -198,11 +198,13 @@ class ImageVolumeMounts:
         data = self._store.inventory().data_name(replica.deployment, volume)
         return mount | {"Name": data}
 
-    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[Sibling]:
+    def _siblings(
+        self, slot: str, replaces: Collection[Container]
+    ) -> list[SiblingContainer]:
         """Return the slot's containers, with their anonymous volumes adopted."""
         replaced = {each.id for each in replaces}
         siblings = {
-            each.id: Sibling(
+            each.id: SiblingContainer(
                 version=each.version,
                 volumes=frozenset(each.volumes),
                 is_running=each.is_running,
@@ -213,7 +215,7 @@ class ImageVolumeMounts:
         for container in self._containers(slot):
             if inspected := self._inspect(container):
                 self._adopt(inspected)
-                siblings[container] = Sibling(
+                siblings[container] = SiblingContainer(
                     version=inspected.version,
                     volumes=frozenset(inspected.volumes.values()),
                     is_running=inspected.is_running,
@@ -226,16 +228,18 @@ class ImageVolumeMounts:
 
     def _containers(self, slot: str) -> list[str]:
         """Return the IDs of a slot's containers, oldest first."""
-        filters = msgspec.json.decode(podman_api.CONTAINERS.query["filters"])
+        filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
         filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
         query = {"all": "true", "filters": msgspec.json.encode(filters).decode()}
-        listed = self._api.call(Call("GET", "/containers/json", query)).json() or ()
+        listed = (
+            self._api.call(PodmanCall("GET", "/containers/json", query)).json() or ()
+        )
         ours = [e for e in listed if e["Labels"].get(SLOT_LABEL) == slot]
         return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
 
     def _inspect(self, container: str) -> _Inspected | None:
         """Return None for a container that is gone, damaged or not ours."""
-        request = Call("GET", f"/containers/{container}/json")
+        request = PodmanCall("GET", f"/containers/{container}/json")
         try:
             answer = self._api.call(request, missing_is_fine=True)
         except RuntimeFailure:  # a damaged container must still be removable
@@ -254,7 +258,7 @@ class ImageVolumeMounts:
                 or stored_volumes.is_generated(each["Name"])
             )
         ]
-        is_unused = details["State"]["StartedAt"].startswith(NEVER) and all(
+        is_unused = details["State"]["StartedAt"].startswith(NEVER_STARTED) and all(
             volume_store.has_no_files(each["Source"])
             for each in mounts
             if stored_volumes.is_anonymous(each["Name"])

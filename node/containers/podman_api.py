@@ -30,24 +30,24 @@ from edge.model import MIB
 if TYPE_CHECKING:
     from podman.api.client import APIClient, APIResponse
 
-VERSION = "4.0.0"
+API_VERSION = "4.0.0"
 """The oldest supported API version; Podman 4.0 and later serve it, including 5.x."""
-ANSWER_MAX = 16 * MIB
+MAX_RESPONSE_BYTES = 16 * MIB
 """A list of a thousand containers takes about one MiB."""
-CHUNK = 64 * 1024
-CONNECT_AFTER = 10.0
+CHUNK_BYTES = 64 * 1024
+CONNECT_TIMEOUT = 10.0
 """Seconds for the socket to accept; the kernel does it before the service runs."""
-REPLY_AFTER = 60.0
+REPLY_TIMEOUT = 60.0
 """Seconds for an ordinary answer; a start on a small busy board takes 5."""
-COMPLAINT_MAX = 500
-MISSING = re.compile(r"statfs (/.{0,400}): no such file or directory")
+MAX_ERROR_LENGTH = 500
+MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
-GUESSERS = ("chardet", "charset_normalizer")
+CHARSET_DETECTORS = ("chardet", "charset_normalizer")
 """Optional imports of requests that we do not need; hiding them saves 3 MiB."""
-OK, NOT_MODIFIED, REFUSED, NOT_FOUND, SERVER_FAILED = 200, 304, 400, 404, 500
+OK, NOT_MODIFIED, BAD_REQUEST, NOT_FOUND, SERVER_FAILED = 200, 304, 400, 404, 500
 
 
-class Reply(NamedTuple):
+class PodmanReply(NamedTuple):
     """The HTTP status and body of a Podman API response."""
 
     status: int
@@ -61,7 +61,7 @@ class Reply(NamedTuple):
             raise RuntimeFailure(f"cannot read Podman's answer: {error}") from error
 
 
-class Call(NamedTuple):
+class PodmanCall(NamedTuple):
     """A Podman API request; ``path`` is below ``/libpod``.
 
     ``within`` is the read timeout in seconds. A ``body`` of bytes is sent as a tar
@@ -72,12 +72,12 @@ class Call(NamedTuple):
     path: str
     query: Mapping[str, str] = {}
     body: object = None
-    within: float = REPLY_AFTER
+    within: float = REPLY_TIMEOUT
 
 
-UNLISTED = "__"
+HELPER_SUFFIX = "__"
 """Name suffix of temporary helper containers, such as those that copy a volume."""
-CONTAINERS = Call(
+LIST_CONTAINERS = PodmanCall(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
 )
 """Lists all containers except helpers, which would block the list while they copy.
@@ -97,9 +97,11 @@ class PodmanApi:
     def load(self) -> None:
         """Import podman-py now: 0.1 s that the first request need not wait for."""
         if self._session is None:
-            self._session = _client_class()(base_url=self.url, version=VERSION)
+            self._session = _client_class()(base_url=self.url, version=API_VERSION)
 
-    def call(self, request: Call, *, missing_is_fine: bool = False) -> Reply:
+    def call(
+        self, request: PodmanCall, *, missing_is_fine: bool = False
+    ) -> PodmanReply:
         """Send one request and return the response.
 
         Raises `Unreachable` if Podman does not respond, and `RuntimeFailure` for an
@@ -107,12 +109,12 @@ class PodmanApi:
         """
         response = self._exchange(request)
         is_missing = response.status == NOT_FOUND and missing_is_fine
-        if response.status >= REFUSED and not is_missing:
+        if response.status >= BAD_REQUEST and not is_missing:
             operation = f"{request.method} {request.path}"
-            raise RuntimeFailure(f"cannot {operation}: {complaint(response)}")
+            raise RuntimeFailure(f"cannot {operation}: {error_message(response)}")
         return response
 
-    def _exchange(self, request: Call) -> Reply:
+    def _exchange(self, request: PodmanCall) -> PodmanReply:
         try:
             return self._send(request)
         except OSError as error:
@@ -129,7 +131,7 @@ class PodmanApi:
         except OSError as error:
             raise self._unreachable(_root_cause(error)) from error
 
-    def _send(self, request: Call) -> Reply:
+    def _send(self, request: PodmanCall) -> PodmanReply:
         """Send a request and read the response; transport errors raise `OSError`."""
         self.load()
         assert self._session is not None  # noqa: S101 - load() made it
@@ -150,12 +152,12 @@ class PodmanApi:
             request.path,
             params=dict(request.query),
             headers={"Connection": "close", "Content-Type": kind},
-            timeout=(CONNECT_AFTER, request.within),
+            timeout=(CONNECT_TIMEOUT, request.within),
             stream=True,
             **more,
         )
         try:
-            return Reply(reply.status_code, _read(reply))
+            return PodmanReply(reply.status_code, _read(reply))
         finally:
             reply.close()
 
@@ -166,24 +168,26 @@ class PodmanApi:
         return Unreachable(f"cannot reach Podman at {self.url}: {cause}; {advice}")
 
 
-def complaint(response: Reply) -> str:
+def error_message(response: PodmanReply) -> str:
     """Return Podman's error message as one line."""
     try:
         body = msgspec.json.decode(response.body)
         text = str(body["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):
         text = response.body.decode("utf-8", "replace") or f"status {response.status}"
-    if missing := MISSING.search(text):
+    if missing := MISSING_PATH_PATTERN.search(text):
         text = f"{missing[1]} does not exist on this device: create it, or use a volume"
-    return " ".join(text.split())[:COMPLAINT_MAX]
+    return " ".join(text.split())[:MAX_ERROR_LENGTH]
 
 
 def _read(reply: "APIResponse") -> bytes:
     parts, size = [], 0
-    for chunk in reply.iter_content(CHUNK):
+    for chunk in reply.iter_content(CHUNK_BYTES):
         size += len(chunk)
-        if size > ANSWER_MAX:
-            problem = f"cannot read Podman's answer: more than {ANSWER_MAX} bytes"
+        if size > MAX_RESPONSE_BYTES:
+            problem = (
+                f"cannot read Podman's answer: more than {MAX_RESPONSE_BYTES} bytes"
+            )
             raise RuntimeFailure(problem)
         parts.append(chunk)
     return b"".join(parts)
@@ -209,7 +213,7 @@ def _client_class() -> "type[APIClient]":
         package.__path__ = list((spec and spec.submodule_search_locations) or [])
         package.__spec__ = spec  # keeps find_spec("podman") working
         sys.modules["podman"] = package
-    with _hidden(*GUESSERS):
+    with _hidden(*CHARSET_DETECTORS):
         from podman.api.client import APIClient
 
     return APIClient
@@ -233,7 +237,9 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def call(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_in_thread(
+    function: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+) -> T:
     """Run a blocking function in a new daemon thread and await its result.
 
     Cancelling stops the wait, but the function runs to completion.

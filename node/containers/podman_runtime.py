@@ -21,10 +21,11 @@ import msgspec
 
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
-from edge.trust import host
+from edge.trust import host_access
 from node.containers import (
     container_spec,
-    covers,
+    image_store,
+    masked_paths,
     podman_api,
     processes,
     secret_mounts,
@@ -41,39 +42,38 @@ from node.containers.actions import (
 )
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
-from node.containers.container_spec import Host
-from node.containers.covers import Shown
-from node.containers.ends.last_runs import LastRuns, Run
+from node.containers.container_spec import HostConfig
+from node.containers.exit_status import ExitTracker, ListedProcess
+from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
-from node.containers.logs.log_folders import LogFolders
-from node.containers.machines.machine_spec import DISK_LABEL
-from node.containers.network import cable
-from node.containers.network.cables import Cables
-from node.containers.network.ipv6 import OwnNetwork
-from node.containers.podman_api import NOT_FOUND, Call, PodmanApi, Reply
-from node.containers.private import Private
-from node.containers.replica import Container, Replica, Sighting
-from node.containers.runtime import Detour
+from node.containers.log_rotation import LogRotator
+from node.containers.masked_paths import ContainerMount
+from node.containers.network import veth
+from node.containers.network.ipv6 import Ipv6Network
+from node.containers.network.veth_manager import VethManager
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
+from node.containers.private_folders import PrivateFolders
+from node.containers.replica import Container, Replica, RuntimeSnapshot
+from node.containers.runtime import ProxyPull
 from node.containers.secret_setup import SecretSetup
-from node.containers.store import image_store
-from node.containers.store.image_store import ImageStore
 from node.containers.stored_volumes import StoredVolume
 from node.containers.user_ids import UserIds
+from node.containers.vm_spec import DISK_LABEL
 from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
 STOP_MARGIN = 30.0
 """Seconds beyond its stop timeout that Podman gets to stop a container."""
 STOP_MAX = 3600.0 + STOP_MARGIN  # `Workload.stop_after` allows an hour
-COUNT_AFTER = 600.0
+SIZE_TIMEOUT = 600.0
 """Seconds to read a large image's folders from a slow card."""
-WAKE_EVERY = 3.0
+WAKE_INTERVAL = 3.0
 """Seconds; Podman's service stays up at least this long after a request."""
-LOG_AFTER = 5.0
+LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
-FRAME = 8
+FRAME_HEADER_BYTES = 8
 """Each log frame starts with its stream ID, three zero bytes and its length."""
-ADDRESSES = ("IPAddress", "GlobalIPv6Address")  # in order of preference
+ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
 class _Listed(msgspec.Struct, frozen=True):
@@ -94,22 +94,24 @@ class _Listed(msgspec.Struct, frozen=True):
 class PodmanRuntime:
     """Runs one node's containers through a Podman socket."""
 
-    def __init__(self, url: str, host: Host, private: Private | None = None) -> None:
+    def __init__(
+        self, url: str, host: HostConfig, private: PrivateFolders | None = None
+    ) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
         ``private`` holds the host folders that containers must not see.
         """
-        self._private = private or Private()
+        self._private = private or PrivateFolders()
         self._store: Path | None = None
         self._registries: Mapping[str, Any] = {}
         self._api = PodmanApi(url)
-        self._exits = LastRuns(self._api)
+        self._exits = ExitTracker(self._api)
         self._host = host
-        self._ipv6_network = OwnNetwork(api=self._api)
-        self.cables = Cables(Path(host.networks))
+        self._ipv6_network = Ipv6Network(api=self._api)
+        self.veths = VethManager(Path(host.networks))
         self._images = ImageStore(self._api)
         self._image_volumes = ImageVolumeMounts(self._api, host.fleet)
-        self.logs = LogFolders(host.logs)
+        self.logs = LogRotator(host.logs)
         self._files = ConfigFiles(host.files)
         self._secrets = SecretSetup(self._api, host)
         self._running_commands: dict[str, str] = {}
@@ -117,7 +119,7 @@ class PodmanRuntime:
 
     async def load(self) -> None:
         """Preload podman-py in a thread; optional, it only speeds up the first call."""
-        await podman_api.call(self._api.load)
+        await podman_api.run_in_thread(self._api.load)
 
     def wake(self) -> None:
         """Start the socket-activated Podman service ahead of its use.
@@ -126,17 +128,17 @@ class PodmanRuntime:
         deployment.
         """
         now = asyncio.get_running_loop().time()
-        if now - self._woken_at > WAKE_EVERY:
+        if now - self._woken_at > WAKE_INTERVAL:
             self._woken_at = now
             Thread(target=self._ping, name="wake", daemon=True).start()
 
     def _ping(self) -> None:
         with suppress(EdgeError):  # the next real request reports the error
-            self._api.call(Call("GET", "/_ping"))
+            self._api.call(PodmanCall("GET", "/_ping"))
 
-    async def observe(self, images: Iterable[str]) -> Sighting:
+    async def observe(self, images: Iterable[str]) -> RuntimeSnapshot:
         """Return Tutti's containers, and which of these image IDs are present."""
-        return await podman_api.call(self._observe, tuple(sorted(images)))
+        return await podman_api.run_in_thread(self._observe, tuple(sorted(images)))
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
         """Perform an action and return Podman's warnings."""
@@ -158,10 +160,10 @@ class PodmanRuntime:
         return ()
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: Detour | None = None
+        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
         """Pull the signed image and return its ID; any other image is removed."""
-        return await podman_api.call(self._images.pull, image, platform, proxy)
+        return await podman_api.run_in_thread(self._images.pull, image, platform, proxy)
 
     async def create(
         self, replica: Replica, replaces: Collection[Container] = ()
@@ -171,21 +173,25 @@ class PodmanRuntime:
         It may take over the image volumes of the containers in ``replaces``.
         """
         sources = (each.source for each in replica.workload.volumes)
-        if self._store is None and any(map(host.is_path, sources)):
-            await self.store()
+        if self._store is None and any(map(host_access.is_host_path, sources)):
+            await self.image_folder()
         self._make_telemetry_folder(replica)
         if texts := replica.workload.files:
-            name = container_spec.name(replica)
+            name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
-            await asyncio.to_thread(run_files.prepare, self._host.handed, replica)
-        masks = self._private.covers(replica.workload)
-        devices = devfs.given(replica.workload)
-        attachment = self.cables.joint(replica, container_spec.name(replica))
+            await asyncio.to_thread(
+                run_files.prepare, self._host.outputs_folder, replica
+            )
+        masks = self._private.masks_for(replica.workload)
+        devices = devfs.resolve_for_workload(replica.workload)
+        attachment = self.veths.attach(replica, container_spec.container_name(replica))
         spec = container_spec.render(replica, self._host, masks, devices, attachment)
         if replica.workload.secrets:
-            spec = await podman_api.call(self._adapt_to_secrets, spec, replica)
-        return await podman_api.call(self._create_with_volumes, spec, replica, replaces)
+            spec = await podman_api.run_in_thread(self._adapt_to_secrets, spec, replica)
+        return await podman_api.run_in_thread(
+            self._create_with_volumes, spec, replica, replaces
+        )
 
     async def reload(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
@@ -193,8 +199,8 @@ class PodmanRuntime:
         await asyncio.to_thread(self._files.rewrite, action.name, texts)
         if action.signal:
             path = f"/containers/{action.container}/kill"
-            await self._call(Call("POST", path, query={"signal": action.signal}))
-        await asyncio.to_thread(self._files.told, action.name, texts)
+            await self._call(PodmanCall("POST", path, query={"signal": action.signal}))
+        await asyncio.to_thread(self._files.mark_loaded, action.name, texts)
 
     async def start(self, container: str) -> None:
         """Start a container, which also resets Podman's restart counter.
@@ -204,10 +210,10 @@ class PodmanRuntime:
         cut) or if its network is unsupported.
         """
         try:
-            await self._call(Call("POST", f"/containers/{container}/start"))
+            await self._call(PodmanCall("POST", f"/containers/{container}/start"))
         except RuntimeFailure as error:
-            caused_failure = self._ipv6_network.is_at_fault
-            if await self._has_stale_mask(container) or await podman_api.call(
+            caused_failure = self._ipv6_network.caused_failure
+            if await self._has_stale_mask(container) or await podman_api.run_in_thread(
                 caused_failure, container, str(error)
             ):
                 await self.remove(container)
@@ -217,42 +223,44 @@ class PodmanRuntime:
         """Stop a container by its own signal and timeout, or by SIGKILL."""
         query = {"timeout": "0"} if is_immediate else {}
         path = f"/containers/{container}/stop"
-        request = Call("POST", path, query=query, within=STOP_MAX)
+        request = PodmanCall("POST", path, query=query, within=STOP_MAX)
         await self._call(request, missing_is_fine=True)
 
     async def remove(self, container: str) -> None:
         """Remove a container in any state; a service's data in volumes stays."""
-        await podman_api.call(self._remove, container)
+        await podman_api.run_in_thread(self._remove, container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
         """Return the named and image volumes of all deployments, without sizes."""
-        return (await podman_api.call(VolumeStore(self._api).inventory)).stored()
+        return (
+            await podman_api.run_in_thread(VolumeStore(self._api).inventory)
+        ).deployment_volumes()
 
-    async def owner(self, container: str) -> UserIds:
+    async def process_owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
-        return await podman_api.call(self._owner, container)
+        return await podman_api.run_in_thread(self._owner, container)
 
     async def mount_points(self, container: str) -> frozenset[str]:
         """Return the paths in a container at which something is mounted."""
-        answer = await self._call(Call("GET", f"/containers/{container}/json"))
+        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
         return frozenset(e["Destination"] for e in answer.json().get("Mounts") or ())
 
     async def address(self, container: str) -> str:
         """Return a running container's IP address, "" if it has none."""
-        answer = await self._call(Call("GET", f"/containers/{container}/json"))
+        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
         details = answer.json()
         labels = (details.get("Config") or {}).get("Labels") or {}
-        if own := labels.get(cable.ADDRESS_LABEL):
+        if own := labels.get(veth.ADDRESS_LABEL):
             return str(own)
         settings = details.get("NetworkSettings") or {}
         networks = (settings.get("Networks") or {}).values()
         sources = [settings, *networks]
-        addresses = [each.get(key) for key in ADDRESSES for each in sources]
+        addresses = [each.get(key) for key in ADDRESS_FIELDS for each in sources]
         return str(next(filter(None, addresses), ""))
 
-    async def identify(self, container: str) -> tuple[str, Path]:
+    async def id_and_pid_file(self, container: str) -> tuple[str, Path]:
         """Return a container's full ID and the path of its PID file."""
-        answer = await self._call(Call("GET", f"/containers/{container}/json"))
+        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
         details = answer.json()
         return str(details["Id"]), Path(details["PidFile"])
 
@@ -267,12 +275,14 @@ class PodmanRuntime:
         await self._check_finished(container)
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
         created = await self._call(
-            Call("POST", f"/containers/{container}/exec", body=body)
+            PodmanCall("POST", f"/containers/{container}/exec", body=body)
         )
         session = str(created.json()["Id"])
         self._running_commands[container] = session
-        await self._call(Call("POST", f"/exec/{session}/start", body={}, within=within))
-        finished = await self._call(Call("GET", f"/exec/{session}/json"))
+        await self._call(
+            PodmanCall("POST", f"/exec/{session}/start", body={}, within=within)
+        )
+        finished = await self._call(PodmanCall("GET", f"/exec/{session}/json"))
         del self._running_commands[container]
         return int(finished.json()["ExitCode"])
 
@@ -280,29 +290,29 @@ class PodmanRuntime:
         """Return the last lines a container wrote, running or not."""
         query = {"stdout": "true", "stderr": "true", "tail": str(lines)}
         path = f"/containers/{container}/logs"
-        answer = await self._call(Call("GET", path, query, within=LOG_AFTER))
+        answer = await self._call(PodmanCall("GET", path, query, within=LOG_TIMEOUT))
         return _unframed(answer.body)
 
-    async def written(self, container: str) -> int:
+    async def writable_layer_bytes(self, container: str) -> int:
         """Return the size of a container's writable layer, in bytes.
 
         Files count with their full length. Podman also scans the image, which is slow.
         """
         path, query = f"/containers/{container}/json", {"size": "true"}
-        answer = await self._call(Call("GET", path, query, within=COUNT_AFTER))
+        answer = await self._call(PodmanCall("GET", path, query, within=SIZE_TIMEOUT))
         return int(answer.json().get("SizeRw") or 0)
 
     async def has_image(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
-        return await podman_api.call(self._images.has_now, image_id)
+        return await podman_api.run_in_thread(self._images.has_uncached, image_id)
 
-    async def discard(self, image_id: str, repositories: Collection[str]) -> bool:
+    async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image if all its names are Tutti's; never by force."""
-        return await podman_api.call(
+        return await podman_api.run_in_thread(
             self._images.discard, image_id, frozenset(repositories)
         )
 
-    async def store(self) -> Path:
+    async def image_folder(self) -> Path:
         """Return the folder images are kept in."""
         if self._store is not None:
             return self._store
@@ -310,12 +320,12 @@ class PodmanRuntime:
 
     async def registries(self) -> Mapping[str, Any]:
         """Return the host's registry configuration, as Podman reports it."""
-        await self.store()
+        await self.image_folder()
         return self._registries
 
     async def info(self) -> Mapping[str, Any]:
         """Return Podman's ``/info`` response, which takes about half a second."""
-        info: Mapping[str, Any] = (await self._call(Call("GET", "/info"))).json()
+        info: Mapping[str, Any] = (await self._call(PodmanCall("GET", "/info"))).json()
         own = map(info["store"].get, ("graphRoot", "runRoot", "volumePath"))
         self._private.add(*filter(None, own))
         self._registries = info.get("registries") or {}
@@ -324,34 +334,36 @@ class PodmanRuntime:
 
     async def _has_stale_mask(self, container: str) -> bool:
         """Return whether a host folder that the container masks no longer exists."""
-        request = Call("GET", f"/containers/{container}/json")
+        request = PodmanCall("GET", f"/containers/{container}/json")
         answer = await self._call(request, missing_is_fine=True)
         if answer.status == NOT_FOUND:
             return False
         details = answer.json()
         binds = [
-            Shown(each["Source"], each["Destination"])
+            ContainerMount(each["Source"], each["Destination"])
             for each in details.get("Mounts") or ()
             if each["Type"] == "bind"
         ]
         masks = details["HostConfig"].get("Tmpfs") or ()
-        return not all(map(os.path.isdir, covers.covered(binds, masks)))
+        return not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
 
-    async def _call(self, request: Call, *, missing_is_fine: bool = False) -> Reply:
-        return await podman_api.call(
+    async def _call(
+        self, request: PodmanCall, *, missing_is_fine: bool = False
+    ) -> PodmanReply:
+        return await podman_api.run_in_thread(
             self._api.call, request, missing_is_fine=missing_is_fine
         )
 
-    def _observe(self, images: tuple[str, ...]) -> Sighting:
-        answer = self._api.call(podman_api.CONTAINERS)
+    def _observe(self, images: tuple[str, ...]) -> RuntimeSnapshot:
+        answer = self._api.call(podman_api.LIST_CONTAINERS)
         listed = _decode(answer, list[_Listed])
-        self._exits.only(entry.id for entry in listed)
-        self.logs.only(name for entry in listed for name in entry.names or ())
-        self._files.only(name for entry in listed for name in entry.names or ())
+        self._exits.prune(entry.id for entry in listed)
+        self.logs.prune(name for entry in listed for name in entry.names or ())
+        self._files.prune(name for entry in listed for name in entry.names or ())
         ours = [each for entry in listed if (each := self._container(entry))]
-        self.cables.look(ours)
+        self.veths.sync(ours)
         present = frozenset(image for image in images if self._images.has(image))
-        return Sighting(
+        return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),
             images=present,
             volume_paths={
@@ -364,7 +376,7 @@ class PodmanRuntime:
 
     def _with_image_volumes(self, containers: list[Container]) -> tuple[Container, ...]:
         """Return containers with their image volumes; older revisions adopt first."""
-        self._image_volumes.only({each.id for each in containers})
+        self._image_volumes.prune({each.id for each in containers})
         observed = {
             each.id: self._image_volumes.observe(each)
             for each in sorted(containers, key=lambda each: each.version)
@@ -383,9 +395,11 @@ class PodmanRuntime:
         if identity is None:
             return None
         labels = entry.labels or {}
-        address = labels.get(cable.ADDRESS_LABEL, "")
-        last = self._exits.of(
-            Run(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
+        address = labels.get(veth.ADDRESS_LABEL, "")
+        last = self._exits.last_exit(
+            ListedProcess(
+                entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at
+            )
         )
         return Container(
             id=entry.id,
@@ -395,7 +409,7 @@ class PodmanRuntime:
             workload=identity.workload,
             version=identity.version,
             term=identity.term,
-            spec="" if devfs.have_moved(identity.devices) else identity.spec,
+            spec="" if devfs.numbers_changed(identity.devices) else identity.spec,
             image_id=image_store.with_prefix(entry.image_id),
             disk_id=labels.get(DISK_LABEL, ""),
             state=entry.state,
@@ -405,15 +419,15 @@ class PodmanRuntime:
             started_at=max(0, entry.started_at),
             exited_at=max(0, entry.exited_at),
             attempt=container_spec.read_attempt(labels),
-            repair_pending=last.repair_pending,
-            ending=last.ending,
-            ports=cable.read(labels.get(cable.PORTS_LABEL, ""))
+            restart_pending=last.restart_pending,
+            exit_reason=last.exit_reason,
+            ports=veth.decode_ports(labels.get(veth.PORTS_LABEL, ""))
             if address
             else tuple(_ports(entry.ports or ())),
             address=address,
             has_device_shell=secret_mounts.SHELL_LABEL in labels,
-            host_name=labels.get(cable.NAME_LABEL, ""),
-            files=self._files.digest((entry.names or ("",))[0]),
+            host_name=labels.get(veth.NAME_LABEL, ""),
+            files=self._files.loaded_digest((entry.names or ("",))[0]),
         )
 
     def _make_telemetry_folder(self, replica: Replica) -> None:
@@ -426,7 +440,7 @@ class PodmanRuntime:
             # Docker's API calls this "v", which this API ignores.
             volumes = "true" if is_disposable else "false"
             query = {"force": "true", "timeout": "0", "volumes": volumes}
-            request = Call("DELETE", f"/containers/{container}", query=query)
+            request = PodmanCall("DELETE", f"/containers/{container}", query=query)
             try:
                 self._api.call(request, missing_is_fine=True)
             except RuntimeFailure:
@@ -440,7 +454,7 @@ class PodmanRuntime:
         try:
             declared = self._images.volume_paths(image_id)
         except RuntimeFailure:
-            self._images.doubt(image_id)
+            self._images.invalidate(image_id)
             raise
         with self._image_volumes.creating(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
@@ -449,19 +463,21 @@ class PodmanRuntime:
         self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]
     ) -> tuple[str, ...]:
         joined = self._ipv6_network.join(spec)
-        request = Call("POST", "/containers/create", body=joined)
+        request = PodmanCall("POST", "/containers/create", body=joined)
         try:
             answer = self._api.call(request)
         except RuntimeFailure:
             # The image may be gone, so the next observation must check again.
-            self._images.doubt(image_store.with_prefix(spec["image"]))
-            self._images.doubt(spec["labels"].get(DISK_LABEL, ""))
+            self._images.invalidate(image_store.with_prefix(spec["image"]))
+            self._images.invalidate(spec["labels"].get(DISK_LABEL, ""))
             if not self._remove_partial(spec["name"]):
                 raise
             answer = self._api.call(request)
         for each in tmpfs:
             query, path = {"path": each.target}, f"/containers/{spec['name']}/archive"
-            self._api.call(Call("PUT", path, query, container_spec.folder(each)))
+            self._api.call(
+                PodmanCall("PUT", path, query, container_spec.tmpfs_mode_archive(each))
+            )
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
     def _adapt_to_secrets(
@@ -471,7 +487,7 @@ class PodmanRuntime:
             return self._secrets.adapt(spec, replica)
         except RuntimeFailure:
             # The image may be gone, so the next observation must check again.
-            self._images.doubt(image_store.with_prefix(spec["image"]))
+            self._images.invalidate(image_store.with_prefix(spec["image"]))
             raise
 
     def _remove_partial(self, name: str) -> bool:
@@ -480,16 +496,18 @@ class PodmanRuntime:
         After a power cut, Podman does not list it but would refuse its name forever.
         """
         path = f"/containers/{name}"
-        reply = self._api.call(Call("GET", f"{path}/exists"), missing_is_fine=True)
+        reply = self._api.call(
+            PodmanCall("GET", f"{path}/exists"), missing_is_fine=True
+        )
         if reply.status != NOT_FOUND:
             return False
-        request = Call("DELETE", path, query={"force": "true"})
+        request = PodmanCall("DELETE", path, query={"force": "true"})
         return self._api.call(request, missing_is_fine=True).status != NOT_FOUND
 
     def _owner(self, container: str) -> UserIds:
-        answer = self._api.call(Call("GET", f"/containers/{container}/json"))
+        answer = self._api.call(PodmanCall("GET", f"/containers/{container}/json"))
         user = str(answer.json()["Config"].get("User") or "")
-        if user_ids.is_plain(user):
+        if user_ids.is_numeric(user):
             return user_ids.resolve(user, "", "")
         passwd = self._account_file(container, "/etc/passwd")
         group = self._account_file(container, "/etc/group")
@@ -497,23 +515,27 @@ class PodmanRuntime:
 
     def _account_file(self, container: str, path: str) -> str:
         """Return a small text file of a container, "" if it has none."""
-        request = Call("GET", f"/containers/{container}/archive", {"path": path})
+        request = PodmanCall("GET", f"/containers/{container}/archive", {"path": path})
         answer = self._api.call(request, missing_is_fine=True)
-        return "" if answer.status == NOT_FOUND else user_ids.only_file(answer.body)
+        return (
+            ""
+            if answer.status == NOT_FOUND
+            else user_ids.extract_single_file(answer.body)
+        )
 
     async def _check_finished(self, container: str) -> None:
         session = self._running_commands.get(container)
         if session is None:
             return
         answer = await self._call(
-            Call("GET", f"/exec/{session}/json"), missing_is_fine=True
+            PodmanCall("GET", f"/exec/{session}/json"), missing_is_fine=True
         )
         if answer.status != NOT_FOUND and answer.json()["Running"]:
             problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
 
 
-def _decode(answer: Reply, shape: type[list[_Listed]]) -> list[_Listed]:
+def _decode(answer: PodmanReply, shape: type[list[_Listed]]) -> list[_Listed]:
     try:
         return msgspec.json.decode(answer.body, type=shape)
     except msgspec.MsgspecError as error:
@@ -535,8 +557,12 @@ def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
 def _unframed(body: bytes) -> bytes:
     """Strip the stream frame headers from a container log."""
     pieces, at = [], 0
-    while len(body) >= at + FRAME:
-        end = at + FRAME + int.from_bytes(body[at + 4 : at + FRAME], "big")
-        pieces.append(body[at + FRAME : end])
+    while len(body) >= at + FRAME_HEADER_BYTES:
+        end = (
+            at
+            + FRAME_HEADER_BYTES
+            + int.from_bytes(body[at + 4 : at + FRAME_HEADER_BYTES], "big")
+        )
+        pieces.append(body[at + FRAME_HEADER_BYTES : end])
         at = end
     return b"".join(pieces)

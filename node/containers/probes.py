@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from edge.errors import TemporaryError, TrustError
 from edge.model import Health, Workload
 from edge.mqtt import dial
-from edge.mqtt.dial import Way
+from edge.mqtt.dial import DialTarget
 from edge.services import egress
 from edge.services.egress import HTTP_PORT, LOOPBACK, EgressPolicy
 from node.containers import secret_mounts
@@ -34,7 +34,7 @@ class Prober:
     def __init__(self, runtime: Runtime) -> None:
         """Use ``runtime`` to look up addresses and to run commands."""
         self._runtime = runtime
-        self.took: dict[str, float] = {}
+        self.latencies: dict[str, float] = {}
         """Slot → seconds that its last health check took."""
         self._addresses: dict[str, dict[str, str]] = {}
         """Slot → address by process; a blue-green slot has two."""
@@ -57,7 +57,7 @@ class Prober:
         try:
             async with asyncio.timeout(health.timeout):
                 problem = await self._run_probe(container, workload, health, policy)
-            self.took[container.slot] = clock() - began
+            self.latencies[container.slot] = clock() - began
             return problem
         except TimeoutError:
             return f"no answer within {health.timeout:g} s"
@@ -82,9 +82,9 @@ class Prober:
             own = egress.published_ports(workload.ports, address)
             rules = policy()
             rules = replace(rules, published={**rules.published, **own})
-            target = Way(host, port, route=rules.route)
+            target = DialTarget(host, port, route=rules.route)
         elif address:
-            target = Way(address, port)
+            target = DialTarget(address, port)
         else:
             return "cannot connect: the replica has no address"
         streams = await _connect(target, health.timeout)
@@ -97,18 +97,20 @@ class Prober:
         if workload.network == "host":
             return LOOPBACK
         cached = self._addresses.get(container.slot, {})
-        address = cached.get(container.life, "")
+        address = cached.get(container.process_key, "")
         if not address:
             address = await self._runtime.address(container.id)
             newest = list(cached.items())[-1:]
-            self._addresses[container.slot] = dict([*newest, (container.life, address)])
+            self._addresses[container.slot] = dict(
+                [*newest, (container.process_key, address)]
+            )
         return address
 
     async def _command(
         self, container: Container, workload: Workload, health: Health
     ) -> str:
         # The command may need the same secret variables as the main process.
-        words = secret_mounts.entered(
+        words = secret_mounts.wrap_command(
             workload.secrets.values(),
             health.command,
             has_device_shell=container.has_device_shell,
@@ -117,7 +119,7 @@ class Prober:
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 
 
-async def _connect(target: Way, within: float) -> Streams:
+async def _connect(target: DialTarget, within: float) -> Streams:
     """Connect to the first permitted address that accepts the connection."""
     failure = OSError()
     for _, address in await dial.resolve(target, within):
@@ -130,7 +132,7 @@ async def _connect(target: Way, within: float) -> Streams:
     raise failure
 
 
-async def _http(url: str, target: Way, streams: Streams) -> str:
+async def _http(url: str, target: DialTarget, streams: Streams) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     request = f"GET {path} HTTP/1.1\r\nHost: {_host(target.host)}:{target.port}\r\n"

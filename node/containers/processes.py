@@ -43,14 +43,14 @@ def started_at(pid: int) -> float | None:
 
     Reads field 22 of /proc/PID/stat (proc(5)), counting from after the command name.
     """
-    stat = files.glance(f"/proc/{pid}/stat")
+    stat = files.read_small(f"/proc/{pid}/stat")
     if not stat:
         return None
     fields = stat.rpartition(")")[2].split()
     return int(fields[19]) / os.sysconf("SC_CLK_TCK")
 
 
-def widest_limits() -> tuple[tuple[str, int], ...]:
+def hard_ulimits() -> tuple[tuple[str, int], ...]:
     """Return this host's hard limits for the ulimits that Podman always sets."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     count = resource.getrlimit(resource.RLIMIT_NPROC)[1]
@@ -62,7 +62,7 @@ PROCESSES_MAX = 32_768
 """The kernel's smallest pid_max, which also caps Podman's process limit."""
 
 
-class EndWatch:
+class ExitWatcher:
     """Calls ``on_end`` when one of the watched processes exits.
 
     The call only triggers a new observation, which shows which process it was.
@@ -72,7 +72,7 @@ class EndWatch:
         self._on_end = on_end
         self._descriptors: dict[int, int] = {}
 
-    def only(self, pids: Iterable[int]) -> None:
+    def watch_only(self, pids: Iterable[int]) -> None:
         """Watch exactly these PIDs; one that has already exited triggers the callback.
 
         Call it inside a running event loop. With no PIDs, it closes all descriptors.
@@ -124,12 +124,12 @@ def _belongs(pid: int, container_id: str) -> bool:
 
 
 PROC = Path("/proc")
-MONITOR = "conmon"
+CONMON_COMMAND = "conmon"
 ID_OPTION, NAME_OPTION = b"-c", b"-n"
 COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 
 
-class Monitor(Struct, frozen=True, kw_only=True):
+class Conmon(Struct, frozen=True, kw_only=True):
     """A conmon process, with the ID and name of the container it monitors."""
 
     pid: int
@@ -137,7 +137,7 @@ class Monitor(Struct, frozen=True, kw_only=True):
     name: str
 
 
-def monitors(prefix: str, proc: Path = PROC) -> tuple[Monitor, ...]:
+def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     """Return this machine's conmons whose container name starts with ``prefix``."""
     network = _network(proc / "self")
     conmons = []
@@ -151,9 +151,9 @@ def monitors(prefix: str, proc: Path = PROC) -> tuple[Monitor, ...]:
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
 
-def unknown(
-    running: Iterable[Monitor], containers: Iterable[str]
-) -> tuple[Monitor, ...]:
+def find_orphans(
+    running: Iterable[Conmon], containers: Iterable[str]
+) -> tuple[Conmon, ...]:
     """Return the monitors whose container Podman does not list.
 
     Look for monitors first and list containers after: a container is in Podman's
@@ -163,23 +163,23 @@ def unknown(
     return tuple(each for each in running if each.container not in known)
 
 
-def end(monitor: Monitor, proc: Path = PROC) -> None:
+def kill_orphan(monitor: Conmon, proc: Path = PROC) -> None:
     """Kill a container's main process and then its conmon."""
     for child in _children(monitor.pid, proc):
         _kill(child)
     _kill(monitor.pid)
 
 
-def _monitor(folder: Path) -> Monitor | None:
+def _monitor(folder: Path) -> Conmon | None:
     try:
-        if (folder / "comm").read_text().strip() != MONITOR:
+        if (folder / "comm").read_text().strip() != CONMON_COMMAND:
             return None
         with (folder / "cmdline").open("rb") as file:
             words = file.read(COMMAND_LINE_MAX).split(b"\0")
     except OSError:
         return None
     container, name = _after(words, ID_OPTION), _after(words, NAME_OPTION)
-    return Monitor(pid=int(folder.name), container=container, name=name)
+    return Conmon(pid=int(folder.name), container=container, name=name)
 
 
 def _after(words: list[bytes], option: bytes) -> str:

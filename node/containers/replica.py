@@ -12,16 +12,18 @@ from msgspec import Struct
 from edge.model import Port, Workload
 from edge.names import DeploymentName, Slot, WorkloadName
 
-Verdict = Literal["starting", "healthy", "unhealthy"]
+HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
-STARTABLE = frozenset({"created", "configured", "initialized", "exited", "stopped"})
-ELDER = " elder"
+STARTABLE_STATES = frozenset(
+    {"created", "configured", "initialized", "exited", "stopped"}
+)
+BLUE_KEY_SUFFIX = " elder"
 """Appended to a slot to identify the old (blue) replica of a blue-green rollout."""
-PASSING = frozenset({"stopping", "removing"})
+TRANSIENT_STATES = frozenset({"stopping", "removing"})
 """States that Podman leaves by itself, unless the container's conmon died."""
 
 
-class Attempt(Struct, frozen=True, kw_only=True):
+class JobAttempt(Struct, frozen=True, kw_only=True):
     """One attempt of a job run."""
 
     run: str
@@ -29,7 +31,7 @@ class Attempt(Struct, frozen=True, kw_only=True):
     number: int
 
 
-class Message(Struct, frozen=True, kw_only=True):
+class TriggerMessage(Struct, frozen=True, kw_only=True):
     """The message that triggers a function."""
 
     topic: str
@@ -51,17 +53,17 @@ class Replica(Struct, frozen=True, kw_only=True):
     """Why it cannot start yet, as a message for users; "" if it can."""
     starts_first: bool = False
     """Whether it may run next to the replica it replaces until it is healthy."""
-    is_proved: bool = False
+    has_baked: bool = False
     """Whether this revision has passed its bake time on this device."""
-    is_elder: bool = False
+    is_blue: bool = False
     """Whether it is the old (blue) replica, kept until the new one is promoted."""
-    rests: str = ""
+    pause_reason: str = ""
     """Why it is paused outside its active hours, as a message for users."""
-    attempt: Attempt | None = None
+    attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()
     """For a workflow step: the earlier steps whose output it can read."""
-    message: Message | None = None
+    message: TriggerMessage | None = None
     """For a function: the message that triggered this run."""
     ended: int = 0
     """For a job: the run that has already finished, as in `ReplicaStatus.ended`."""
@@ -78,7 +80,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     @property
     def key(self) -> str:
         """Return its unique key: the slot, plus a suffix if it is blue."""
-        return f"{self.slot}{ELDER}" if self.is_elder else self.slot
+        return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
     def is_strict(self) -> bool:
@@ -107,9 +109,9 @@ class Container(Struct, frozen=True, kw_only=True):
     exit_code: int = 0
     started_at: int = 0
     """Seconds since the epoch by the device's clock; only used to tell starts apart."""
-    repair_pending: bool = False
+    restart_pending: bool = False
     """Whether Podman's own restart policy is about to start it again."""
-    ending: str = ""
+    exit_reason: str = ""
     """Why it last exited, as a message for users; "" if unknown."""
     ports: tuple[Port, ...] = ()
     address: str = ""
@@ -120,7 +122,7 @@ class Container(Struct, frozen=True, kw_only=True):
     """Whether the device's shell is mounted in it, to set secret variables."""
     files: str = ""
     """The digest of its config files (`config_mounts.digest`)."""
-    attempt: Attempt | None = None
+    attempt: JobAttempt | None = None
     """The job attempt that it was created for; None for a service."""
     exited_at: int = 0
     """Like `started_at`; 0 if it has not exited, or was stopped by a power cut."""
@@ -137,7 +139,7 @@ class Container(Struct, frozen=True, kw_only=True):
     @property
     def is_lost(self) -> bool:
         """Return whether Podman reports a process that no longer exists."""
-        return self.state in {"running", *PASSING} and not self.is_alive
+        return self.state in {"running", *TRANSIENT_STATES} and not self.is_alive
 
     @property
     def has_never_run(self) -> bool:
@@ -145,17 +147,17 @@ class Container(Struct, frozen=True, kw_only=True):
         return self.state in {"created", "configured"}
 
     @property
-    def has_ended(self) -> bool:
+    def has_exited(self) -> bool:
         """Return whether it exited normally, so that `exit_code` is valid."""
         return bool(self.started_at and self.exited_at)
 
     @property
-    def life(self) -> str:
+    def process_key(self) -> str:
         """Return a key that changes with every start of the container's process."""
         return f"{self.id[:12]}:{self.pid}:{self.started_at}"
 
 
-class Sighting(Struct, frozen=True, kw_only=True):
+class RuntimeSnapshot(Struct, frozen=True, kw_only=True):
     """The containers and images observed in Podman; ``foreign`` counts others'."""
 
     containers: tuple[Container, ...] = ()

@@ -11,14 +11,14 @@ from typing import Any, NamedTuple, Protocol
 
 from edge.model import Image, PlatformImage
 from node.containers.actions import ContainerAction
-from node.containers.replica import Sighting
+from node.containers.replica import RuntimeSnapshot
 from node.containers.user_ids import UserIds
 
-HOST = "127.0.0.1"
-FOLDER = "tutti"
+PROXY_HOST = "127.0.0.1"
+PROXY_NAMESPACE = "tutti"
 
 
-class Detour(NamedTuple):
+class ProxyPull(NamedTuple):
     """A pull through the local registry proxy, and the image's final name."""
 
     source: str
@@ -27,16 +27,18 @@ class Detour(NamedTuple):
     """Includes a tag, because Podman cannot name an image by digest."""
 
 
-def is_detour(name: str) -> bool:
+def is_proxy_name(name: str) -> bool:
     """Return whether an image name points to the proxy, as left by a power cut."""
     host, _, path = name.partition("/")
-    return host.partition(":")[0] == HOST and path.startswith(f"{FOLDER}/")
+    return host.partition(":")[0] == PROXY_HOST and path.startswith(
+        f"{PROXY_NAMESPACE}/"
+    )
 
 
 class Runtime(Protocol):
     """A container runtime: Podman in production, a fake in tests."""
 
-    async def observe(self, images: Iterable[str]) -> Sighting:
+    async def observe(self, images: Iterable[str]) -> RuntimeSnapshot:
         """Return Tutti's containers, and which of these image IDs are present."""
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
@@ -48,11 +50,11 @@ class Runtime(Protocol):
         """
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: Detour | None = None
+        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
         """Pull an image and return its ID; raises `TrustError` as `perform` does."""
 
-    async def owner(self, container: str) -> UserIds:
+    async def process_owner(self, container: str) -> UserIds:
         """Return the user and group a container's process runs as.
 
         Raises `ConfigError` when its user is in no /etc/passwd.
@@ -75,20 +77,20 @@ class Runtime(Protocol):
     async def log(self, container: str, *, lines: int) -> bytes:
         """Return the last lines a container wrote, on both streams."""
 
-    async def written(self, container: str) -> int:
+    async def writable_layer_bytes(self, container: str) -> int:
         """Return the size of a container's writable layer, in bytes."""
 
     async def has_image(self, image_id: str) -> bool:
         """Return whether an image is present right now."""
 
-    async def discard(self, image_id: str, repositories: Collection[str]) -> bool:
+    async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, never by force; return whether it is gone.
 
         One that carries a tag, or a name outside of these repositories, stays; one that
         a container was made from raises `RuntimeFailure`.
         """
 
-    async def store(self) -> Path:
+    async def image_folder(self) -> Path:
         """Return the folder images are kept in."""
 
     async def registries(self) -> Mapping[str, Any]:

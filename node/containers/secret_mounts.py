@@ -18,8 +18,8 @@ from edge import secret_files
 from edge.errors import ConfigError
 from edge.model import Workload
 
-VARIABLE = "$"
-VARIABLES = "/run/tutti-secrets"
+VARIABLE_PREFIX = "$"
+VARIABLES_FOLDER = "/run/tutti-secrets"
 SHELL = "/bin/sh"
 DEVICE_SHELL = "/run/tutti-shell"
 """Where a container has the copy of the device's shell."""
@@ -32,7 +32,7 @@ _READ = 'while IFS= read -r l || [ -n "$l" ]; do printf "%s\\n" "$l"; done'
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
-def folders(targets: Iterable[str]) -> tuple[str, ...]:
+def secret_folders(targets: Iterable[str]) -> tuple[str, ...]:
     """Return the outermost folders of secrets that appear at ``targets``.
 
     ``/`` stands for the files directly in it. Raises `ConfigError` for a target that is
@@ -42,7 +42,7 @@ def folders(targets: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(each for each in parents if not _is_inside(each, parents)))
 
 
-def place(root: str, container: str, folder: str) -> str:
+def host_folder(root: str, container: str, folder: str) -> str:
     """Return the path on the device that is mounted at ``folder``.
 
     ``/run/secrets`` of container ``tutti-x`` is ``<root>/tutti-x/run_secrets``. A ``_``
@@ -52,10 +52,12 @@ def place(root: str, container: str, folder: str) -> str:
     return f"{root}/{container}/{flat or '_root'}"
 
 
-def file_places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
+def host_file_paths(
+    root: str, container: str, targets: Iterable[str]
+) -> dict[str, str]:
     """Map each secret's target to the path of its file on the host."""
     targets = tuple(targets)
-    mounted = folders(targets)
+    mounted = secret_folders(targets)
     return {
         each: _host_file_path(root, container, container_path(each), mounted)
         for each in targets
@@ -66,8 +68,8 @@ def files_in(
     root: str, container: str, targets: Collection[str], folder: str
 ) -> list[tuple[str, str]]:
     """Return (container path, host path) for each secret in one mounted folder."""
-    prefix = place(root, container, folder) + "/"
-    places = file_places(root, container, targets).items()
+    prefix = host_folder(root, container, folder) + "/"
+    places = host_file_paths(root, container, targets).items()
     return sorted(
         (container_path(each), path) for each, path in places if path.startswith(prefix)
     )
@@ -75,11 +77,11 @@ def files_in(
 
 def image_folders(workload: Workload) -> tuple[str, ...]:
     """Return the secrets' folders for which it matters whether the image has them."""
-    mounted = folders(workload.secrets.values())
+    mounted = secret_folders(workload.secrets.values())
     return tuple(each for each in mounted if not _is_runtime_folder(each))
 
 
-def unmountable(
+def unmountable_folders(
     workload: Workload, in_image: Collection[str], mounts: Iterable[str]
 ) -> frozenset[str]:
     """Return the secrets' folders that must not be mounted as a whole.
@@ -88,10 +90,10 @@ def unmountable(
     container's other mounts.
     """
     volumes = {each.target for each in workload.volumes}
-    inside = {*mounts, *secret_files.needs_feature(workload)}
+    inside = {*mounts, *secret_files.paths_needing_feature(workload)}
     return frozenset(
         folder
-        for folder in folders(workload.secrets.values())
+        for folder in secret_folders(workload.secrets.values())
         if folder == ROOT
         or folder in in_image
         or any(f"{each}/".startswith(f"{folder}/") for each in inside)
@@ -99,10 +101,10 @@ def unmountable(
     )
 
 
-def variables(targets: Iterable[str]) -> tuple[str, ...]:
+def variable_names(targets: Iterable[str]) -> tuple[str, ...]:
     """Return the names of the variables among ``targets``."""
-    prefixed = (each for each in targets if each.startswith(VARIABLE))
-    return tuple(sorted(each.removeprefix(VARIABLE) for each in prefixed))
+    prefixed = (each for each in targets if each.startswith(VARIABLE_PREFIX))
+    return tuple(sorted(each.removeprefix(VARIABLE_PREFIX) for each in prefixed))
 
 
 def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool:
@@ -116,30 +118,30 @@ def needs_device_shell(environment: Collection[str], *, has_shell: bool) -> bool
     return not has_shell or (is_lossy and "LD_PRELOAD" not in environment)
 
 
-def entered(
+def wrap_command(
     targets: Iterable[str], command: Iterable[str], *, has_device_shell: bool = False
 ) -> list[str]:
     """Wrap a command in a shell script that first exports the secret variables."""
-    names = variables(targets)
+    names = variable_names(targets)
     if not names:
         return list(command)
     shell = [SHELL]
     if has_device_shell:
         loader = [f"{DEVICE_SHELL}/{LOADER_NAME}", "--library-path", DEVICE_SHELL]
         shell = [*loader, f"{DEVICE_SHELL}/{SHELL_NAME}"]
-    steps = (f"{e}=$({_READ} <{VARIABLES}/{e}) && export {e}" for e in names)
+    steps = (f"{e}=$({_READ} <{VARIABLES_FOLDER}/{e}) && export {e}" for e in names)
     return [*shell, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
 
 
 def _is_runtime_folder(folder: str) -> bool:
     """Return whether a folder is where secrets usually go, and images keep nothing."""
-    return folder in {VARIABLES, "/run/secrets", "/var/run/secrets"}
+    return folder in {VARIABLES_FOLDER, "/run/secrets", "/var/run/secrets"}
 
 
 def container_path(target: str) -> str:
     """Return where the file of a secret appears in its container."""
-    if target.startswith(VARIABLE):
-        return f"{VARIABLES}/{target.removeprefix(VARIABLE)}"
+    if target.startswith(VARIABLE_PREFIX):
+        return f"{VARIABLES_FOLDER}/{target.removeprefix(VARIABLE_PREFIX)}"
     return target
 
 
@@ -147,7 +149,7 @@ def _host_file_path(
     root: str, container: str, target: str, mounted: tuple[str, ...]
 ) -> str:
     above = next((each for each in mounted if target.startswith(f"{each}/")), "")
-    return place(root, container, above) + target.removeprefix(above)
+    return host_folder(root, container, above) + target.removeprefix(above)
 
 
 def _folder(target: str) -> str:

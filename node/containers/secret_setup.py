@@ -14,8 +14,8 @@ from typing import Any
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
-from node.containers.container_spec import Host
-from node.containers.podman_api import NOT_FOUND, UNLISTED, Call, PodmanApi
+from node.containers.container_spec import HostConfig
+from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall
 from node.containers.replica import Replica
 
 SHELL_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
@@ -25,7 +25,7 @@ CACHE_MAX = 1024  # paths; a device has a few dozen
 class SecretSetup:
     """Prepares the containers of one device for their secrets."""
 
-    def __init__(self, api: PodmanApi, host: Host) -> None:
+    def __init__(self, api: PodmanApi, host: HostConfig) -> None:
         self._api = api
         self._host = host
         self._exists: dict[tuple[str, str], bool] = {}
@@ -37,7 +37,7 @@ class SecretSetup:
         workload = replica.workload
         if workload.disk or not workload.secrets:
             return spec
-        has_variables = bool(secret_mounts.variables(workload.secrets.values()))
+        has_variables = bool(secret_mounts.variable_names(workload.secrets.values()))
         paths = secret_mounts.image_folders(workload)
         paths += (secret_mounts.SHELL,) if has_variables else ()
         existing = self._existing(spec["image"], paths)
@@ -53,13 +53,15 @@ class SecretSetup:
         root, name = self._host.secrets, spec["name"]
         targets = replica.workload.secrets.values()
         folders = {
-            secret_mounts.place(root, name, folder): folder
-            for folder in secret_mounts.folders(targets)
+            secret_mounts.host_folder(root, name, folder): folder
+            for folder in secret_mounts.secret_folders(targets)
         }
         others = [
             e["Destination"] for e in spec["mounts"] if e["Source"] not in folders
         ]
-        unmountable = secret_mounts.unmountable(replica.workload, existing, others)
+        unmountable = secret_mounts.unmountable_folders(
+            replica.workload, existing, others
+        )
         mounts = []
         for mount in spec["mounts"]:
             folder = folders.get(mount["Source"])
@@ -67,7 +69,7 @@ class SecretSetup:
                 mounts.append(mount)
                 continue
             for path, source in secret_mounts.files_in(root, name, targets, folder):
-                vault.reserve(Path(source))
+                vault.create_placeholder(Path(source))
                 mounts.append(mount | {"Source": source, "Destination": path})
         return spec | {"mounts": mounts}
 
@@ -76,7 +78,9 @@ class SecretSetup:
     ) -> dict[str, Any]:
         """Start the program through a shell that sets the secret variables."""
         workload = replica.workload
-        image = self._api.call(Call("GET", f"/images/{spec['image']}/json")).json()
+        image = self._api.call(
+            PodmanCall("GET", f"/images/{spec['image']}/json")
+        ).json()
         config: Mapping[str, Any] = image.get("Config") or {}
         command = [*workload.entrypoint, *workload.command]
         if not workload.entrypoint:  # an entrypoint also overrides the image's command
@@ -90,7 +94,7 @@ class SecretSetup:
         has_device_shell = secret_mounts.needs_device_shell(
             [*names, *spec["env"]], has_shell=secret_mounts.SHELL in existing
         )
-        entrypoint = secret_mounts.entered(
+        entrypoint = secret_mounts.wrap_command(
             workload.secrets.values(), command, has_device_shell=has_device_shell
         )
         spec = spec | {"entrypoint": entrypoint, "command": []}
@@ -121,9 +125,9 @@ class SecretSetup:
     def _inspect(
         self, image: str, paths: Collection[str]
     ) -> dict[tuple[str, str], bool]:
-        name = f"{container_spec.PREFIX}-inspect-{self._host.node}{UNLISTED}"
+        name = f"{container_spec.PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
         url = f"/containers/{name}"
-        remove = Call("DELETE", url, {"force": "true"})
+        remove = PodmanCall("DELETE", url, {"force": "true"})
         self._api.call(remove, missing_is_fine=True)  # a crash may have left one
         body = {
             "name": name,
@@ -133,11 +137,11 @@ class SecretSetup:
             "image_volume_mode": "ignore",
             "healthconfig": {"Test": ["NONE"]},
         }
-        self._api.call(Call("POST", "/containers/create", body=body))
+        self._api.call(PodmanCall("POST", "/containers/create", body=body))
         exists = {}
         try:
             for path in paths:
-                request = Call("HEAD", f"{url}/archive", {"path": path})
+                request = PodmanCall("HEAD", f"{url}/archive", {"path": path})
                 reply = self._api.call(request, missing_is_fine=True)
                 exists[image, path] = reply.status != NOT_FOUND
         finally:

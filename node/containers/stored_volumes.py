@@ -95,7 +95,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
         }
 
 
-class Sibling(Struct, frozen=True, kw_only=True):
+class SiblingContainer(Struct, frozen=True, kw_only=True):
     """Another container of the slot that gets a new one."""
 
     version: int
@@ -106,7 +106,7 @@ class Sibling(Struct, frozen=True, kw_only=True):
     """Whether it is stopped before the new container starts."""
 
 
-class Inventory:
+class VolumeListing:
     """Podman's list of volumes, in Tutti's terms."""
 
     def __init__(self, listed: Iterable[PodmanVolume]) -> None:
@@ -120,7 +120,7 @@ class Inventory:
         }
         """By Podman's name of the data."""
 
-    def stored(self) -> tuple[StoredVolume, ...]:
+    def deployment_volumes(self) -> tuple[StoredVolume, ...]:
         """Return the volumes of all deployments; other programs' are left out."""
         volumes = [
             StoredVolume(
@@ -186,8 +186,10 @@ class Inventory:
         )
 
 
-def choose(
-    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[Sibling]
+def choose_image_volume(
+    replica: Replica,
+    volumes: Iterable[ImageVolume],
+    siblings: Collection[SiblingContainer],
 ) -> ImageVolume | None:
     """Return which of a path's volumes a new container gets; None means a fresh one.
 
@@ -198,11 +200,11 @@ def choose(
     staying = [each for each in siblings if not each.is_replaced]
     replaced = [each for each in siblings if each.is_replaced]
     free = [v for v in volumes if not any(v.data in e.volumes for e in staying)]
-    if staying and not replica.is_elder:
+    if staying and not replica.is_blue:
         oldest = min(each.version for each in staying)
         inherited = {v for e in replaced if e.version > oldest for v in e.volumes}
         free = [v for v in free if v.revision == replica.version or v.data in inherited]
-    elif replica.is_elder:
+    elif replica.is_blue:
         free = [each for each in free if each.revision <= replica.version]
 
     def rank(volume: ImageVolume) -> tuple[bool, bool, bool, bool, int]:
@@ -260,5 +262,5 @@ def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
         )
     except (KeyError, ValueError):
         return None
-    is_valid = names.SLOT.fullmatch(volume.slot) and names.is_name(volume.name)
+    is_valid = names.SLOT_PATTERN.fullmatch(volume.slot) and names.is_name(volume.name)
     return volume if is_valid else None

@@ -28,7 +28,7 @@ class UserIds(NamedTuple):
 ROOT = UserIds()
 
 
-def is_plain(user: str) -> bool:
+def is_numeric(user: str) -> bool:
     """Return whether ``user`` resolves without the container's /etc/passwd."""
     word, _, group = user.partition(":")
     return user in {"", "0"} or (word.isdecimal() and group.isdecimal())
@@ -46,7 +46,7 @@ def resolve(user: str, passwd: str, group: str) -> UserIds:
     return UserIds(uid, gid)
 
 
-def only_file(archive: bytes) -> str:
+def extract_single_file(archive: bytes) -> str:
     """Return the text of the one file in a tar archive."""
     try:
         with tarfile.open(fileobj=io.BytesIO(archive)) as tar:

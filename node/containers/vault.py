@@ -21,10 +21,10 @@ from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.model import MIB
-from node.containers import mounts, secret_mounts
+from node.containers import mountinfo, secret_mounts
 from node.containers.user_ids import ROOT, UserIds
 
-CAPACITY = 8 * MIB
+CAPACITY_BYTES = 8 * MIB
 """Bytes all secrets of a device may take; one is 96 KiB at most."""
 FOLDER_MODE = 0o711  # passable for the users of containers, readable by root only
 MOUNTED_MODE = 0o755  # a container may list its own secrets' names
@@ -34,13 +34,13 @@ PRIVATE_MODE = 0o700  # keeps the device's other users away from readable files
 REWRITE_MODE = 0o640  # root writes while the container's group reads
 # Cannot collide: `secret_mounts.host_folder` puts a word before a single "_".
 DIGEST_FILE = "_digest"
-NEW = ".new"
-OPTIONS = f"size={CAPACITY},mode=711,nosuid,nodev,noexec"
+TEMP_SUFFIX = ".new"
+MOUNT_OPTIONS = f"size={CAPACITY_BYTES},mode=711,nosuid,nodev,noexec"
 MOUNT_TIMEOUT = 10.0  # seconds; mount(8) of a tmpfs takes milliseconds
-MEMORY = frozenset({"tmpfs", "ramfs"})
+MEMORY_FILESYSTEMS = frozenset({"tmpfs", "ramfs"})
 
 
-class Access(NamedTuple):
+class SecretAccess(NamedTuple):
     """Ownership and mounts of a container's secret files, by container path."""
 
     owner: UserIds
@@ -78,7 +78,7 @@ class Vault:
             )
         return ""
 
-    def provided(self) -> dict[str, str]:
+    def digests(self) -> dict[str, str]:
         """Return container → digest of its secrets; "" if none are written yet."""
         try:
             folders = [each for each in self.root.iterdir() if each.is_dir()]
@@ -88,16 +88,20 @@ class Vault:
 
     def prepare(self, container: str, targets: Iterable[str]) -> None:
         """Make the folders that a container with secrets at ``targets`` mounts."""
-        mounted = secret_mounts.folders(targets)
+        mounted = secret_mounts.secret_folders(targets)
         try:
             for folder in mounted:
-                path = secret_mounts.place(str(self.root), container, folder)
+                path = secret_mounts.host_folder(str(self.root), container, folder)
                 self._make(Path(path))
         except OSError as error:
             raise self._failure("prepare", error) from error
 
-    def fill(
-        self, container: str, files: Mapping[str, bytes], access: Access, digest: str
+    def write_secrets(
+        self,
+        container: str,
+        files: Mapping[str, bytes],
+        access: SecretAccess,
+        digest: str,
     ) -> None:
         """Replace a container's secrets with ``files`` (container path → content).
 
@@ -106,7 +110,7 @@ class Vault:
         """
         self._check()
         self.prepare(container, files)
-        paths = secret_mounts.file_places(str(self.root), container, files)
+        paths = secret_mounts.host_file_paths(str(self.root), container, files)
         try:
             self._check_size(container, sum(map(len, files.values())))
             # The old digest must not outlive the first new byte.
@@ -160,17 +164,17 @@ class Vault:
             for path in self.root.rglob("*")
             if path.is_file() and self.root / container not in path.parents
         )
-        if used + size > CAPACITY:
+        if used + size > CAPACITY_BYTES:
             problem = f"cannot provide secrets to {container}: the device's secrets "
-            raise RuntimeFailure(problem + f"would exceed {CAPACITY} bytes")
+            raise RuntimeFailure(problem + f"would exceed {CAPACITY_BYTES} bytes")
 
-    def _mount(self) -> mounts.Mount | None:
+    def _mount(self) -> mountinfo.Mount | None:
         text = Path("/proc/self/mountinfo").read_text(encoding="utf-8")
-        return mounts.mount_of(text, str(self.root.resolve()))
+        return mountinfo.find_mount(text, str(self.root.resolve()))
 
     def _is_memory(self) -> bool:
         mount = self._mount()
-        return mount is not None and mount.kind in MEMORY
+        return mount is not None and mount.kind in MEMORY_FILESYSTEMS
 
     def _is_unswappable(self) -> bool:
         mount = self._mount()
@@ -190,7 +194,7 @@ class Vault:
         return RuntimeFailure(problem)
 
 
-def reserve(path: Path) -> None:
+def create_placeholder(path: Path) -> None:
     """Create an empty file in a prepared folder: Podman mounts only what exists."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -210,7 +214,7 @@ def _digest_in(folder: Path) -> str:
 
 def _write(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
     """Replace ``path`` atomically, with its owner and mode already set."""
-    new = path.with_name(f".{path.name}{NEW}")
+    new = path.with_name(f".{path.name}{TEMP_SUFFIX}")
     new.unlink(missing_ok=True)  # left by a daemon that was killed here
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     descriptor = os.open(new, flags, FILE_MODE)
@@ -254,7 +258,7 @@ def _has_swap() -> bool:
 
 def _mount(root: Path) -> None:
     """Try to mount a tmpfs; on failure, `Vault` checks the existing mount."""
-    for options in (f"{OPTIONS},noswap", OPTIONS):  # noswap: Linux 6.4
+    for options in (f"{MOUNT_OPTIONS},noswap", MOUNT_OPTIONS):  # noswap: Linux 6.4
         words = ["mount", "-t", "tmpfs", "-o", options, "tutti-secrets", str(root)]
         with suppress(FileNotFoundError, subprocess.TimeoutExpired):
             result = subprocess.run(

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
-from node.containers.podman_api import NOT_FOUND, UNLISTED, Call, PodmanApi
-from node.containers.stored_volumes import ImageVolume, Inventory, PodmanVolume
+from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing
 
 EMPTY_IMAGE = "localhost/tutti-empty:1"
 """An image without a file, for containers that only mount a volume."""
@@ -25,14 +25,14 @@ class VolumeStore:
         """Nothing is cached: Podman's labels are the only state."""
         self._api = api
 
-    def inventory(self) -> Inventory:
+    def inventory(self) -> VolumeListing:
         """Return all volumes, with one call and without their sizes."""
-        body = self._api.call(Call("GET", "/volumes/json")).body
+        body = self._api.call(PodmanCall("GET", "/volumes/json")).body
         try:
             listed = msgspec.json.decode(body, type=list[PodmanVolume] | None)
         except msgspec.MsgspecError as error:
             raise RuntimeFailure(f"cannot read Podman's volumes: {error}") from error
-        return Inventory(listed or ())
+        return VolumeListing(listed or ())
 
     def create(self, slot: str, path: str, revision: int) -> ImageVolume:
         """Create an image volume; Podman fills it from the image at the first start."""
@@ -61,7 +61,9 @@ class VolumeStore:
         """Remove a volume by the name users see; Podman refuses one that is mounted."""
         inventory = self.inventory()
         volume = inventory.find(deployment, name)
-        request = Call("DELETE", f"/volumes/{inventory.data_name(deployment, name)}")
+        request = PodmanCall(
+            "DELETE", f"/volumes/{inventory.data_name(deployment, name)}"
+        )
         if volume and volume.is_adopted:
             self._delete(f"/containers/{_pin_name(volume)}")
         try:
@@ -75,10 +77,10 @@ class VolumeStore:
 
     def import_empty_image(self) -> None:
         """Make sure that `EMPTY_IMAGE` is in Podman's store."""
-        exists = Call("GET", f"/images/{EMPTY_IMAGE}/exists")
+        exists = PodmanCall("GET", f"/images/{EMPTY_IMAGE}/exists")
         if self._api.call(exists, missing_is_fine=True).status == NOT_FOUND:
             query, archive = {"reference": EMPTY_IMAGE}, container_spec.END_OF_ARCHIVE
-            self._api.call(Call("POST", "/images/import", query, archive))
+            self._api.call(PodmanCall("POST", "/images/import", query, archive))
 
     def _pin(self, volume: ImageVolume) -> None:
         """Mount an anonymous volume in a container that is never started.
@@ -95,15 +97,15 @@ class VolumeStore:
         }
         with suppress(RuntimeFailure):  # it exists already; this release needs no pin
             self.import_empty_image()
-            self._api.call(Call("POST", "/containers/create", body=spec))
+            self._api.call(PodmanCall("POST", "/containers/create", body=spec))
 
     def _create(self, name: str, volume: ImageVolume) -> None:
         # Podman 4.3 reads "Label"; later versions prefer "Labels".
         body = {"Name": name, "Label": volume.labels, "Labels": volume.labels}
-        self._api.call(Call("POST", "/volumes/create", body=body))
+        self._api.call(PodmanCall("POST", "/volumes/create", body=body))
 
     def _delete(self, path: str) -> None:
-        self._api.call(Call("DELETE", path), missing_is_fine=True)
+        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
 
 
 def has_no_files(folder: str) -> bool:
@@ -122,4 +124,4 @@ def has_no_files(folder: str) -> bool:
 
 
 def _pin_name(volume: ImageVolume) -> str:
-    return f"{container_spec.PREFIX}-pin-{volume.data[:12]}{UNLISTED}"
+    return f"{container_spec.PREFIX}-pin-{volume.data[:12]}{HELPER_SUFFIX}"

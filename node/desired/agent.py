@@ -15,24 +15,24 @@ from msgspec.structs import replace
 from edge import __version__, documents, secret_files
 from edge.documents import Report, schemas
 from edge.errors import EdgeError, StoreError
-from edge.events.parts import DeviceParts
+from edge.events.details import DeviceEventFields
 from edge.model import Facts, Held, Neighbour, ReplicaPlace, ReplicaStatus
 from edge.names import Slot
 from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.desired import assigned, inventory, wanted
-from node.desired.decide import Beliefs, Decision, SiteWord, decide
-from node.desired.here import Here
-from node.desired.image_ids import ImageIds
-from node.desired.inbox import Intake
+from node.desired import assigned, desired_replicas, inventory
+from node.desired.decide import DesiredState, DesiredStateInput, SiteDecision, decide
+from node.desired.image_ids import ImageIdCache
+from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
+from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
-from node.rollout.fallback import Fallbacks, going_back, kept
-from node.rollout.limits import Law, Places, Standing
-from node.rollout.trial import Findings, Look
-from node.rollout.trials import Staged
+from node.rollout.bake_time import BakeResults, HealthSample
+from node.rollout.limits import AssignedSlots, DeviceStatus, SignedLimits
+from node.rollout.manager import RolloutManager
+from node.rollout.rollback import RollbackPolicy, only_rollbacks, rollback_targets
 
 
 @dataclass(slots=True, kw_only=True)
@@ -42,46 +42,48 @@ class Agent:
     device: Device
     journal: Journal
     facts: Facts
-    intake: Intake = field(init=False)
+    intake: DocumentVerifier = field(init=False)
     receiver: DocumentReceiver = field(init=False)
-    places: dict[str, ReplicaPlace] = field(default_factory=dict)
+    assigned: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
-    site: SiteWord = field(default_factory=SiteWord)
+    site_decision: SiteDecision = field(default_factory=SiteDecision)
     """The latest failover decision of the site, which `decide` uses."""
-    here: Here = field(default_factory=Here)
+    observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
     given_up: set[str] = field(default_factory=set)
     """Slots that an operator removed from this device, until failover learns of it."""
-    image_ids: ImageIds = field(init=False)
+    image_ids: ImageIdCache = field(init=False)
     _offered: frozenset[str] = frozenset()
-    _status_cache: tuple[int, Facts, Standing] | None = None
-    staged: Staged = field(init=False)
-    later: Places = field(default_factory=dict)
+    _status_cache: tuple[int, Facts, DeviceStatus] | None = None
+    rollouts: RolloutManager = field(init=False)
+    deferred: AssignedSlots = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
-    switches: Places = field(default_factory=dict)
+    disruptive_updates: AssignedSlots = field(default_factory=dict)
     """Revision changes that stop a replica, and so need an update permit."""
-    _awaiting_permit: Places = field(default_factory=dict)
+    _awaiting_permit: AssignedSlots = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until slots, revisions or secrets change."""
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
-    clock_set_by: Callable[[], float] = lambda: 0.0
+    detect_clock_jump: Callable[[], float] = lambda: 0.0
     """Returns the seconds that the wall clock jumped since the last call."""
 
     def __post_init__(self) -> None:
         """Restore the state from disk."""
-        self.intake = Intake(ledger=self.device.ledger)
+        self.intake = DocumentVerifier(ledger=self.device.ledger)
         self.receiver = DocumentReceiver(
-            device=self.device, intake=self.intake, emit=self.tell
+            device=self.device, intake=self.intake, emit=self.emit_event
         )
-        self.image_ids = ImageIds(self.device.store.folder)
-        stored = self.device.store.read_places()
-        self.places = {place.slot: place for place in stored}
-        self.staged = Staged(device=self.device, tell=self.tell)
-        self.staged.load()
+        self.image_ids = ImageIdCache(self.device.store.folder)
+        stored = self.device.store.read_assigned()
+        self.assigned = {place.slot: place for place in stored}
+        self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
+        self.rollouts.load()
         for name in self.device.store.damaged:
-            self.tell("damaged", name, "moved to damaged/; the hub will send it again")
-        for name in self.device.store.mended:
-            self.tell("damaged", name, "restored from its copy")
+            self.emit_event(
+                "damaged", name, "moved to damaged/; the hub will send it again"
+            )
+        for name in self.device.store.repaired:
+            self.emit_event("damaged", name, "restored from its copy")
         self._load_revisions()
         self.decide()
 
@@ -90,8 +92,8 @@ class Agent:
         """Return the trust ledger: all documents that the device has verified."""
         return self.device.ledger
 
-    def tell(
-        self, kind: str, subject: str, text: str, **parts: Unpack[DeviceParts]
+    def emit_event(
+        self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
     ) -> None:
         """Add an event to the log; a full disk is counted but does not raise."""
         try:
@@ -101,13 +103,13 @@ class Agent:
 
     def receive(self, payload: bytes) -> bool:
         """Process a message from the hub; return whether it contained anything new."""
-        self.look_at_clock()  # it may jump back before the next periodic check
+        self.check_clock()  # it may jump back before the next periodic check
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
             self._clear_cache()
             return False
         received, has_new = result
-        has_new_evidence = self.staged.proofs.take(
+        has_new_evidence = self.rollouts.proofs.add_reports(
             received.evidence, self.ledger.deployments
         )
         if has_new or received.known or has_new_evidence:
@@ -125,48 +127,51 @@ class Agent:
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return
         fallbacks = self._rollback_policy()
-        inputs = Beliefs(
-            places=self.places,
+        inputs = DesiredStateInput(
+            places=self.assigned,
             unreadable=self._unreadable(),
             assignment=ledger.assignment,
-            fallbacks=fallbacks,
-            site=self.site,
+            rollback_policy=fallbacks,
+            site=self.site_decision,
         )
         decision = decide(inputs)
         self._record_decision(decision)
         try:
-            self.staged.enter(decision.places, self.places, fallbacks)
-            self.device.store.write_places(decision.places.values())
+            self.rollouts.start_baking(decision.places, self.assigned, fallbacks)
+            self.device.store.write_assigned(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            trials = self.staged.trials
-            self._set_assigned(going_back(decision.places, self.places, trials))
+            trials = self.rollouts.bake
+            self._set_assigned(only_rollbacks(decision.places, self.assigned, trials))
             return
-        self.later = decision.later
+        self.deferred = decision.deferred
         self._set_assigned(decision.places)
         with suppress(StoreError):  # the next call prunes what is left
-            used = (*self.places.values(), *self.kept())
+            used = (*self.assigned.values(), *self.rollback_targets())
             self.device.store.prune(ledger, used)
 
-    def _record_decision(self, decision: Decision) -> None:
+    def _record_decision(self, decision: DesiredState) -> None:
         """Log a decision's refusals, and store its results other than the slots."""
         for refused in decision.refused:
-            self.intake.count(refused)
-            self.tell("refused", "assignment", refused.problem)
+            self.intake.count_refusal(refused)
+            self.emit_event("refused", "assignment", refused.problem)
         self._offered = decision.offered
-        self.switches, self._awaiting_permit = decision.switches, decision.held_up
+        self.disruptive_updates, self._awaiting_permit = (
+            decision.disruptive_updates,
+            decision.awaiting_permit,
+        )
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
-            settled = self.site.settled.without(decision.given_up)
-            self.site = replace(self.site, settled=settled)
+            settled = self.site_decision.ownership.without(decision.given_up)
+            self.site_decision = replace(self.site_decision, ownership=settled)
 
-    def kept(self) -> tuple[ReplicaPlace, ...]:
+    def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
         """Return each slot's rollback revision and its old (blue) replica, if any."""
-        return kept(self.places, self.staged.trials.book)
+        return rollback_targets(self.assigned, self.rollouts.bake.state)
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
         """Replace the assigned slots, and log every rollback."""
-        before, self.places = self.places, places
+        before, self.assigned = self.assigned, places
         self._load_revisions()
         for slot, place in places.items():
             previous = before.get(slot, place).version
@@ -174,9 +179,9 @@ class Agent:
                 text = (
                     f"rolled back from revision {previous} to revision {place.version}"
                 )
-                self.tell("went back", slot, text)
+                self.emit_event("went back", slot, text)
 
-    def offered(self) -> dict[Slot, int]:
+    def offered_slots(self) -> dict[Slot, int]:
         """Return the valid slots in the hub's assignment, with their terms."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
@@ -186,26 +191,26 @@ class Agent:
             if each.slot in self._offered
         }
 
-    def can_catch_up(self) -> bool:
+    def retry_after_store_error(self) -> bool:
         """Retry after a failed write; return whether to request documents again.
 
         If the disk has room again, documents that were stored but not applied take
         effect.
         """
-        if not self.receiver.needs_resend or not self.device.store.has_room():
+        if not self.receiver.needs_resend or not self.device.store.has_free_space():
             return False
         self.receiver.needs_resend = False
         self.decide()
         return not self.receiver.needs_resend
 
-    def look_at_clock(self) -> None:
+    def check_clock(self) -> None:
         """Log a wall clock jump, and request documents that it may have invalidated."""
-        if seconds := self.clock_set_by():
+        if seconds := self.detect_clock_jump():
             text = f"the clock jumped by {seconds:.0f} s"
-            self.tell("clock", self.device.name, text)
+            self.emit_event("clock", self.device.name, text)
             self.receiver.needs_resend = True
 
-    def standing(self) -> Standing:
+    def device_status(self) -> DeviceStatus:
         """Return the device's site, labels (facts included) and scheduling state.
 
         The result does not include failover decisions.
@@ -218,40 +223,46 @@ class Agent:
             self._status_cache = cached
         return cached[2]
 
-    def _rollback_policy(self) -> Fallbacks:
+    def _rollback_policy(self) -> RollbackPolicy:
         """Combine the signed limits, the failover state and the bake time results."""
-        settled, gates = self.site.settled, self.staged.staging()
-        status = replace(self.standing(), settled=settled, staging=gates)
-        limits = Law(
+        settled, gates = self.site_decision.ownership, self.rollouts.gates()
+        status = replace(self.device_status(), ownership=settled, rollout_gates=gates)
+        limits = SignedLimits(
             deployments=self.ledger.deployments,
-            standing=status,
+            device=status,
             revisions=self.revisions,
         )
-        trials, controls = self.staged.trials, self.ledger.controls
-        return Fallbacks(trials=trials, controls=controls, law=limits)
+        trials, controls = self.rollouts.bake, self.ledger.controls
+        return RollbackPolicy(bake=trials, controls=controls, limits=limits)
 
-    def version(self, slot: str) -> int:
+    def revision_of(self, slot: str) -> int:
         """Return the revision assigned to a slot on this device, or 0."""
-        place = self.places.get(slot)
+        place = self.assigned.get(slot)
         return place.version if place else 0
 
     def replicas(self) -> tuple[Replica, ...]:
         """Return the replicas that this device should run now."""
         if self._desired is None:
-            self._desired = self._replicas(self.places.values())
-        replicas = wanted.informed(self._desired, self.site.ended, self.site.notes)
-        return wanted.held_back(replicas, self.site.waits, self.site.lapsed)
-
-    def older(self) -> tuple[Replica, ...]:
-        """Return the old (blue) replicas that run next to a newer revision."""
-        replicas = wanted.elders(
-            self._replicas(self._rollback_policy().older(self.places))
+            self._desired = self._replicas(self.assigned.values())
+        replicas = desired_replicas.with_job_progress(
+            self._desired, self.site_decision.ended, self.site_decision.notes
         )
-        return wanted.held_back(replicas, self.site.waits, self.site.lapsed)
+        return desired_replicas.apply_holds(
+            replicas, self.site_decision.waits, self.site_decision.lapsed
+        )
+
+    def blue_replicas(self) -> tuple[Replica, ...]:
+        """Return the old (blue) replicas that run next to a newer revision."""
+        replicas = desired_replicas.mark_blue(
+            self._replicas(self._rollback_policy().allowed_blue_slots(self.assigned))
+        )
+        return desired_replicas.apply_holds(
+            replicas, self.site_decision.waits, self.site_decision.lapsed
+        )
 
     def replica(self, slot: str) -> Replica | None:
         """Return the replica assigned to a slot, even if it may not start yet."""
-        place = self.places.get(slot)
+        place = self.assigned.get(slot)
         return next(iter(self._replicas((place,) if place else ())), None)
 
     def standbys(self) -> tuple[Replica, ...]:
@@ -259,10 +270,10 @@ class Agent:
 
         Each has the revision that it would run on this device.
         """
-        slots = self.site.standby
+        slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
-            taken = assigned.taken_over(slots, self._rollback_policy().law)
-            places = (*self.later.values(), *self._awaiting_permit.values(), *taken)
+            taken = assigned.takeover_candidates(slots, self._rollback_policy().limits)
+            places = (*self.deferred.values(), *self._awaiting_permit.values(), *taken)
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
@@ -271,7 +282,7 @@ class Agent:
         replica = self.replica(slot)
         return replica is not None and self._has_image(replica)
 
-    def is_ready(self, slot: str, version: int) -> bool:
+    def is_update_ready(self, slot: str, version: int) -> bool:
         """Return whether a slot's pending revision has its image and its secrets."""
         return all(
             self._has_image(each) and not each.waits_for
@@ -281,44 +292,46 @@ class Agent:
 
     def _has_image(self, replica: Replica) -> bool:
         images = container_spec.image_ids(replica, self.facts.architecture)
-        return bool(images) and self.here.images.issuperset(images)
+        return bool(images) and self.observed.images.issuperset(images)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
-        proved = self.staged.trials.book.proved
-        replicas = wanted.replicas(
+        proved = self.rollouts.bake.state.proved
+        replicas = desired_replicas.build_replicas(
             places, self.revisions, self.device.secret_versions(), proved
         )
-        replicas = wanted.configured(replicas, self.standing())
-        return self.image_ids.told(replicas)
+        replicas = desired_replicas.substitute_labels(replicas, self.device_status())
+        return self.image_ids.apply_to(replicas)
 
-    def learn_image(self, manifest: str, image_id: str) -> None:
+    def record_image_id(self, manifest: str, image_id: str) -> None:
         """Record the ID of an image that was signed only by its manifest digest."""
         try:
-            self.image_ids.learn(manifest, image_id)
+            self.image_ids.add(manifest, image_id)
         except StoreError as error:  # it is looked up again after a restart
-            self.tell("failed", "store", str(error))
+            self.emit_event("failed", "store", str(error))
         self._clear_cache()
 
-    def watch(self, samples: Iterable[Look], now: float) -> Findings:
+    def evaluate_bake(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
-        results = self.staged.look(samples, now)
-        if results.proved:
+        results = self.rollouts.evaluate(samples, now)
+        if results.passed:
             self._clear_cache()
         return results
 
-    def condemn(self, slot: str, reason: str, log: str, version: int = 0) -> None:
+    def fail_revision(self, slot: str, reason: str, log: str, version: int = 0) -> None:
         """Mark a baking revision (0 for any) as failed, and roll back if possible."""
-        if self.staged.condemn(slot, reason, log, version) is not None:
+        if self.rollouts.mark_failed(slot, reason, log, version) is not None:
             self.decide()
 
-    def has_trials(self, place: ReplicaPlace) -> bool:
+    def has_bake_time(self, place: ReplicaPlace) -> bool:
         """Return whether this revision's deployment has a rollout with a bake time."""
         signed = self.revisions.get((place.deployment, place.version))
         return signed is None or signed.rollout is not None
 
-    def change_in_time(self) -> bool:
+    def apply_due_updates(self) -> bool:
         """Apply updates whose window has opened; return whether there were any."""
-        if not self.later or not self.staged.is_due(self.later, self.device.name):
+        if not self.deferred or not self.rollouts.is_due(
+            self.deferred, self.device.name
+        ):
             return False
         self.decide()
         return True
@@ -326,16 +339,16 @@ class Agent:
     def _clear_cache(self) -> None:
         self._desired, self._standbys = None, None
 
-    def deployed(self) -> tuple[str, ...]:
+    def active_deployments(self) -> tuple[str, ...]:
         """Return the names of deployments not removed, including damaged ones."""
         missing = (each.rpartition("/")[2] for each in self.device.store.missing)
         return (*self.ledger.deployments, *missing)
 
-    def untouchable(self) -> frozenset[str]:
+    def frozen_slots(self) -> frozenset[str]:
         """Return the slots whose revision is lost; their containers are left alone."""
         lost = {
             slot
-            for slot, place in self.places.items()
+            for slot, place in self.assigned.items()
             if (place.deployment, place.version) not in self.revisions
         }
         return frozenset(lost)
@@ -350,7 +363,7 @@ class Agent:
             return {}
         return {
             slot: place
-            for slot, place in self.places.items()
+            for slot, place in self.assigned.items()
             if place.deployment not in ledger.deployments
             and f"deployment/{place.deployment}" in missing
         }
@@ -366,7 +379,7 @@ class Agent:
             for short in sorted(replica.workload.secrets)
         }
 
-    def report(
+    def build_report(
         self,
         *,
         counter: tuple[int, int],
@@ -387,24 +400,28 @@ class Agent:
             address=address,
             facts=self.facts,
             replicas=tuple(replicas),
-            held=self.held(),
-            schemas=schemas.said(
-                schemas.newest(), __version__, (secret_files.FEATURE,)
+            held=self.stored_documents(),
+            schemas=schemas.encode_capabilities(
+                schemas.newest_schema(),
+                __version__,
+                (secret_files.SECRET_FILES_FEATURE,),
             ),
             neighbours=tuple(neighbours),
-            failures=self.staged.failures(),
+            failures=self.rollouts.failures(),
         )
 
-    def held(self) -> tuple[Held, ...]:
+    def stored_documents(self) -> tuple[Held, ...]:
         """Return the newest version of every stream that is stored on this device."""
-        return inventory.held(self.ledger, self.device.store.missing)
+        return inventory.stored_documents(self.ledger, self.device.store.missing)
 
     def _load_revisions(self) -> None:
         """Load the newest revisions, the running ones and the rollback targets."""
-        places = (*self.places.values(), *self.kept())
+        places = (*self.assigned.values(), *self.rollback_targets())
         used = [(each.deployment, each.version) for each in places]
         newest, read = self.ledger.deployments, self._read_revision
-        self.revisions = wanted.at_hand(newest, used, self.revisions, read)
+        self.revisions = desired_replicas.load_revisions(
+            newest, used, self.revisions, read
+        )
         self._clear_cache()
 
     def _read_revision(self, name: str, version: int) -> documents.Deployment | None:

@@ -26,30 +26,32 @@ from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.trust import Ledger, Refused
-from node.rollout import limits, versions
-from node.rollout.limits import Law, Places, Standing
+from node.rollout import limits, revision_rules
+from node.rollout.limits import AssignedSlots, DeviceStatus, SignedLimits
 
 
-class Share(Struct, frozen=True, kw_only=True):
+class ValidatedAssignment(Struct, frozen=True, kw_only=True):
     """The slots to run, and the parts of the assignment that were refused."""
 
-    places: Places
+    places: AssignedSlots
     refused: tuple[Refused, ...] = ()
-    later: Places = field(default_factory=dict)
+    deferred: AssignedSlots = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
 
 
-def share(current: Places, assignment: Assignment | None, rules: Law) -> Share:
+def apply_assignment(
+    current: AssignedSlots, assignment: Assignment | None, rules: SignedLimits
+) -> ValidatedAssignment:
     """Return the slots to run after applying the hub's assignment to ``current``.
 
     A slot that failover has moved is not counted as a refusal if the hub omits it.
     """
-    status = rules.standing
+    status = rules.device
     if status.is_revoked or not status.is_ready:
-        return Share(places={})
+        return ValidatedAssignment(places={})
     valid = _still_valid(current, rules)
     if assignment is None:
-        return Share(places=valid)
+        return ValidatedAssignment(places=valid)
     offered = {place.slot: place for place in assignment.replicas}
     accepted = _accept_offered(valid, offered, rules)
     retained = {
@@ -57,7 +59,7 @@ def share(current: Places, assignment: Assignment | None, rules: Law) -> Share:
         for slot, place in valid.items()
         if slot not in offered and not _has_cause(place, rules)
     }
-    slots = {*retained, *offered, *status.settled.ours} - status.settled.others
+    slots = {*retained, *offered, *status.ownership.ours} - status.ownership.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
     retained = {
         slot: place
@@ -67,22 +69,24 @@ def share(current: Places, assignment: Assignment | None, rules: Law) -> Share:
     refused = tuple(
         _takes_away(place)
         for slot, place in retained.items()
-        if slot not in status.settled.slots and not _is_extra(place, rules)
+        if slot not in status.ownership.slots and not _is_extra(place, rules)
     )
-    return Share(
+    return ValidatedAssignment(
         places={**retained, **accepted.places},
         refused=(*accepted.refused, *refused),
-        later=accepted.later,
+        deferred=accepted.deferred,
     )
 
 
-def moved(validated: Share, before: Places, rules: Law) -> Share:
+def apply_failover(
+    validated: ValidatedAssignment, before: AssignedSlots, rules: SignedLimits
+) -> ValidatedAssignment:
     """Add the slots that this device took over, and drop those that it handed over.
 
     Takeovers are checked against the signed limits too. A slot that was here and that
     the assignment removed for a valid cause is not added back.
     """
-    settled = rules.standing.settled
+    settled = rules.device.ownership
     places = {
         slot: each
         for slot, each in validated.places.items()
@@ -94,28 +98,30 @@ def moved(validated: Share, before: Places, rules: Law) -> Share:
             places[slot] = msgspec.structs.replace(places[slot], term=term)
         elif slot not in before:
             place = _taken_over(slot, term, rules)
-            problem = limits.beyond(place, rules)
+            problem = limits.check_limits(place, rules)
             if problem is None:
                 places[slot] = place
             else:
                 refused.append(problem)
-    later = {slot: each for slot, each in validated.later.items() if slot in places}
-    return Share(places=places, refused=tuple(refused), later=later)
+    later = {slot: each for slot, each in validated.deferred.items() if slot in places}
+    return ValidatedAssignment(places=places, refused=tuple(refused), deferred=later)
 
 
-def taken_over(slots: Mapping[str, int], rules: Law) -> tuple[ReplicaPlace, ...]:
+def takeover_candidates(
+    slots: Mapping[str, int], rules: SignedLimits
+) -> tuple[ReplicaPlace, ...]:
     """Return other devices' slots as they would run here after a takeover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, rules: Law) -> ReplicaPlace:
+def _taken_over(slot: str, term: int, rules: SignedLimits) -> ReplicaPlace:
     name = deployment_of(slot)
-    newest, status = rules.deployments.get(name), rules.standing
+    newest, status = rules.deployments.get(name), rules.device
     version = 0
     if newest is not None:
-        last_revision = status.settled.versions.get(slot, 0)
-        version = versions.taken_up(
-            newest, last_revision, rules.revisions, status.staging, status.name
+        last_revision = status.ownership.versions.get(slot, 0)
+        version = revision_rules.takeover_revision(
+            newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
     return ReplicaPlace(
         slot=slot,
@@ -126,7 +132,9 @@ def _taken_over(slot: str, term: int, rules: Law) -> ReplicaPlace:
     )
 
 
-def _accept_offered(valid: Places, offered: Places, rules: Law) -> Share:
+def _accept_offered(
+    valid: AssignedSlots, offered: AssignedSlots, rules: SignedLimits
+) -> ValidatedAssignment:
     """Return the offered slots within limits; a refused one keeps its revision."""
     accepted: dict[str, ReplicaPlace] = {}
     deferred: dict[str, ReplicaPlace] = {}
@@ -136,39 +144,45 @@ def _accept_offered(valid: Places, offered: Places, rules: Law) -> Share:
         decision = _check_offer(place, current, rules)
         if isinstance(decision, Refused):
             refused.append(decision)
-        elif decision.is_later:
+        elif decision.is_deferred:
             deferred[slot] = place
         else:
             accepted[slot] = place
         if current is not None:
             accepted.setdefault(slot, current)
-    return Share(places=accepted, refused=tuple(refused), later=deferred)
+    return ValidatedAssignment(
+        places=accepted, refused=tuple(refused), deferred=deferred
+    )
 
 
 def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, rules: Law
-) -> Refused | versions.Ruling:
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedLimits
+) -> Refused | revision_rules.RevisionDecision:
     """Return whether the hub may put this revision into the slot."""
     newest, status = (
         rules.deployments.get(place.deployment),
-        rules.standing,
+        rules.device,
     )
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.refusal(place, problem)
-    decision = versions.rule(place, current, newest, status.staging, status.name)
+        return limits.out_of_limits(place, problem)
+    decision = revision_rules.check_revision(
+        place, current, newest, status.rollout_gates, status.name
+    )
     if decision.problem:
-        return limits.refusal(place, decision.problem)
+        return limits.out_of_limits(place, decision.problem)
     if (
         current is not None
         and current.version == place.version
-        and not rules.signed(place)
+        and not rules.deployment_for(place)
     ):
         return decision  # its document was lost, so leave it running
-    return limits.beyond(place, rules) or decision
+    return limits.check_limits(place, rules) or decision
 
 
-def _still_valid(current: Places, rules: Law) -> dict[str, ReplicaPlace]:
+def _still_valid(
+    current: AssignedSlots, rules: SignedLimits
+) -> dict[str, ReplicaPlace]:
     """Return the current slots that no signed document has ended."""
     return {
         slot: place
@@ -178,21 +192,23 @@ def _still_valid(current: Places, rules: Law) -> dict[str, ReplicaPlace]:
     }
 
 
-def _is_within(place: ReplicaPlace, rules: Law) -> bool:
+def _is_within(place: ReplicaPlace, rules: SignedLimits) -> bool:
     """Return whether a running replica is still within its signed limits.
 
     An older revision stays until the hub assigns the newer one, but only within its own
     limits: a label change takes effect without the hub.
     """
-    return rules.signed(place) is None or limits.beyond(place, rules) is None
+    return (
+        rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
+    )
 
 
-def _has_cause(place: ReplicaPlace, rules: Law) -> bool:
+def _has_cause(place: ReplicaPlace, rules: SignedLimits) -> bool:
     """Return whether the hub may move this replica away."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
-    is_drained = rules.standing.scheduling == "drained"
-    is_spare = place.slot not in rules.standing.planned and _is_extra(place, rules)
+    is_drained = rules.device.scheduling == "drained"
+    is_spare = place.slot not in rules.device.planned and _is_extra(place, rules)
     return (
         is_old
         or is_drained
@@ -202,12 +218,17 @@ def _has_cause(place: ReplicaPlace, rules: Law) -> bool:
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], rules: Law
+    place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedLimits
 ) -> bool:
     """Return whether a job shares a volume with services, none of them ``present``."""
-    signed = rules.signed(place)
+    signed = rules.deployment_for(place)
     job = limits.workload_of(place, signed) if signed else None
-    if signed is None or job is None or signed.together or slot_kinds.is_bound(job):
+    if (
+        signed is None
+        or job is None
+        or signed.together
+        or slot_kinds.is_per_device(job)
+    ):
         return False
     services = volumes.followed_services(signed.workloads, job)
     return bool(services) and not any(
@@ -215,27 +236,27 @@ def _has_lost_service(
     )
 
 
-def _is_extra(place: ReplicaPlace, rules: Law) -> bool:
-    signed = rules.signed(place)
+def _is_extra(place: ReplicaPlace, rules: SignedLimits) -> bool:
+    signed = rules.deployment_for(place)
     workload = limits.workload_of(place, signed) if signed else None
-    return workload is not None and slot_kinds.is_extra(workload, place.slot)
+    return workload is not None and slot_kinds.is_autoscaled_slot(workload, place.slot)
 
 
 def _is_dropped_by_rollback(
-    place: ReplicaPlace, newest: Deployment, rules: Law
+    place: ReplicaPlace, newest: Deployment, rules: SignedLimits
 ) -> bool:
     """Return whether a rollback removes this slot from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
     back = msgspec.structs.replace(place, version=newest.fallback)
-    signed = rules.signed(back) if newest.fallback else None
-    if signed is None or not rules.standing.staging.has_failed(newest):
+    signed = rules.deployment_for(back) if newest.fallback else None
+    if signed is None or not rules.device.rollout_gates.has_failed(newest):
         return False
     workload = limits.workload_of(back, signed)
-    if workload is None or limits.slot_problem(back, workload, rules.standing):
+    if workload is None or limits.slot_problem(back, workload, rules.device):
         return True
-    return limits.unsuitable(back, signed, rules.standing) is not None
+    return limits.check_eligibility(back, signed, rules.device) is not None
 
 
 def _takes_away(place: ReplicaPlace) -> Refused:
@@ -243,10 +264,10 @@ def _takes_away(place: ReplicaPlace) -> Refused:
     return Refused(reason="takes-away", problem=sentence, kind="assignment")
 
 
-def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> Standing:
+def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceStatus:
     """Return the device's site, labels and scheduling state, from its trust ledger."""
     node, approval = ledger.nodes.get(me), ledger.word_on(me)
-    return Standing(
+    return DeviceStatus(
         name=name,
         site=approval.site if approval else "",
         labels={**(approval.labels if approval else {}), **facts_labels(facts)},

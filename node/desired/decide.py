@@ -12,16 +12,16 @@ from msgspec import Struct, field, structs
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
 from edge.trust import Refused
-from node.desired import assigned, wanted
-from node.rollout.fallback import Fallbacks, beside
-from node.rollout.limits import Places, Settled
-from node.rollout.permits import Change, needs_permit
+from node.desired import assigned, desired_replicas
+from node.rollout.limits import AssignedSlots, SlotOwnership
+from node.rollout.rollback import RollbackPolicy, blue_slots
+from node.rollout.update_permits import RevisionChange, needs_permit
 
 
-class SiteWord(Struct, frozen=True, kw_only=True):
+class SiteDecision(Struct, frozen=True, kw_only=True):
     """The result of site coordination: slot owners, holds and update permits."""
 
-    settled: Settled = field(default_factory=Settled)
+    ownership: SlotOwnership = field(default_factory=SlotOwnership)
     waits: Mapping[str, str] = field(default_factory=dict)
     """Slot → why it must not start yet."""
     lapsed: frozenset[str] = frozenset()
@@ -36,19 +36,19 @@ class SiteWord(Struct, frozen=True, kw_only=True):
     """Slots whose replica may be stopped now, each with its new revision."""
 
 
-class Beliefs(Struct, frozen=True, kw_only=True):
+class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """Everything that the desired state is computed from."""
 
-    places: Places
+    places: AssignedSlots
     """The slots currently assigned."""
-    unreadable: Places
+    unreadable: AssignedSlots
     """Slots of deployments whose newest document is damaged; they keep running."""
     assignment: Assignment | None
-    fallbacks: Fallbacks
-    site: SiteWord
+    rollback_policy: RollbackPolicy
+    site: SiteDecision
 
 
-class Decision(Struct, frozen=True, kw_only=True):
+class DesiredState(Struct, frozen=True, kw_only=True):
     """The slots that this device should run, and the pending changes."""
 
     places: dict[str, ReplicaPlace]
@@ -56,24 +56,24 @@ class Decision(Struct, frozen=True, kw_only=True):
     """Slots assigned by the hub, before failover is applied."""
     given_up: frozenset[str]
     """Slots that failover gave this device and that an operator has removed."""
-    later: Places
+    deferred: AssignedSlots
     """Revision changes that wait for their maintenance window."""
-    switches: Places
+    disruptive_updates: AssignedSlots
     """Revision changes that stop a replica, and so need an update permit."""
-    held_up: Places
+    awaiting_permit: AssignedSlots
     """The disruptive updates without a permit yet; the old replicas keep running."""
     refused: tuple[Refused, ...]
 
 
-def decide(inputs: Beliefs) -> Decision:
+def decide(inputs: DesiredStateInput) -> DesiredState:
     """Compute the desired state."""
-    limits, site = inputs.fallbacks.law, inputs.site
-    validated = assigned.share(inputs.places, inputs.assignment, limits)
+    limits, site = inputs.rollback_policy.limits, inputs.site
+    validated = assigned.apply_assignment(inputs.places, inputs.assignment, limits)
     offered = frozenset(validated.places)
-    given_up = frozenset(site.settled.ours) & inputs.places.keys() - offered
-    validated = assigned.moved(validated, inputs.places, limits)
+    given_up = frozenset(site.ownership.ours) & inputs.places.keys() - offered
+    validated = assigned.apply_failover(validated, inputs.places, limits)
     places = {**inputs.unreadable, **validated.places}
-    places = inputs.fallbacks.settle(places, inputs.places)
+    places = inputs.rollback_policy.apply(places, inputs.places)
     updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
     waiting = {
         slot: each
@@ -83,27 +83,28 @@ def decide(inputs: Beliefs) -> Decision:
     for slot, each in waiting.items():
         running = inputs.places[slot].version
         places[slot] = structs.replace(each, version=running)
-    return Decision(
+    return DesiredState(
         places=places,
         offered=offered,
         given_up=given_up,
-        later=validated.later,
-        switches=updates,
-        held_up=waiting,
+        deferred=validated.deferred,
+        disruptive_updates=updates,
+        awaiting_permit=waiting,
         refused=validated.refused,
     )
 
 
-def _needs_permit(place: ReplicaPlace, inputs: Beliefs) -> bool:
+def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     """Return whether the change stops a replica under the site's disruption budget."""
-    trials, limits = inputs.fallbacks.trials, inputs.fallbacks.law
+    trials, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
     current = inputs.places.get(place.slot)
-    change = Change(
+    change = RevisionChange(
         place=place,
-        held=current,
+        current=current,
         newest=limits.deployments.get(place.deployment),
-        is_bad=current is not None and trials.is_bad(current.slot, current.version),
-        starts_first=wanted.starts_first(place, limits.revisions),
-        is_beside=place in beside(inputs.places, trials.book),
+        has_failed=current is not None
+        and trials.has_failed(current.slot, current.version),
+        starts_first=desired_replicas.starts_first(place, limits.revisions),
+        is_running_as_blue=place in blue_slots(inputs.places, trials.state),
     )
     return needs_permit(change)

@@ -22,7 +22,7 @@ IDS_MAX = 256  # as many images as a device holds; the newest are kept
 FILE_MAX = 64 * 1024  # bytes; a full cache is half of this
 
 
-class ImageIds:
+class ImageIdCache:
     """Maps manifest digests to image IDs."""
 
     def __init__(self, folder: Path) -> None:
@@ -35,7 +35,7 @@ class ImageIds:
         except (StoreError, msgspec.MsgspecError, UnicodeError):
             return
 
-    def learn(self, manifest: str, image_id: str) -> None:
+    def add(self, manifest: str, image_id: str) -> None:
         """Cache a manifest's image ID; raise `StoreError` if it cannot be saved.
 
         The entry stays in memory even then.
@@ -44,11 +44,11 @@ class ImageIds:
         self._ids = dict((*others, (manifest, image_id))[-IDS_MAX:])
         checksum.write(self._path, msgspec.json.encode(self._ids))
 
-    def of(self, image_id: str) -> str:
+    def resolve(self, image_id: str) -> str:
         """Return the cached image ID for a manifest digest, or else the argument."""
         return self._ids.get(image_id, image_id)
 
-    def told(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+    def apply_to(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
         """Return the replicas with the cached image IDs filled in."""
         if not self._ids:
             return tuple(replicas)
@@ -57,9 +57,9 @@ class ImageIds:
                 each,
                 workload=msgspec.structs.replace(
                     each.workload,
-                    image=platforms.identified(each.workload.image, self._ids),
+                    image=platforms.with_image_ids(each.workload.image, self._ids),
                     disk=each.workload.disk
-                    and platforms.identified(each.workload.disk, self._ids),
+                    and platforms.with_image_ids(each.workload.disk, self._ids),
                 ),
             )
             for each in replicas

@@ -13,7 +13,7 @@ from edge.names import deployment_of
 from edge.trust import Ledger
 
 
-def held(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, ...]:
+def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, ...]:
     """Return the newest version of every stream that is stored on this device.
 
     ``missing`` are streams whose counter is known but whose document is lost.
@@ -39,7 +39,7 @@ def is_own(stream: str, ledger: Ledger) -> bool:
 def is_complete(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     """Return whether all documents that a site plan depends on are stored."""
     revisions = {deployment_of(each.slot): each.version for each in plan.slots}
-    return all(is_here(each, ledger) for each in plan.members) and all(
+    return all(has_member_documents(each, ledger) for each in plan.members) and all(
         _is_known(name, version, ledger, missing) for name, version in revisions.items()
     )
 
@@ -53,7 +53,7 @@ def _is_reported(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> bool
     return plan is not None and is_mine and is_complete(plan, ledger, missing)
 
 
-def is_here(member: SiteMember, ledger: Ledger) -> bool:
+def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
     """Return whether a neighbour's documents are stored; a revoked one needs none."""
     enrolled, node = ledger.members.get(member.device), ledger.nodes.get(member.device)
     if ledger.is_revoked(member.device):

@@ -11,7 +11,7 @@ from edge import documents
 from edge.errors import StoreError
 from edge.trust import Accepted, Known, Ledger, Refused
 from node.desired import inventory
-from node.desired.inbox import Intake, Received
+from node.desired.verification import DocumentVerifier, VerifiedBundle
 from node.device.device import Device
 
 
@@ -20,7 +20,7 @@ class DocumentReceiver:
     """Verifies and stores documents, and remembers whether any were lost."""
 
     device: Device
-    intake: Intake
+    intake: DocumentVerifier
     emit: Callable[[str, str, str], None]
     """Records an event: kind, subject, text."""
     needs_resend: bool = False
@@ -28,7 +28,7 @@ class DocumentReceiver:
 
     def receive(
         self, payload: bytes, revisions: Container[tuple[str, int]]
-    ) -> tuple[Received, bool] | None:
+    ) -> tuple[VerifiedBundle, bool] | None:
         """Return a message's verified content and whether it held new documents.
 
         Returns None if storing failed. ``revisions`` are those the device has already.
@@ -36,9 +36,11 @@ class DocumentReceiver:
         received = self.intake.receive(payload, self.device.clock())
         for refused in received.refused:
             self.emit("refused", refused.kind or "message", refused.problem)
-        new = (*self._missing(received.ways_back, revisions), *received.accepted)
+        new = (*self._missing(received.rollback_targets, revisions), *received.accepted)
         try:
-            self.device.store.keep((*new, *received.known), self.device.ledger)
+            self.device.store.save_documents(
+                (*new, *received.known), self.device.ledger
+            )
         except StoreError as error:
             self.record_store_error(error)
             self._reload_ledger()
@@ -46,13 +48,13 @@ class DocumentReceiver:
         for accepted in new:
             self._emit_accepted(accepted)
             # The hub may have sent secrets before it learned that they were deleted.
-            self.needs_resend |= self.device.store.lacks_box(accepted.document)
+            self.needs_resend |= self.device.store.lacks_secrets_for(accepted.document)
         return received, bool(new)
 
     def record_store_error(self, error: StoreError) -> None:
         """Count and log a failed write, and mark that a resend is needed."""
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
-        self.intake.count(refused)
+        self.intake.count_refusal(refused)
         self.emit("failed", "store", str(error))
         self.needs_resend = True
 

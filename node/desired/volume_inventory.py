@@ -29,7 +29,7 @@ MAX_AGE = 3600.0
 """Seconds after which a volume that was removed by hand is noticed at the latest."""
 
 
-def statuses(
+def volume_statuses(
     stored: Iterable[StoredVolume],
     before: Iterable[VolumeStatus],
     deployments: Mapping[str, Deployment],
@@ -42,7 +42,7 @@ def statuses(
     result = []
     for volume in stored:
         deployment = deployments.get(volume.deployment)
-        owners = volumes.owners(
+        owners = volumes.volume_owners(
             deployment.workloads if deployment else (), volume.volume
         )
         names = {owner.name for owner in owners}
@@ -117,7 +117,9 @@ class VolumeInventory:
             self._listed = None
             return self._known
         before = self._known
-        self._known = statuses(stored, before or (), deployments, slots, containers)
+        self._known = volume_statuses(
+            stored, before or (), deployments, slots, containers
+        )
         existing = {(each.deployment, each.volume) for each in stored}
         for volume in before or ():
             if (volume.deployment, volume.volume) not in existing:

@@ -5,10 +5,10 @@ import asyncio
 from msgspec import Struct, field
 
 
-class Bell(Struct):
+class Wakeup(Struct):
     """Wakes the reconciler, either to replan or to observe the containers first."""
 
-    wants_look: bool = True
+    needs_observation: bool = True
     site: asyncio.Event = field(default_factory=asyncio.Event)
     """Wakes the failover loop: documents or containers changed."""
     traffic: asyncio.Event = field(default_factory=asyncio.Event)
@@ -17,23 +17,23 @@ class Bell(Struct):
     """Wakes the function triggers after an observation."""
     _event: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def look(self) -> None:
+    def request_observation(self) -> None:
         """Wake the reconciler to observe: containers or documents may have changed."""
-        self.wants_look = True
+        self.needs_observation = True
         self._event.set()
 
-    def plan(self) -> None:
+    def request_plan(self) -> None:
         """Wake the reconciler to replan from its last observation, as after a probe."""
         self._event.set()
 
-    async def wait(self, within: float) -> None:
+    async def wait(self, timeout: float) -> None:
         """Wait to be woken; after that many seconds, request an observation."""
         try:
-            async with asyncio.timeout(max(0.0, within)):
+            async with asyncio.timeout(max(0.0, timeout)):
                 await self._event.wait()
         except TimeoutError:
-            self.wants_look = True
+            self.needs_observation = True
 
-    def answer(self) -> None:
+    def clear(self) -> None:
         """Start a reconcile pass; later wake-ups apply to the next pass."""
         self._event.clear()

@@ -12,10 +12,10 @@ from pathlib import Path
 from edge import files
 from edge.errors import StoreError
 
-LINE = b"\nsha256 "
-END = b"\n"
-DIGITS = 64
-TRAILER = len(LINE) + DIGITS + len(END)
+TRAILER_PREFIX = b"\nsha256 "
+TRAILER_SUFFIX = b"\n"
+DIGEST_LENGTH = 64
+TRAILER_BYTES = len(TRAILER_PREFIX) + DIGEST_LENGTH + len(TRAILER_SUFFIX)
 
 
 def write(path: Path, content: bytes) -> None:
@@ -29,14 +29,16 @@ def read(path: Path, *, at_most: int) -> bytes | None:
     ``at_most`` limits the content, in bytes. Raises `StoreError` on a checksum
     mismatch.
     """
-    data = files.read(path, at_most=at_most + TRAILER)
+    data = files.read(path, at_most=at_most + TRAILER_BYTES)
     if data is None:
         return None
-    content, trailer = data[:-TRAILER], data[-TRAILER:]
+    content, trailer = data[:-TRAILER_BYTES], data[-TRAILER_BYTES:]
     if trailer != _trailer(content):
         raise StoreError(f"cannot use {path}: it is damaged")
     return content
 
 
 def _trailer(content: bytes) -> bytes:
-    return LINE + hashlib.sha256(content).hexdigest().encode() + END
+    return (
+        TRAILER_PREFIX + hashlib.sha256(content).hexdigest().encode() + TRAILER_SUFFIX
+    )

@@ -10,37 +10,37 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from edge.errors import ConfigError
-from edge.machines import KVM
 from edge.model import Workload
-from edge.placement import devices
-from edge.placement.devices import EVERYWHERE
+from edge.placement import device_files
+from edge.placement.device_files import UNIVERSAL_PATTERN
+from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
-from node.device.passthrough import Found, Node
+from node.device.passthrough import DeviceNode, ResolvedDevice
 
 DEV = "/dev"
-SHOWN = Path("/run/tutti-dev")
+HOST_DEV_MOUNT = Path("/run/tutti-dev")
 """Where the systemd unit mounts the host's /dev."""
-ALIASES = frozenset({"block", "char", "disk"})
+ALIAS_FOLDERS = frozenset({"block", "char", "disk"})
 """Folders in /dev that only hold aliases of disks, or names made of device numbers."""
-Names = dict[str, int]
+DeviceNumbers = dict[str, int]
 """Name → device number (makedev(3)), which can change when a device is replugged."""
 
 
-def folder() -> Path:
+def host_dev_folder() -> Path:
     """Return the path at which this process sees the host's /dev."""
-    return SHOWN if SHOWN.is_dir() else Path(DEV)
+    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV)
 
 
-def names(root: Path) -> Names:
+def list_devices(root: Path) -> DeviceNumbers:
     """Return the host's character devices and the folders that contain them.
 
     Omits devices that every machine has. ``root`` comes from `host_dev_folder`.
     """
-    numbers: Names = {}
+    numbers: DeviceNumbers = {}
     for path in _folders(str(root)):
         for entry in _entries(path):
             name = _host_path(entry.path, root)
-            if EVERYWHERE.fullmatch(name) or entry.is_dir():
+            if UNIVERSAL_PATTERN.fullmatch(name) or entry.is_dir():
                 continue
             number = _number(entry)
             if number is None:
@@ -51,7 +51,7 @@ def names(root: Path) -> Names:
     return numbers
 
 
-def find(name: str, root: Path) -> Found | None:
+def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
     """Resolve a path in /dev to its device nodes; return None if it is missing.
 
     Raises `ConfigError` if the path is not a character device or a folder of them.
@@ -60,34 +60,41 @@ def find(name: str, root: Path) -> Found | None:
     is_folder = path.is_dir()
     nodes = tuple(_nodes(sorted(path.rglob("*")) if is_folder else [path]))
     if nodes:
-        return Found(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
+        return ResolvedDevice(
+            path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder
+        )
     if path.exists():
         problem = f"cannot pass {name} to a container: not a character device"
         raise ConfigError(f"{problem}; mount it, and name its folder in `volumes`")
     return None
 
 
-def given(workload: Workload) -> dict[str, Found | None]:
+def resolve_for_workload(workload: Workload) -> dict[str, ResolvedDevice | None]:
     """Resolve a workload's devices; a virtual machine gets KVM if the host has it."""
     if workload.disk is None:
-        return known(workload.devices)
-    return {name: device for name, device in known([KVM]).items() if device}
+        return resolve_devices(workload.devices)
+    return {
+        name: device for name, device in resolve_devices([KVM_DEVICE]).items() if device
+    }
 
 
-def known(entries: Iterable[str]) -> dict[str, Found | None]:
+def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
     """Resolve each entry of `edge.model.Workload.devices` to its device nodes.
 
     Raises `ConfigError` for a path that cannot be passed to a container.
     """
-    root = folder()
-    return {entry: find(devices.read(entry).source, root) for entry in entries}
+    root = host_dev_folder()
+    return {
+        entry: resolve_device(device_files.parse_mapping(entry).source, root)
+        for entry in entries
+    }
 
 
-def have_moved(label: str) -> bool:
+def numbers_changed(label: str) -> bool:
     """Return whether the device numbers in a container's label are out of date."""
-    names = passthrough.names(label)
-    return bool(names) and passthrough.have_moved(
-        label, passthrough.numbers(known(names))
+    names = passthrough.names_in_label(label)
+    return bool(names) and passthrough.numbers_differ(
+        label, passthrough.encode_label(resolve_devices(names))
     )
 
 
@@ -98,15 +105,15 @@ class DeviceWatch:
         """Take a first snapshot; ``root`` comes from `host_dev_folder`."""
         self.root = root
         self._times: dict[str, int] = {}
-        self._names: Names = {}
-        self.has_news()
+        self._names: DeviceNumbers = {}
+        self.has_changed()
 
-    def has_news(self) -> bool:
+    def has_changed(self) -> bool:
         """Return whether a device was added, removed or renumbered since last time."""
         if self._times and all(_mtime(path) == at for path, at in self._times.items()):
             return False
         self._times = {path: _mtime(path) for path in _folders(str(self.root))}
-        before, self._names = self._names, names(self.root)
+        before, self._names = self._names, list_devices(self.root)
         return before != self._names
 
 
@@ -115,7 +122,11 @@ def _folders(path: str) -> Iterator[str]:
     yield path
     for entry in _entries(path):
         is_folder = entry.is_dir(follow_symlinks=False)
-        if is_folder and entry.name not in ALIASES and not os.path.ismount(entry.path):
+        if (
+            is_folder
+            and entry.name not in ALIAS_FOLDERS
+            and not os.path.ismount(entry.path)
+        ):
             yield from _folders(entry.path)
 
 
@@ -149,14 +160,14 @@ def _number(entry: os.DirEntry[str]) -> int | None:
     return status.st_rdev if stat.S_ISCHR(status.st_mode) else None
 
 
-def _nodes(paths: Iterable[Path]) -> Iterator[Node]:
+def _nodes(paths: Iterable[Path]) -> Iterator[DeviceNode]:
     for path in paths:
         try:
             status = path.lstat()
         except OSError:
             continue
         if stat.S_ISCHR(status.st_mode):
-            yield Node(
+            yield DeviceNode(
                 major=os.major(status.st_rdev),
                 minor=os.minor(status.st_rdev),
                 group=status.st_gid if status.st_mode & stat.S_IRWXG else 0,

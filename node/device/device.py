@@ -17,18 +17,18 @@ from edge.documents import Secret
 from edge.errors import ConfigError, Damaged, TrustError, WireError
 from edge.joinfile import DIGEST, JoinFile
 from edge.registry import access
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from edge.trust import Ledger
 from node.device import identity
-from node.device.identity import Identity, Random
-from node.device.store import Store
+from node.device.identity import Identity, RandomBytes
+from node.device.store import StateStore
 from node.settings import Settings
 
-ANCHOR = "anchor"
+ANCHOR_FILE = "anchor"
 ANCHOR_MAX = 1024  # bytes: a fleet's name and a fingerprint
-CERTIFICATE = "certificate.pem"
-KEYS = "keys.json"
-FORMAT = 1
+CERTIFICATE_FILE = "certificate.pem"
+KEYS_FILE = "keys.json"
+STATE_FORMAT = 1
 """The format version of the state folder (`edge.files.check_format`)."""
 Clock = Callable[[], float]
 
@@ -37,7 +37,7 @@ class Device(Struct, frozen=True, kw_only=True):
     """This device's keys, state store, trust ledger and wall clock."""
 
     identity: Identity
-    store: Store
+    store: StateStore
     ledger: Ledger
     clock: Clock
     """Returns seconds since the epoch; an unset clock may report 1970."""
@@ -51,7 +51,7 @@ class Device(Struct, frozen=True, kw_only=True):
     @property
     def certificate(self) -> Path:
         """Return the path of the TLS client certificate."""
-        return self.store.folder / CERTIFICATE
+        return self.store.folder / CERTIFICATE_FILE
 
     @property
     def is_enrolled(self) -> bool:
@@ -84,25 +84,27 @@ class Device(Struct, frozen=True, kw_only=True):
 
     def registry_access(
         self, image: str, scopes: Collection[str] = ()
-    ) -> Access | None:
+    ) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.
 
         ``image`` is the signed reference: ``registry.example:5000/shop/till``.
         ``scopes`` are the scopes of the deployments that use it.
         """
-        return access.chosen_for(image, scopes, self._access, self._login_scope)
+        return access.select_access_for_scopes(
+            image, scopes, self._access, self._login_scope
+        )
 
     def _login_scope(self, registry: str) -> str:
         stream = f"secret/{access.secret_name(registry)}/{self.identity.device}"
         return self.ledger.owner(stream) or ""
 
-    def _access(self, registry: str) -> Access | None:
+    def _access(self, registry: str) -> RegistryAccess | None:
         try:
             return access.decode(self.open_secret(access.secret_name(registry)))
         except (TrustError, WireError):
             return None
 
-    def judge_peer(self, certificate: object) -> None:
+    def verify_peer_certificate(self, certificate: object) -> None:
         """Check a server's certificate against the time floor; raise `TrustError`.
 
         The wall clock is not used: with a dead RTC battery it may report 1970 or 2100,
@@ -114,7 +116,7 @@ class Device(Struct, frozen=True, kw_only=True):
 
 
 def open_device(
-    settings: Settings, join: JoinFile | None, random: Random, clock: Clock
+    settings: Settings, join: JoinFile | None, random: RandomBytes, clock: Clock
 ) -> Device:
     """Open the device's state folder; with a join file, initialise it if it is new.
 
@@ -132,27 +134,29 @@ def open_device(
     if not fleet:
         problem = f"cannot open {folder}: this device has not joined a fleet yet"
         raise ConfigError(f"{problem}; run it with --join FILE once")
-    keys = identity.load(folder / KEYS) or identity.create(folder / KEYS, random)
+    keys = identity.load(folder / KEYS_FILE) or identity.create(
+        folder / KEYS_FILE, random
+    )
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
-    store = Store(folder)
+    store = StateStore(folder)
     store.load(ledger)
     return Device(identity=keys, store=store, ledger=ledger, clock=clock)
 
 
-def knows_fleet(folder: Path) -> bool:
+def has_fleet(folder: Path) -> bool:
     """Return whether a join file was ever used with this state folder."""
     return is_member(folder) or bool(_anchor(folder)[0])
 
 
-def fleet(folder: Path) -> str:
+def pinned_fleet(folder: Path) -> str:
     """Return the fleet that this state folder is pinned to, "" for none."""
     return _anchor(folder)[0]
 
 
 @contextmanager
-def locked(folder: Path) -> Iterator[None]:
+def lock_state_folder(folder: Path) -> Iterator[None]:
     """Lock the state folder, so that only one daemon uses it at a time."""
-    folder.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
+    folder.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -170,8 +174,8 @@ def _anchor(folder: Path) -> tuple[str, str]:
     Worn flash can return zeros or garbage. Every use of a state folder starts here, so
     this is also where a newer folder format is refused.
     """
-    files.check_format(folder, FORMAT, "edge-node")
-    content = files.read(folder / ANCHOR, at_most=ANCHOR_MAX) or b""
+    files.check_format(folder, STATE_FORMAT, "edge-node")
+    content = files.read(folder / ANCHOR_FILE, at_most=ANCHOR_MAX) or b""
     fleet, _, root = content.decode("ascii", "replace").strip().partition(" ")
     is_valid = names.is_name(fleet) and DIGEST.fullmatch(root)
     return (fleet, root) if is_valid else ("", "")
@@ -180,7 +184,7 @@ def _anchor(folder: Path) -> tuple[str, str]:
 def is_member(folder: Path) -> bool:
     """Return whether the device has enrolled, even if its documents are damaged."""
     has_document = any((folder / "documents").glob("member+*"))
-    return has_document or (folder / CERTIFICATE).exists()
+    return has_document or (folder / CERTIFICATE_FILE).exists()
 
 
 def _pin_fleet(folder: Path, join: JoinFile) -> None:
@@ -188,7 +192,7 @@ def _pin_fleet(folder: Path, join: JoinFile) -> None:
     pinned, offered = _anchor(folder), (join.fleet, join.root)
     if not is_member(folder):
         if pinned != offered:
-            files.write(folder / ANCHOR, f"{join.fleet} {join.root}\n".encode())
+            files.write(folder / ANCHOR_FILE, f"{join.fleet} {join.root}\n".encode())
         return
     if pinned[0] != join.fleet:
         problem = f"cannot join fleet {join.fleet!r}: this device is in {pinned[0]!r}"

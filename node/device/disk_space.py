@@ -11,15 +11,15 @@ from edge.model import MIB, Image, Workload
 
 DISK_RESERVE = 64 * MIB
 """Bytes kept free for Podman's database and the container logs."""
-UNKNOWN_IMAGE = 64 * MIB
+DEFAULT_IMAGE_BYTES = 64 * MIB
 """Bytes assumed for an image of unknown size."""
-UNPACKED = 3
+UNPACK_FACTOR = 3
 """Peak disk use of a pull (downloaded plus unpacked layers) per compressed byte."""
 MEMORY_RESERVE = 32 * MIB
 """Bytes of free memory needed to unpack layers."""
 
 
-class Room(Struct, frozen=True, kw_only=True):
+class FreeSpace(Struct, frozen=True, kw_only=True):
     """The device's free and total disk and memory, in bytes."""
 
     disk_free: int
@@ -28,10 +28,10 @@ class Room(Struct, frozen=True, kw_only=True):
     disk_total: int = 0
 
 
-def problem(
-    space: Room,
+def pull_blocker(
+    space: FreeSpace,
     workload: Workload,
-    needed: int = UNKNOWN_IMAGE,
+    needed: int = DEFAULT_IMAGE_BYTES,
     image: Image | None = None,
 ) -> str:
     """Return why the image of ``workload`` cannot be pulled now, or "" if it can.
@@ -41,7 +41,7 @@ def problem(
     its share, but not the device's total.
     """
     image = image or workload.image
-    if disk_problem := shortage(space, image, needed):
+    if disk_problem := disk_shortage(space, image, needed):
         return disk_problem
     if workload.resources.memory > space.memory_total:
         return (
@@ -57,7 +57,7 @@ def problem(
     return ""
 
 
-def shortage(space: Room, image: Image, needed: int) -> str:
+def disk_shortage(space: FreeSpace, image: Image, needed: int) -> str:
     """Return an error message if ``needed`` bytes do not fit on the disk, or ""."""
     if space.disk_free >= DISK_RESERVE + needed:
         return ""
@@ -68,7 +68,7 @@ def shortage(space: Room, image: Image, needed: int) -> str:
     )
 
 
-def fullness(free: int, total: int) -> str:
+def disk_full_warning(free: int, total: int) -> str:
     """Return a warning if the disk is full, or "" if it is not.
 
     A ``total`` of 0 means that the disk size is unknown.

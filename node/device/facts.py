@@ -14,9 +14,9 @@ import msgspec
 
 from edge.errors import RuntimeFailure
 from edge.model import Facts, Port, Protocol
-from edge.placement import devices
+from edge.placement import device_files
 from node.device import devfs, hardware
-from node.device.disk_space import Room
+from node.device.disk_space import FreeSpace
 
 ARCHITECTURES = {
     "x86_64": "amd64",
@@ -30,11 +30,11 @@ ARCHITECTURES = {
     "s390x": "s390x",
 }
 """uname(2) machine → OCI architecture and variant, as `edge.ctl.registry` signs it."""
-OF_32_BITS = {"arm64": "arm/v7", "amd64": "386"}
+ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
-WIDEST_32 = 2**31 - 1
+INT32_MAX = 2**31 - 1
 KIB = 1024
-HERE = Path("/")
+FILESYSTEM_ROOT = Path("/")
 DEVICES_MAX = 256  # the limit of a report; more than that suggests a faulty driver
 LISTEN, UDP_BOUND = "0A", "07"  # states in /proc/net/tcp and udp (net/tcp_states.h)
 SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
@@ -44,16 +44,16 @@ SOCKET_TABLES: tuple[tuple[str, Protocol, str], ...] = (
     ("udp6", "udp", UDP_BOUND),
 )
 PORTS_MAX = 1024
-DISK_NEWS = 0.1
+DISK_CHANGE_THRESHOLD = 0.1
 """Fraction by which the free disk space must change before it is reported."""
 LOOPBACK_4 = 127  # the first byte of every IPv4 loopback address
 LOOPBACK_6 = "00000000000000000000000001000000"  # as /proc/net writes ::1
-IPV4 = 4  # bytes of an address
-FIRST_EPHEMERAL = 32_768
+IPV4_BYTES = 4  # bytes of an address
+FIRST_EPHEMERAL_PORT = 32_768
 """Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
 
 
-def architecture(machine: str | None = None, widest: int = sys.maxsize) -> str:
+def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
     """Return this device's OCI architecture, such as ``arm64``.
 
     ``maxsize`` detects a 32-bit userland on a 64-bit kernel, as in Raspberry Pi OS.
@@ -61,43 +61,47 @@ def architecture(machine: str | None = None, widest: int = sys.maxsize) -> str:
     """
     uname = machine or os.uname().machine
     oci_name = ARCHITECTURES.get(uname, uname)
-    return oci_name if widest > WIDEST_32 else OF_32_BITS.get(oci_name, oci_name)
+    return (
+        oci_name
+        if maxsize > INT32_MAX
+        else ARCHITECTURES_32_BIT.get(oci_name, oci_name)
+    )
 
 
-def read(store: Path, ours: Iterable[Port] = ()) -> Facts:
+def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
     """Collect this device's facts; ``own_ports`` are published by Tutti containers.
 
     ``store`` is Podman's image folder. Raises `RuntimeFailure` if it is unreadable.
     """
-    space = room(store)
-    listed = hardware.devices(HERE)[:DEVICES_MAX]
-    others = devfs.names(devfs.folder()).keys() - set(listed)
+    space = free_space(store)
+    listed = hardware.devices(FILESYSTEM_ROOT)[:DEVICES_MAX]
+    others = devfs.list_devices(devfs.host_dev_folder()).keys() - set(listed)
     return Facts(
         architecture=architecture(),
         memory=space.memory_total,
         cpus=len(os.sched_getaffinity(0)),
         disk=space.disk_free,
-        model=hardware.model(HERE),
-        serial=hardware.serial(HERE),
-        cameras=hardware.cameras(HERE),
+        model=hardware.model(FILESYSTEM_ROOT),
+        serial=hardware.serial(FILESYSTEM_ROOT),
+        cameras=hardware.count_cameras(FILESYSTEM_ROOT),
         disk_total=space.disk_total,
         devices=listed,
-        device_marks=devices.marks(others),
-        unlimited=hardware.unlimited(HERE),
-        ports=taken_ports(Path("/proc/net"), ours),
+        device_marks=device_files.hash_names(others),
+        unlimited=hardware.missing_cgroup_controllers(FILESYSTEM_ROOT),
+        ports=ports_in_use(Path("/proc/net"), own_ports),
     )
 
 
-def settled(before: Facts, now: Facts) -> Facts:
+def debounce_disk(before: Facts, now: Facts) -> Facts:
     """Return the new facts, but keep the old free disk space if it barely changed.
 
     The hub re-evaluates placement when facts change; log growth should not cause that.
     """
-    is_significant = abs(now.disk - before.disk) > DISK_NEWS * before.disk
+    is_significant = abs(now.disk - before.disk) > DISK_CHANGE_THRESHOLD * before.disk
     return now if is_significant else msgspec.structs.replace(now, disk=before.disk)
 
 
-def room(store: Path) -> Room:
+def free_space(store: Path) -> FreeSpace:
     """Return the free disk and memory; raise `RuntimeFailure` if unreadable."""
     try:
         disk = os.statvfs(store)
@@ -106,7 +110,7 @@ def room(store: Path) -> Room:
         problem = f"cannot read the free space of {store}: {error.strerror}"
         raise RuntimeFailure(problem) from error
     memory = parse_meminfo(meminfo)
-    return Room(
+    return FreeSpace(
         disk_free=disk.f_bavail * disk.f_frsize,
         disk_total=disk.f_blocks * disk.f_frsize,
         memory_total=memory["MemTotal"],
@@ -132,13 +136,15 @@ def parse_sockets(text: str, state: str) -> set[tuple[int, str]]:
         address, _, port = words[1].rpartition(":")
         number = int(port, 16)
         loopback = _loopback_address(address)
-        is_ephemeral = (loopback or state == UDP_BOUND) and number >= FIRST_EPHEMERAL
+        is_ephemeral = (
+            loopback or state == UDP_BOUND
+        ) and number >= FIRST_EPHEMERAL_PORT
         if words[3] == state and not is_ephemeral:
             sockets.add((number, loopback))
     return sockets
 
 
-def taken_ports(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
+def ports_in_use(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
     """Return the ports that other programs listen on; ``tables`` is /proc/net."""
     mine = {(port.host, port.protocol) for port in own_ports}
     taken: set[tuple[int, Protocol, str]] = set()
@@ -165,7 +171,7 @@ def _loopback_address(word: str) -> str:
     if word == LOOPBACK_6:
         return "::1"
     packed = int(word, 16).to_bytes(len(word) // 2, sys.byteorder)
-    is_loopback = len(packed) == IPV4 and packed[0] == LOOPBACK_4
+    is_loopback = len(packed) == IPV4_BYTES and packed[0] == LOOPBACK_4
     return ".".join(map(str, packed)) if is_loopback else ""
 
 

@@ -6,19 +6,19 @@ The values are not trustworthy: the owner of a device can forge them.
 from contextlib import suppress
 from pathlib import Path
 
-from edge.placement.devices import LISTED
+from edge.placement.device_files import LISTED_PATTERN
 
 MODEL_FILES = ("proc/device-tree/model", "sys/class/dmi/id/product_name")
 SERIAL_FILES = ("proc/device-tree/serial-number", "sys/class/dmi/id/product_serial")
 TEXT_MAX = 256
 DEV = "/dev/"
-CONTROLLERS = ("memory", "cpu", "pids")
+CGROUP_CONTROLLERS = ("memory", "cpu", "pids")
 """The cgroup controllers that enforce a workload's resource limits."""
-NODE = "DEVNAME="
+DEVNAME_PREFIX = "DEVNAME="
 """Starts the uevent line that holds a device's path below /dev."""
 ETHERNET = "1"
 """ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
-MEANINGLESS = frozenset(
+PLACEHOLDER_SERIALS = frozenset(
     {
         "",
         "0",
@@ -40,34 +40,36 @@ MEANINGLESS = frozenset(
 
 def model(root: Path) -> str:
     """Return the hardware's model name, or "" if it is unknown."""
-    return next(filter(None, (text(root / name) for name in MODEL_FILES)), "")
+    return next(filter(None, (read_text(root / name) for name in MODEL_FILES)), "")
 
 
 def serial(root: Path) -> str:
     """Return the serial number, or "" if it is missing or a placeholder."""
-    serials = (text(root / name) for name in SERIAL_FILES)
-    return next((each for each in serials if each.lower() not in MEANINGLESS), "")
+    serials = (read_text(root / name) for name in SERIAL_FILES)
+    return next(
+        (each for each in serials if each.lower() not in PLACEHOLDER_SERIALS), ""
+    )
 
 
-def mac(root: Path) -> str:
+def mac_address(root: Path) -> str:
     """Return the MAC address of the first physical interface, or "" if there is none.
 
     Bridges, tunnels and container interfaces are skipped.
     """
     for card in sorted((root / "sys/class/net").glob("*")):
-        is_card = (card / "device").exists() and text(card / "type") == ETHERNET
-        if is_card and (address := text(card / "address")):
+        is_card = (card / "device").exists() and read_text(card / "type") == ETHERNET
+        if is_card and (address := read_text(card / "address")):
             return address
     return ""
 
 
-def cameras(root: Path) -> int:
+def count_cameras(root: Path) -> int:
     """Count video capture devices; each has several nodes, but one with index 0."""
     nodes = (root / "sys/class/video4linux").glob("*/index")
-    return sum(text(each) == "0" for each in nodes)
+    return sum(read_text(each) == "0" for each in nodes)
 
 
-def unlimited(root: Path) -> tuple[str, ...]:
+def missing_cgroup_controllers(root: Path) -> tuple[str, ...]:
     """Return the cgroup controllers that are missing or disabled.
 
     Supports cgroup v2, and v1 with one folder per controller. In a container without
@@ -77,10 +79,10 @@ def unlimited(root: Path) -> tuple[str, ...]:
     try:
         available = (groups / "cgroup.controllers").read_text(encoding="ascii").split()
     except OSError:
-        available = [each for each in CONTROLLERS if (groups / each).is_dir()]
+        available = [each for each in CGROUP_CONTROLLERS if (groups / each).is_dir()]
         if not available:  # nothing is known
             return ()
-    return tuple(each for each in CONTROLLERS if each not in available)
+    return tuple(each for each in CGROUP_CONTROLLERS if each not in available)
 
 
 def devices(root: Path) -> tuple[str, ...]:
@@ -92,7 +94,7 @@ def devices(root: Path) -> tuple[str, ...]:
     with suppress(OSError):  # no sysfs
         for device in (root / "sys/dev/char").iterdir():
             # Most entries are terminals, which this cheap check rules out.
-            if LISTED.fullmatch(DEV + _kernel_name(device)):
+            if LISTED_PATTERN.fullmatch(DEV + _kernel_name(device)):
                 nodes.add(_node(device))
     return tuple(sorted(DEV + node for node in nodes if node))
 
@@ -106,12 +108,19 @@ def _kernel_name(device: Path) -> str:
 
 def _node(device: Path) -> str:
     """Return a device's path below /dev, which may include a folder."""
-    lines = text(device / "uevent").splitlines()
-    node = next((each[len(NODE) :] for each in lines if each.startswith(NODE)), "")
-    return node if LISTED.fullmatch(DEV + node) else ""
+    lines = read_text(device / "uevent").splitlines()
+    node = next(
+        (
+            each[len(DEVNAME_PREFIX) :]
+            for each in lines
+            if each.startswith(DEVNAME_PREFIX)
+        ),
+        "",
+    )
+    return node if LISTED_PATTERN.fullmatch(DEV + node) else ""
 
 
-def text(path: Path) -> str:
+def read_text(path: Path) -> str:
     """Return the start of a small file, or "" if it cannot be read."""
     try:
         with path.open("rb") as file:

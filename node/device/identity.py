@@ -14,11 +14,11 @@ from edge import sealing
 from edge.documents import DeviceKeys
 from edge.errors import Damaged, StoreError
 from edge.names import DeviceId
-from edge.trust.devices import device_id
+from edge.trust.device_rules import device_id
 from node.device import checksum
 
 KEYS_MAX = 4096  # bytes; the file is about 400
-Random = Callable[[int], bytes]
+RandomBytes = Callable[[int], bytes]
 
 
 class _Seeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -71,7 +71,7 @@ def load(path: Path) -> Identity | None:
         raise Damaged(problem) from error
 
 
-def create(path: Path, random: Random) -> Identity:
+def create(path: Path, random: RandomBytes) -> Identity:
     """Generate a new identity, write it to disk and return it."""
     names = _Seeds.__struct_fields__
     seeds = _Seeds(

@@ -17,27 +17,27 @@ import msgspec
 
 from edge import files
 from edge.errors import StoreError
-from edge.events.parts import DeviceEvent, DeviceParts, Said
+from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails
 
-KEPT = 1_000
+MAX_EVENTS = 1_000
 """Events kept; at about 150 bytes each the file stays under 200 KiB."""
 TEXT_MAX = 1_000
 FILE_MAX = 8 * 1024 * 1024
-REPEAT_FOR = 60.0
+DEDUP_WINDOW = 60.0
 """Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
-SAVED_EVERY = 50
+EVENTS_PER_CHECKPOINT = 50
 """Events sent between saves of the cursor; a power cut resends at most this many."""
-BURST = 60
+MAX_EVENTS_PER_KIND = 60
 """Rate limit per `DEDUP_WINDOW`; further events are dropped, and counted elsewhere.
 
 It applies per kind, so a flood of one kind does not hide the others.
 """
 
-LATE_AFTER = 1.0
+REPORT_AGE_AFTER = 1.0
 """Seconds of delay after which an event includes its age, so the hub can sort it."""
 
 
-class Event(Said, frozen=True, kw_only=True, omit_defaults=True):
+class Event(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
     """One logged event; ``at`` is seconds since the epoch by this device's clock."""
 
     seq: int
@@ -55,7 +55,7 @@ class Journal:
     events: deque[Event]
     sent: int = 0
     lines: int = 0
-    saved: int = 0
+    saved_cursor: int = 0
     """The value of ``sent`` that was last written to disk."""
 
     def add(
@@ -64,13 +64,13 @@ class Journal:
         subject: str,
         text: str,
         at: float,
-        **parts: Unpack[DeviceParts],
+        **parts: Unpack[DeviceEventFields],
     ) -> Event | None:
         """Append an event, unless it is a recent duplicate or over the rate limit."""
         if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
             return None
         event = Event(
-            seq=self.newest + 1,
+            seq=self.last_seq + 1,
             at=at,
             kind=kind,
             subject=subject,
@@ -82,7 +82,7 @@ class Journal:
         return event
 
     @property
-    def newest(self) -> int:
+    def last_seq(self) -> int:
         """Return the sequence number of the newest event, or 0 if there is none."""
         last = self.events[-1].seq if self.events else 0
         return max(last, self.sent)  # never reuse numbers, even if the log was lost
@@ -94,32 +94,32 @@ class Journal:
     def mark_sent(self, seq: int) -> None:
         """Mark events up to ``seq`` as sent, and periodically save that cursor."""
         self.sent = max(self.sent, seq)
-        if self.sent >= self.saved + SAVED_EVERY:
+        if self.sent >= self.saved_cursor + EVENTS_PER_CHECKPOINT:
             with suppress(StoreError):  # at worst, some events are sent twice
                 self.save_sent()
 
     def save_sent(self) -> None:
         """Write the cursor of sent events; raise `StoreError` if that fails."""
-        self.saved = self.sent
+        self.saved_cursor = self.sent
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
 
     def _is_repeat(self, kind: str, subject: str, text: str, at: float) -> bool:
         same = (kind, subject, text[:TEXT_MAX])
         return any(
             (event.kind, event.subject, event.text) == same
-            and 0 <= at - event.at < REPEAT_FOR
+            and 0 <= at - event.at < DEDUP_WINDOW
             for event in list(self.events)[-20:]
         )
 
     def _is_flood(self, kind: str, at: float) -> bool:
         recent = takewhile(
-            lambda event: 0 <= at - event.at < REPEAT_FOR, reversed(self.events)
+            lambda event: 0 <= at - event.at < DEDUP_WINDOW, reversed(self.events)
         )
-        return sum(event.kind == kind for event in recent) >= BURST
+        return sum(event.kind == kind for event in recent) >= MAX_EVENTS_PER_KIND
 
     def _append(self, event: Event) -> None:
         self.lines += 1
-        if self.lines > 2 * KEPT:
+        if self.lines > 2 * MAX_EVENTS:
             content = b"".join(_line(each) for each in self.events)
             files.write(self.path, content)
             self.lines = len(self.events)
@@ -132,7 +132,7 @@ class Journal:
             raise StoreError(problem) from error
 
 
-def outgoing(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
+def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
     """Convert a logged event for the hub, adding how long it was queued.
 
     A hub of the first release rejects events with any extra field, including the age.
@@ -143,24 +143,24 @@ def outgoing(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
         )
     fields = {name: getattr(event, name) for name in Event.__struct_fields__}
     del fields["seq"]
-    if (ago := round(now - event.at, 1)) >= LATE_AFTER:
+    if (ago := round(now - event.at, 1)) >= REPORT_AGE_AFTER:
         fields["ago"] = ago
     return DeviceEvent(**fields)
 
 
 def load(path: Path) -> Journal:
     """Load the event log, skipping lines that a power cut left incomplete."""
-    path.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
+    path.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
     content = files.read(path, at_most=FILE_MAX) or b""
     if content and not content.endswith(b"\n"):
         with suppress(OSError), path.open("ab") as file:
             file.write(b"\n")  # or the next line is lost with the torn one
     lines = content.splitlines()
-    events = deque(_events(lines), maxlen=KEPT)
+    events = deque(_events(lines), maxlen=MAX_EVENTS)
     sent = files.read(path.with_suffix(".sent"), at_most=32) or b""
     number = int(sent) if sent.isdigit() else 0
     return Journal(
-        path=path, events=events, sent=number, lines=len(lines), saved=number
+        path=path, events=events, sent=number, lines=len(lines), saved_cursor=number
     )
 
 

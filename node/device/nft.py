@@ -3,16 +3,16 @@
 import shutil
 import subprocess
 
-PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
-WITHIN = 30.0  # seconds, enough for a slow and busy board
+SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
+TIMEOUT = 30.0  # seconds, enough for a slow and busy board
 
 
-def rules() -> str:
+def list_ruleset() -> str:
     """Return all tables without their set elements, or "" if nft is unavailable.
 
     Blocks, so call it from a thread. ``iptables-legacy`` rules are not included.
     """
-    program = shutil.which("nft", path=PATH)
+    program = shutil.which("nft", path=SEARCH_PATH)
     if program is None:
         return ""
     try:
@@ -20,7 +20,7 @@ def rules() -> str:
             [program, "--terse", "list", "ruleset"],
             capture_output=True,
             check=False,
-            timeout=WITHIN,
+            timeout=TIMEOUT,
         )
     except (OSError, subprocess.TimeoutExpired):
         return ""

@@ -11,11 +11,11 @@ from typing import Any
 
 from msgspec import Struct
 
-from edge.placement import devices
-from edge.placement.devices import Device
+from edge.placement import device_files
+from edge.placement.device_files import DeviceMapping
 
 
-class Node(Struct, frozen=True, kw_only=True):
+class DeviceNode(Struct, frozen=True, kw_only=True):
     """A character device."""
 
     major: int
@@ -24,22 +24,22 @@ class Node(Struct, frozen=True, kw_only=True):
     """The group that may use the device; 0 if only root may."""
 
 
-class Found(Struct, frozen=True, kw_only=True):
+class ResolvedDevice(Struct, frozen=True, kw_only=True):
     """A host device, or a folder of devices, with symlinks resolved."""
 
     path: str
     """The real path."""
-    nodes: tuple[Node, ...]
+    nodes: tuple[DeviceNode, ...]
     is_folder: bool = False
 
 
-Known = Mapping[str, Found | None]
+ResolvedDevices = Mapping[str, ResolvedDevice | None]
 """Entry of `edge.model.Workload.devices` → the host device, or None if missing."""
-SHOWN = ("rbind", "ro", "dev", "nosuid", "noexec")
+MOUNT_OPTIONS = ("rbind", "ro", "dev", "nosuid", "noexec")
 """The folder is read-only, but its devices can still be written to."""
 
 
-def render(entries: Iterable[str], known: Known) -> dict[str, Any]:
+def render(entries: Iterable[str], resolved: ResolvedDevices) -> dict[str, Any]:
     """Return the device fields of Podman's create request.
 
     A missing device is passed on unchanged, so that Podman reports the error.
@@ -47,7 +47,7 @@ def render(entries: Iterable[str], known: Known) -> dict[str, Any]:
     fields: dict[str, Any] = {"devices": [], "mounts": [], "device_cgroup_rule": []}
     groups: set[int] = set()
     for entry in entries:
-        requested, device = devices.read(entry), known.get(entry)
+        requested, device = device_files.parse_mapping(entry), resolved.get(entry)
         groups |= {node.group for node in device.nodes} if device else set()
         if device and (device.is_folder or ":" in device.path + requested.inside):
             fields["mounts"].append(_mount(device, requested))
@@ -59,13 +59,13 @@ def render(entries: Iterable[str], known: Known) -> dict[str, Any]:
     return fields | {"groups": [str(each) for each in sorted(groups - {0})]}
 
 
-def numbers(resolved: Known) -> str:
+def encode_label(resolved: ResolvedDevices) -> str:
     """Encode the device numbers as a container label: ``/dev/ttyUSB0=188:0 …``.
 
     The label is used to detect that a replugged device has a new number.
     """
     plain = {
-        devices.read(entry).source: device.nodes[0]
+        device_files.parse_mapping(entry).source: device.nodes[0]
         for entry, device in resolved.items()
         if device and not device.is_folder
     }
@@ -73,12 +73,12 @@ def numbers(resolved: Known) -> str:
     return " ".join(sorted(device))
 
 
-def names(label: str) -> tuple[str, ...]:
+def names_in_label(label: str) -> tuple[str, ...]:
     """Return the device paths in a label made by `encode_label`."""
     return tuple(each.rpartition("=")[0] for each in label.split())
 
 
-def have_moved(old_label: str, new_label: str) -> bool:
+def numbers_differ(old_label: str, new_label: str) -> bool:
     """Return whether a path that still exists now has another device number.
 
     A replugged device may become ``ttyACM1`` under the same by-id path. A missing
@@ -91,16 +91,16 @@ def have_moved(old_label: str, new_label: str) -> bool:
     return any(after.get(name, number) != number for name, number in before.items())
 
 
-def _mount(device: Found, requested: Device) -> dict[str, Any]:
+def _mount(device: ResolvedDevice, requested: DeviceMapping) -> dict[str, Any]:
     return {
         "Type": "bind",
         "Source": device.path,
         "Destination": requested.inside,
-        "Options": list(SHOWN),
+        "Options": list(MOUNT_OPTIONS),
     }
 
 
-def _rules(device: Found, requested: Device) -> list[dict[str, Any]]:
+def _rules(device: ResolvedDevice, requested: DeviceMapping) -> list[dict[str, Any]]:
     """Return device cgroup rules; for a folder, allow all devices of its drivers."""
     numbers = {
         (node.major, None if device.is_folder else node.minor) for node in device.nodes

@@ -32,7 +32,7 @@ from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device import checksum
 
 STATE_MAX = 4 * 1024 * 1024  # bytes of heads.json or share.json; about 10,000 entries
-TRIALS = "trials.json"
+BAKE_STATE_FILE = "trials.json"
 
 
 class _Head(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -46,7 +46,7 @@ class _Heads(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     heads: dict[str, _Head]
 
 
-class Store:
+class StateStore:
     """Reads and writes the files in a device's state folder."""
 
     def __init__(self, folder: Path) -> None:
@@ -56,11 +56,11 @@ class Store:
         self.copies = folder / "copies"
         self.damaged: list[str] = []
         """Files moved aside at the last `load`, for the event log."""
-        self.mended: list[str] = []
+        self.repaired: list[str] = []
         """Damaged files that the last `load` restored from their copies."""
         self.missing: set[str] = set()
         """Streams whose counter is known but whose newest document is not."""
-        self.early: set[str] = set()
+        self.new_secrets: set[str] = set()
         """Secrets received since their deployment's last removal; they are not pruned.
         """
 
@@ -69,21 +69,23 @@ class Store:
 
         Raises `Damaged` if the trust chain is invalid.
         """
-        self.damaged, self.mended, self.missing = [], [], set()
-        self.early = set()  # they are resent on the next connection
+        self.damaged, self.repaired, self.missing = [], [], set()
+        self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
                 raise self._trust_damaged_error()
             self._replay(path, ledger)
         self._restore_counters(ledger)
 
-    def sweep(self) -> None:
+    def remove_temp_files(self) -> None:
         """Remove leftovers of interrupted writes; the caller must hold the lock."""
         for folder in (self.folder, self.documents, self.copies):
             with suppress(StoreError):  # harmless, and the next start tries again
-                files.sweep(folder)
+                files.remove_temporary(folder)
 
-    def keep(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
+    def save_documents(
+        self, verdicts: Iterable[Accepted | Known], ledger: Ledger
+    ) -> None:
         """Write new documents and then the counters; raise `StoreError` if it fails.
 
         A document that is known but whose file was lost is written again.
@@ -139,26 +141,26 @@ class Store:
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
         """Delete deployment revisions and sealed secrets that are no longer needed."""
         running = tuple(places)
-        retained = needed(ledger, running)
+        retained = revisions_to_keep(ledger, running)
         for path in sorted(self.documents.glob("deployment+*.json")):
             name, version = _revision(path)
             # If the newest revision is damaged, its rollback target is unknown.
             is_unknown = f"deployment/{name}" in self.missing
             if not is_unknown and (name, version) not in retained:
                 files.remove(path)
-        secrets = spent(ledger, self.missing | self.early, running)
+        secrets = obsolete_secrets(ledger, self.missing | self.new_secrets, running)
         if secrets:
             self._write_heads(ledger)  # from now on, the only record of their counters
             self._remove_secrets(secrets, ledger)
 
-    def lacks_box(self, document: Document) -> bool:
+    def lacks_secrets_for(self, document: Document) -> bool:
         """Return whether this is a deployment whose secrets were deleted here."""
         prefix = f"secret/{getattr(document, 'name', '')}/"
         return isinstance(document, Deployment) and any(
             each.startswith(prefix) for each in self.missing
         )
 
-    def read_places(self) -> tuple[model.ReplicaPlace, ...]:
+    def read_assigned(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the replica slots that this device was last running."""
         path = self.folder / "share.json"
         try:
@@ -168,31 +170,31 @@ class Store:
             self._set_aside(path)
             return ()
 
-    def write_places(self, places: Iterable[model.ReplicaPlace]) -> None:
+    def write_assigned(self, places: Iterable[model.ReplicaPlace]) -> None:
         """Save the replica slots to run; call it before starting or stopping any."""
         wanted = tuple(places)
-        if self.read_places() != wanted:
+        if self.read_assigned() != wanted:
             path = self.folder / "share.json"
             checksum.write(path, msgspec.json.encode(wanted))
 
-    def read_trials(self) -> bytes:
+    def read_bake_state(self) -> bytes:
         """Return the encoded bake time state, or b"" if it is missing or damaged."""
-        path = self.folder / TRIALS
+        path = self.folder / BAKE_STATE_FILE
         try:
             return checksum.read(path, at_most=STATE_MAX) or b""
         except StoreError:
-            self.forget_trials()
+            self.discard_bake_state()
             return b""
 
-    def write_trials(self, content: bytes) -> None:
+    def write_bake_state(self, content: bytes) -> None:
         """Save the bake time state; call it before switching revisions."""
-        checksum.write(self.folder / TRIALS, content)
+        checksum.write(self.folder / BAKE_STATE_FILE, content)
 
-    def forget_trials(self) -> None:
+    def discard_bake_state(self) -> None:
         """Move an unreadable bake time state file to ``damaged/``."""
-        self._set_aside(self.folder / TRIALS)
+        self._set_aside(self.folder / BAKE_STATE_FILE)
 
-    def has_room(self) -> bool:
+    def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""
         path = self.folder / "room"
         try:
@@ -202,7 +204,7 @@ class Store:
             return False
         return True
 
-    def next_boot(self, at_least_after: int = 0) -> int:
+    def next_boot_number(self, at_least_after: int = 0) -> int:
         """Increment the boot counter on disk and return its new value.
 
         ``at_least_after`` is the hub's last value, which a restored disk may lag
@@ -222,10 +224,12 @@ class Store:
     def _track_new_secret(self, document: Document) -> None:
         """Track the secrets that arrived after their deployment was removed."""
         if isinstance(document, Secret):
-            self.early.add(document.stream)
+            self.new_secrets.add(document.stream)
         elif isinstance(document, Tombstone):
             ended = f"secret/{document.name}/"
-            self.early = {each for each in self.early if not each.startswith(ended)}
+            self.new_secrets = {
+                each for each in self.new_secrets if not each.startswith(ended)
+            }
 
     def _remove_secrets(self, streams: Iterable[str], ledger: Ledger) -> None:
         for stream in streams:
@@ -245,9 +249,10 @@ class Store:
         names = {each.name for each in self.documents.glob("*.json")}
         names |= {each.name for each in self.copies.glob("*.json")}
         paths = [self.documents / each for each in names]
-        ours = [each for each in paths if _kind(each) in kinds.KINDS]
+        ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
         return sorted(
-            ours, key=lambda path: (kinds.rank(_kind(path)), *_revision(path))
+            ours,
+            key=lambda path: (kinds.verification_rank(_kind(path)), *_revision(path)),
         )
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
@@ -259,7 +264,7 @@ class Store:
             return
         copy = _content(self.copies / path.name)
         if self._is_accepted(copy, ledger):
-            self.mended.append(path.name)
+            self.repaired.append(path.name)
             self._try_to_write(path, copy)
         elif ledger.trust is not None:
             self._set_aside(path)
@@ -285,7 +290,7 @@ class Store:
         self.damaged.append(path.name)
         aside = self.folder / "damaged"
         with suppress(OSError):  # a full disk must not keep the device from starting
-            aside.mkdir(mode=files.PRIVATE_FOLDER, exist_ok=True)
+            aside.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             path.replace(aside / path.name)
 
     def _trust_damaged_error(self) -> Damaged:
@@ -324,7 +329,7 @@ class Store:
                 self.missing.add(stream)
 
 
-def needed(
+def revisions_to_keep(
     ledger: Ledger, places: Iterable[model.ReplicaPlace]
 ) -> set[tuple[str, int]]:
     """Return the newest revisions, the running ones and their rollback targets."""
@@ -337,7 +342,7 @@ def needed(
     return revisions
 
 
-def spent(
+def obsolete_secrets(
     ledger: Ledger, exempt: Container[str], places: Iterable[model.ReplicaPlace]
 ) -> tuple[str, ...]:
     """Return the secret streams of deployments that were removed and have stopped.
@@ -373,7 +378,7 @@ def _is_vital(path: Path, ledger: Ledger) -> bool:
     kind = _kind(path)
     if kind in {"member", "node"} and ledger.me:
         return path.name == f"{kind}+{ledger.me}.json"
-    return kinds.KINDS[kind].is_vital
+    return kinds.STORED_KINDS[kind].is_vital
 
 
 def _content(path: Path) -> bytes:

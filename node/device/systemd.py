@@ -11,39 +11,39 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 
-from edge import legible
+from edge import text_utils
 
-SOCKET = "NOTIFY_SOCKET"
-WATCHDOG = "WATCHDOG_USEC"
-SHARE = 3
+SOCKET_VARIABLE = "NOTIFY_SOCKET"
+WATCHDOG_VARIABLE = "WATCHDOG_USEC"
+PINGS_PER_TIMEOUT = 3
 """Watchdog pings sent within each ``WatchdogSec=`` period."""
-MICRO = 1e-6
+MICROSECOND = 1e-6
 
 
-def tell(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
+def notify(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
     """Send lines such as ``READY=1`` to systemd, ignoring delivery errors.
 
     Line breaks are escaped, or text from a hub in ``STATUS=`` could inject
     ``MAINPID=``.
     """
-    address = environment.get(SOCKET, "")
+    address = environment.get(SOCKET_VARIABLE, "")
     if not address:
         return
     if address.startswith("@"):  # an abstract socket, as systemd spells it
         address = f"\0{address[1:]}"
     with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
         sender.settimeout(0)
-        sender.sendto("\n".join(map(legible.line, lines)).encode(), address)
+        sender.sendto("\n".join(map(text_utils.one_line, lines)).encode(), address)
 
 
-def alive_every(environment: Mapping[str, str] = os.environ) -> float:
+def watchdog_interval(environment: Mapping[str, str] = os.environ) -> float:
     """Return the seconds between watchdog pings, or 0 if the watchdog is off."""
-    allowed = environment.get(WATCHDOG, "")
-    return int(allowed) * MICRO / SHARE if allowed.isdigit() else 0.0
+    allowed = environment.get(WATCHDOG_VARIABLE, "")
+    return int(allowed) * MICROSECOND / PINGS_PER_TIMEOUT if allowed.isdigit() else 0.0
 
 
-async def stay_alive() -> None:
+async def ping_watchdog() -> None:
     """Ping systemd's watchdog for as long as the event loop runs."""
-    while interval := alive_every():
-        tell("WATCHDOG=1")
+    while interval := watchdog_interval():
+        notify("WATCHDOG=1")
         await asyncio.sleep(interval)

@@ -13,13 +13,13 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge.names import SLOT, Counter, Slot
-from netmesh.view import View
+from edge.names import SLOT_PATTERN, Counter, Slot
+from netmesh.view import MeshView
 
 ClaimState = Literal["prepared", "starting", "running"]
 """``prepared``: ready to start, but waiting for the lease of a ``strict`` slot."""
-CLAIM_MAX = 64  # a real claim has about 30
-RANK = {"prepared": 0, "starting": 1, "running": 2}
+MAX_CLAIM_BYTES = 64  # a real claim has about 30
+STATE_CODES = {"prepared": 0, "starting": 1, "running": 2}
 
 
 class _Body(msgspec.Struct, frozen=True, array_like=True):
@@ -60,7 +60,7 @@ def encode(claim: Claim) -> bytes:
     body = (
         claim.term,
         claim.version,
-        RANK[claim.state],
+        STATE_CODES[claim.state],
         claim.is_healthy,
         float(round(claim.running_for, 1)),
     )
@@ -69,7 +69,7 @@ def encode(claim: Claim) -> bytes:
 
 def decode(device: str, slot: str, body: bytes) -> Claim | None:
     """Decode a peer's claim; return None if it is withdrawn or malformed."""
-    if not body or len(body) > CLAIM_MAX or SLOT.fullmatch(slot) is None:
+    if not body or len(body) > MAX_CLAIM_BYTES or SLOT_PATTERN.fullmatch(slot) is None:
         return None
     try:
         fields = msgspec.msgpack.decode(body, type=_Body)
@@ -91,13 +91,15 @@ def decode(device: str, slot: str, body: bytes) -> Claim | None:
 WITHDRAWN = b""
 
 
-class Announced(Struct):
+class ClaimAnnouncer(Struct):
     """Tracks the claims last announced, and the peers that were alive to get them."""
 
     _sent: dict[Slot, bytes] = field(default_factory=dict)
     _recipients: frozenset[str] = frozenset()
 
-    def news(self, view: View, current: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
+    def updates(
+        self, view: MeshView, current: Mapping[Slot, Claim]
+    ) -> dict[Slot, bytes]:
         """Return the gossip to send now, by slot; `WITHDRAWN` removes an entry."""
         alive = frozenset(
             each.device for each in view.peers.values() if each.state == "alive"

@@ -36,13 +36,13 @@ from msgspec.structs import replace
 from edge.model import Rejoin
 from edge.names import Slot
 from netmesh.view import Peer
-from node.desired.site import Movable
+from node.desired.site_config import MovableSlot
 from node.failover import claims
 from node.failover.claims import Claim
-from node.failover.owners import Tenure
-from node.failover.scene import Own, Scene, Told
+from node.failover.models import FailoverEvent, FailoverInput, LocalReplicaState
+from node.failover.owners import OwnershipTable
 
-SAME = 2.0
+UPTIME_TOLERANCE = 2.0
 """Seconds by which running times may differ and count as equal; claims lag a little."""
 
 
@@ -55,7 +55,9 @@ class Contender(Struct, frozen=True, kw_only=True):
     """In seconds; 0.0 while it is not running yet."""
 
 
-def winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Contender:
+def choose_winner(
+    policy: Rejoin, contenders: Iterable[Contender], original: str
+) -> Contender:
     """Return the contender whose replica stays; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
@@ -69,14 +71,16 @@ def winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Co
         return by_term
     longest = max(contender.running_for for contender in ordered)
     tied = [
-        contender for contender in ordered if contender.running_for >= longest - SAME
+        contender
+        for contender in ordered
+        if contender.running_for >= longest - UPTIME_TOLERANCE
     ]
     return max(
         tied, key=lambda contender: (contender.term, _device_hash(contender.device))
     )
 
 
-def drawn(contenders: Iterable[Contender]) -> Contender:
+def break_tie(contenders: Iterable[Contender]) -> Contender:
     """Pick a winner by hash, for devices that apply the policy and still disagree.
 
     That happens when a restored disk has lost the slot's original owner.
@@ -88,26 +92,26 @@ def _device_hash(device: str) -> bytes:
     return hashlib.sha256(device.encode()).digest()
 
 
-RACE = 10.0
+RACE_WINDOW = 10.0
 """Seconds after a takeover in which another device may turn out to have taken the slot
 too. Claims can be lost, and the hub reassigns a revoked device's slots."""
-INSIST = 3
+RAISES_BEFORE_TIE_BREAK = 3
 """Term raises in one conflict before a hash decides it."""
-GIVE_IN = 2 * INSIST
+RAISES_BEFORE_YIELD = 2 * RAISES_BEFORE_TIE_BREAK
 """Term raises before this device yields, in case the other is not allowed to."""
-ENOUGH = 4 * INSIST
+MAX_RAISES = 4 * RAISES_BEFORE_TIE_BREAK
 """Term raises against an unproven claim.
 
 Each is a disk write, and a lying device could otherwise cause them for ever.
 """
-HEARD = frozenset({"alive", "suspect", "leaving"})
-Claims = Mapping[Slot, tuple[Claim, ...]]
+REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
+ClaimsBySlot = Mapping[Slot, tuple[Claim, ...]]
 
 
-def collect(snapshot: Scene) -> Claims:
+def collect_claims(snapshot: FailoverInput) -> ClaimsBySlot:
     """Return the peers' claims by slot, sorted by device."""
     by_slot: dict[Slot, list[Claim]] = {}
-    for device, entries in sorted(snapshot.view.rumours.items()):
+    for device, entries in sorted(snapshot.view.gossip.items()):
         if device not in snapshot.view.peers:
             continue
         for key, body in sorted(entries.items()):
@@ -117,46 +121,46 @@ def collect(snapshot: Scene) -> Claims:
     return {slot: tuple(each) for slot, each in by_slot.items()}
 
 
-class Contest(Struct, kw_only=True):
+class ConflictResolver(Struct, kw_only=True):
     """Applies the current claims to the slot ownership, and reports the changes."""
 
     me: str
-    tenure: Tenure
-    scene: Scene
-    claimed: Claims
+    ownership: OwnershipTable
+    snapshot: FailoverInput
+    claimed: ClaimsBySlot
     now: float
     leased: frozenset[Slot] = frozenset()
     """The ``strict`` slots whose lease this device holds."""
 
-    def settle(self) -> list[Told]:
+    def resolve(self) -> list[FailoverEvent]:
         """Apply the valid claims; return the resulting events."""
-        events: list[Told] = []
+        events: list[FailoverEvent] = []
         for slot, slot_claims in sorted(self.claimed.items()):
             holding = [
                 each
                 for each in slot_claims
-                if each.is_holding and self.tenure.is_near(slot, each.term)
+                if each.is_holding and self.ownership.is_plausible_term(slot, each.term)
             ]
-            if self.tenure.holder(slot) == self.me:
+            if self.ownership.holder(slot) == self.me:
                 events += self._defend(slot, holding)
             else:
                 events += self._follow(slot, holding)
         return events
 
-    def _follow(self, slot: Slot, holding: list[Claim]) -> list[Told]:
+    def _follow(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
         """Accept the highest claim to a slot that another device owns."""
-        owner = self.tenure.holder(slot)
-        better = [each for each in holding if each.term > self.tenure.term(slot)]
+        owner = self.ownership.holder(slot)
+        better = [each for each in holding if each.term > self.ownership.term(slot)]
         if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
             return []
         best = max(better, key=lambda each: (each.term, each.device))
-        self.tenure.learn(slot, best.device, best.term)
+        self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
         text = f"now owned by {self._name(best.device)} in term {best.term}"
-        return [Told(kind="moved", subject=slot, text=text)]
+        return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
         """Return whether the recorded owner of a ``strict`` slot is out of date.
@@ -165,12 +169,12 @@ class Contest(Struct, kw_only=True):
         was missed or has a lower term. It has been reachable long enough to claim the
         slot, and no plan is about to assign it.
         """
-        peer = self.scene.view.peers.get(owner)
-        if self.scene.movable[slot].workload.failover != "strict" or peer is None:
+        peer = self.snapshot.view.peers.get(owner)
+        if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
             return False
         is_silent = all(each.device != owner for each in self.claimed[slot])
-        is_reachable = peer.state == "alive" and self.now - peer.since >= RACE
-        is_planned = self.scene.planned.get(slot, ("", 0))[0] == owner
+        is_reachable = peer.state == "alive" and self.now - peer.since >= RACE_WINDOW
+        is_planned = self.snapshot.planned.get(slot, ("", 0))[0] == owner
         return is_silent and is_reachable and not is_planned
 
     def _next_term(self, slot: Slot, holding: list[Claim]) -> list[Claim]:
@@ -179,7 +183,7 @@ class Contest(Struct, kw_only=True):
         It gets the term it would have if it had taken over from the recorded owner.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
-        term = self.tenure.term(slot) + 1
+        term = self.ownership.term(slot) + 1
         return (
             [replace(each, term=term) for each in reachable]
             if len(reachable) == 1
@@ -198,20 +202,20 @@ class Contest(Struct, kw_only=True):
             each.device == owner for each in holding
         )
 
-    def _defend(self, slot: Slot, holding: list[Claim]) -> list[Told]:
+    def _defend(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
         """Resolve a conflict between this device's replica and others."""
         rivals = [each for each in holding if self._is_reachable(each.device)]
         if not rivals:
             return []
         if slot in self.leased:
             return self._outbid(slot, rivals)
-        movable = self.scene.movable[slot]
+        movable = self.snapshot.movable[slot]
         if movable.workload.failover == "strict":
             return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
         self._note_race(slot, rivals)
         mine = Contender(
             device=self.me,
-            term=self.tenure.term(slot),
+            term=self.ownership.term(slot),
             running_for=self._own(slot).running_for,
         )
         stays = self._surviving_device(slot, mine, rivals, movable)
@@ -222,20 +226,20 @@ class Contest(Struct, kw_only=True):
             return self._outbid(slot, rivals)
         return self._yield(slot, other, movable.workload.rejoin)
 
-    def _keep(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
+    def _keep(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
         """Keep a slot, or yield to a device that is not allowed to give it up."""
-        if self.tenure.insisted(slot, self.now) >= GIVE_IN:
+        if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_YIELD:
             events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
             if events:
                 return events
         return self._raise(slot, rivals)
 
     def _surviving_device(
-        self, slot: Slot, mine: Contender, rivals: Iterable[Claim], movable: Movable
+        self, slot: Slot, mine: Contender, rivals: Iterable[Claim], movable: MovableSlot
     ) -> str:
-        if self.scene.is_leaving or self.scene.is_stuck(self.me, slot):
+        if self.snapshot.is_leaving or self.snapshot.is_stuck(self.me, slot):
             return max(rivals, key=_by_term).device
-        owner = self.tenure.owners[slot]
+        owner = self.ownership.owners[slot]
         others = [
             Contender(
                 device=each.device,
@@ -244,33 +248,33 @@ class Contest(Struct, kw_only=True):
             )
             for each in rivals
         ]
-        if self.tenure.insisted(slot, self.now) >= INSIST:
-            return drawn((mine, *others)).device
+        if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_TIE_BREAK:
+            return break_tie((mine, *others)).device
         original = owner.original or self.me
         policy = movable.workload.rejoin
-        return winner(policy, (mine, *others), original).device
+        return choose_winner(policy, (mine, *others), original).device
 
-    def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
+    def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
         """Raise the term against an unproven claim, a limited number of times."""
-        is_exhausted = self.tenure.insisted(slot, self.now) >= ENOUGH
+        is_exhausted = self.ownership.raise_count(slot, self.now) >= MAX_RAISES
         return [] if is_exhausted else self._raise(slot, rivals)
 
-    def _raise(self, slot: Slot, rivals: list[Claim]) -> list[Told]:
+    def _raise(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
-        if highest < self.tenure.term(slot):
+        if highest < self.ownership.term(slot):
             return []
-        self.tenure.raise_term(slot, highest + 1)
-        self.tenure.insist(slot, self.now)
+        self.ownership.raise_term(slot, highest + 1)
+        self.ownership.record_raise(slot, self.now)
         names = ", ".join(self._name(each.device) for each in rivals)
         text = f"kept here in term {highest + 1}; {names} was also running it"
-        return [Told(kind="kept", subject=slot, text=text)]
+        return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
-    def _yield(self, slot: Slot, claim: Claim, why: str) -> list[Told]:
-        if claim.term <= self.tenure.term(slot) or not self._may_yield(slot, claim):
+    def _yield(self, slot: Slot, claim: Claim, why: str) -> list[FailoverEvent]:
+        if claim.term <= self.ownership.term(slot) or not self._may_yield(slot, claim):
             return []
-        self.tenure.learn(slot, claim.device, claim.term)
+        self.ownership.update_owner(slot, claim.device, claim.term)
         text = f"yielded to {self._name(claim.device)} in term {claim.term} ({why})"
-        return [Told(kind="yielded", subject=slot, text=text)]
+        return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: Claim) -> bool:
         return not self._own(slot).is_running or (
@@ -281,44 +285,47 @@ class Contest(Struct, kw_only=True):
         """Return whether a healthy claim is no reason to stop the local replica."""
         if not self._own(slot).is_running or not claim.is_healthy:
             return False
-        if self.scene.is_stuck(self.me, slot):
+        if self.snapshot.is_stuck(self.me, slot):
             return False
-        owner = self.tenure.owners[slot]
-        peer = self.scene.view.peers[claim.device]
-        since = self.tenure.since.get(slot, float("-inf"))
+        owner = self.ownership.owners[slot]
+        peer = self.snapshot.view.peers[claim.device]
+        since = self.ownership.since.get(slot, float("-inf"))
         was_lost = peer.lost_at >= since
-        is_rival = claim.device in {owner.original, *self.tenure.rivals.get(slot, ())}
-        return not (self.scene.is_leaving or is_rival or was_lost)
+        is_rival = claim.device in {
+            owner.original,
+            *self.ownership.rivals.get(slot, ()),
+        }
+        return not (self.snapshot.is_leaving or is_rival or was_lost)
 
     def _note_race(self, slot: Slot, rivals: Iterable[Claim]) -> None:
         """Record the devices that took a slot at the same time as this one."""
-        since = self.tenure.since.get(slot, float("-inf"))
-        term = self.tenure.term(slot)
-        is_given = term == 1 or slot in self.tenure.raised  # not won by takeover
-        if self.now > since + RACE or is_given:
+        since = self.ownership.since.get(slot, float("-inf"))
+        term = self.ownership.term(slot)
+        is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
+        if self.now > since + RACE_WINDOW or is_given:
             return
         racing = {each.device for each in rivals if each.term >= term}
         if racing:
-            self.tenure.rivals.setdefault(slot, set()).update(racing)
+            self.ownership.rivals.setdefault(slot, set()).update(racing)
 
     def _is_handing_over(self, owner: str) -> bool:
         """Return whether the owner is leaving or drained."""
-        peer = self.scene.view.peers.get(owner)
+        peer = self.snapshot.view.peers.get(owner)
         is_leaving = peer is not None and peer.state == "leaving"
-        return is_leaving or is_drained(self.scene, owner)
+        return is_leaving or is_drained(self.snapshot, owner)
 
-    def _own(self, slot: Slot) -> Own:
-        return self.scene.own.get(slot, Own())
+    def _own(self, slot: Slot) -> LocalReplicaState:
+        return self.snapshot.local.get(slot, LocalReplicaState())
 
     def _is_reachable(self, device: str) -> bool:
-        peer = self.scene.view.peers.get(device)
-        return peer is not None and peer.state in HEARD
+        peer = self.snapshot.view.peers.get(device)
+        return peer is not None and peer.state in REACHABLE_STATES
 
     def _name(self, device: str) -> str:
-        return name_of(self.scene.view.peers.get(device), device)
+        return display_name(self.snapshot.view.peers.get(device), device)
 
 
-def hear_versions(ownership: Tenure, claimed: Claims) -> None:
+def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
     """Record the revisions and finished job runs that the slots' owners claim."""
     for slot, slot_claims in claimed.items():
         holder = ownership.holder(slot)
@@ -329,7 +336,9 @@ def hear_versions(ownership: Tenure, claimed: Claims) -> None:
                     ownership.ended[slot] = claim.ended
 
 
-def is_held(snapshot: Scene, claimed: Claims, slot: Slot, besides: str) -> bool:
+def is_claimed_by_other(
+    snapshot: FailoverInput, claimed: ClaimsBySlot, slot: Slot, besides: str
+) -> bool:
     """Return whether a reachable device other than ``besides`` claims a slot."""
     peers = snapshot.view.peers
     return any(
@@ -341,13 +350,13 @@ def is_held(snapshot: Scene, claimed: Claims, slot: Slot, besides: str) -> bool:
     )
 
 
-def is_drained(snapshot: Scene, device: str) -> bool:
+def is_drained(snapshot: FailoverInput, device: str) -> bool:
     """Return whether an operator has drained a device."""
     node = snapshot.nodes.get(device)
     return node is not None and node.scheduling == "drained"
 
 
-def name_of(peer: Peer | None, device: str) -> str:
+def display_name(peer: Peer | None, device: str) -> str:
     """Return a peer's name, or its device id if the peer is unknown."""
     return peer.name if peer else device
 

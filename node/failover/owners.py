@@ -12,14 +12,14 @@ from msgspec import Struct, field
 
 from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Slot, SlotName, Text
-from edge.trust.versions import JUMP_MAX
+from edge.trust.versions import VERSION_JUMP_MAX
 
-IN_A_ROW = 10.0
+CONFLICT_WINDOW = 10.0
 """Maximum seconds between two term raises that belong to the same conflict."""
-MEMORY_MAX = 1024 * 1024  # bytes; 1,024 slots are about 150 KiB
+STATE_FILE_MAX = 1024 * 1024  # bytes; 1,024 slots are about 150 KiB
 
 
-class Owner(
+class SlotOwner(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
@@ -30,13 +30,13 @@ class Owner(
     original: Short = ""
 
 
-class Saved(
+class SavedState(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
     """The failover state that is stored on disk."""
 
-    owners: dict[Slot, Owner] = {}
+    owners: dict[Slot, SlotOwner] = {}
     promised: dict[SlotName, tuple[Counter, Short]] = {}
     """Slot → the highest term this device promised as a voter, and to which device."""
     notes: dict[SlotName, tuple[Counter, Counter, Text]] = {}
@@ -45,34 +45,36 @@ class Saved(
     """The longest lease this device has ever promised or known of, in seconds."""
 
 
-def encode(saved: Saved) -> bytes:
+def encode(saved: SavedState) -> bytes:
     """Encode the saved state deterministically."""
     return msgspec.json.encode(saved, order="deterministic")
 
 
-def decode(content: bytes) -> Saved:
+def decode(content: bytes) -> SavedState:
     """Decode the saved state; raise `WireError` if it is damaged."""
-    if len(content) > MEMORY_MAX:
-        raise WireError(f"cannot read the slot owners: larger than {MEMORY_MAX} bytes")
+    if len(content) > STATE_FILE_MAX:
+        raise WireError(
+            f"cannot read the slot owners: larger than {STATE_FILE_MAX} bytes"
+        )
     try:
-        return msgspec.json.decode(content, type=Saved)
+        return msgspec.json.decode(content, type=SavedState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read the slot owners: {error}") from error
 
 
-class Tenure(Struct):
+class OwnershipTable(Struct):
     """The owners of all slots; ``since`` is when this device got each of its own."""
 
-    owners: dict[Slot, Owner] = field(default_factory=dict)
+    owners: dict[Slot, SlotOwner] = field(default_factory=dict)
     since: dict[Slot, float] = field(default_factory=dict)
     rivals: dict[Slot, set[str]] = field(default_factory=dict)
     """Devices that took a slot at the same time as this one."""
     raised: dict[Slot, tuple[int, float]] = field(default_factory=dict)
     """How many times in a row this device raised a slot's term, and when last."""
 
-    def copy(self) -> "Tenure":
+    def copy(self) -> "OwnershipTable":
         """Return a copy to revert to if saving fails."""
-        return Tenure(
+        return OwnershipTable(
             owners={**self.owners},
             since={**self.since},
             rivals={slot: {*devices} for slot, devices in self.rivals.items()},
@@ -85,7 +87,7 @@ class Tenure(Struct):
     ended: dict[Slot, int] = field(default_factory=dict)
     """For jobs, the finished runs that the owner claimed; kept after it is gone."""
 
-    def had(
+    def last_revisions(
         self, slots: Iterable[Slot], planned: Mapping[Slot, int]
     ) -> dict[Slot, int]:
         """Return the revision each slot last ran; claims override the plan."""
@@ -104,29 +106,29 @@ class Tenure(Struct):
         owner = self.owners.get(slot)
         return owner.device if owner else ""
 
-    def learn(self, slot: Slot, device: str, term: int) -> bool:
+    def update_owner(self, slot: Slot, device: str, term: int) -> bool:
         """Record a new owner if its term is higher; return whether it was."""
-        if term <= self.term(slot) or not self.is_near(slot, term):
+        if term <= self.term(slot) or not self.is_plausible_term(slot, term):
             return False
         before = self.owners.get(slot)
         original = before.original if before and before.device == device else ""
-        self.owners[slot] = Owner(device=device, term=term, original=original)
+        self.owners[slot] = SlotOwner(device=device, term=term, original=original)
         self._reset_conflict(slot)
         return True
 
-    def is_near(self, slot: Slot, term: int) -> bool:
+    def is_plausible_term(self, slot: Slot, term: int) -> bool:
         """Return whether a term is plausible, given that a takeover adds only one.
 
         Otherwise a single false claim could use up all terms.
         """
-        return term - self.term(slot) <= JUMP_MAX
+        return term - self.term(slot) <= VERSION_JUMP_MAX
 
-    def take(self, slot: Slot, me: str, now: float) -> int:
+    def take_over(self, slot: Slot, me: str, now: float) -> int:
         """Make this device a slot's owner in the next term; return that term."""
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
         term = self.term(slot) + 1
-        self.owners[slot] = Owner(
+        self.owners[slot] = SlotOwner(
             device=me, term=term, original="" if original == me else original
         )
         self._reset_conflict(slot)
@@ -138,14 +140,14 @@ class Tenure(Struct):
         self.rivals.pop(slot, None)
         self.raised.pop(slot, None)
 
-    def insist(self, slot: Slot, now: float) -> None:
+    def record_raise(self, slot: Slot, now: float) -> None:
         """Record that this device raised a slot's term in a conflict."""
-        self.raised[slot] = (self.insisted(slot, now) + 1, now)
+        self.raised[slot] = (self.raise_count(slot, now) + 1, now)
 
-    def insisted(self, slot: Slot, now: float) -> int:
+    def raise_count(self, slot: Slot, now: float) -> int:
         """Return how many times in a row this device raised a slot's term."""
         count, last = self.raised.get(slot, (0, now))
-        return count if now - last <= IN_A_ROW else 0
+        return count if now - last <= CONFLICT_WINDOW else 0
 
     def raise_term(self, slot: Slot, term: int) -> None:
         """Set a higher term for a slot that this device owns."""

@@ -17,32 +17,32 @@ from msgspec import Struct
 
 from edge import placement
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import Load, NodeView, together
+from edge.placement import Load, NodeView, colocation
 from edge.placement.takeover_order import sort_candidates
-from netmesh.view import View
-from node.desired.site import Movable
+from netmesh.view import MeshView
+from node.desired.site_config import MovableSlot
 
-STEP = 0.6
+RANK_DELAY = 0.6
 """Seconds that each rank waits for the previous one.
 
 A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second
 attempt.
 """
-HALF_HOLD = 2.0
+HALF_SITE_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
-STANDBYS = 2
+STANDBY_COUNT = 2
 """How many devices pull a slot's images in advance."""
-Brake = Literal["free", "half", "held"]
+IsolationState = Literal["free", "half", "held"]
 
 
-class Ranking(Struct, frozen=True, kw_only=True):
+class TakeoverRanking(Struct, frozen=True, kw_only=True):
     """The eligible devices in takeover order, and why the others are not eligible."""
 
     order: tuple[str, ...]
     reasons: Mapping[NodeName, str]
 
 
-def brake(view: View) -> Brake:
+def isolation_state(view: MeshView) -> IsolationState:
     """Return whether this device reaches enough of its site to take over slots."""
     staying = [each for each in view.peers.values() if each.state != "leaving"]
     site_size = len(staying) + 1
@@ -52,39 +52,43 @@ def brake(view: View) -> Brake:
     return "free" if 2 * reached > site_size else "held"
 
 
-def is_near(holders: Iterable[str], view: View) -> bool:
+def is_any_suspect(holders: Iterable[str], view: MeshView) -> bool:
     """Return whether any of these devices is suspected, so failover may be near."""
     peers = (view.peers.get(each) for each in holders)
     return any(peer is not None and peer.state == "suspect" for peer in peers)
 
 
-def loads(owners: Mapping[Slot, str], slots: Mapping[Slot, Movable]) -> dict[str, Load]:
+def loads_by_device(
+    owners: Mapping[Slot, str], slots: Mapping[Slot, MovableSlot]
+) -> dict[str, Load]:
     """Return each device's load from movable slots, by device id."""
     by_device: dict[str, Load] = {}
     for slot, device in sorted(owners.items()):
         if slot in slots:
-            carry(by_device.setdefault(device, Load()), slots[slot])
+            add_to_load(by_device.setdefault(device, Load()), slots[slot])
     return by_device
 
 
-def carry(load: Load, movable: Movable) -> None:
+def add_to_load(load: Load, movable: MovableSlot) -> None:
     """Add a slot and its co-located slots to a device's load."""
-    for slot, ask in together.slots(movable.ask, movable.slot):
+    for slot, ask in colocation.colocated_slots(
+        movable.placement_request, movable.slot
+    ):
         load.add(slot, ask.workload)
 
 
-def rank(
-    movable: Movable,
+def rank_candidates(
+    movable: MovableSlot,
     candidates: Iterable[str],
     nodes: Mapping[str, NodeView],
     device_loads: Mapping[str, Load],
     owners: Mapping[Slot, str],
-) -> Ranking:
+) -> TakeoverRanking:
     """Return the devices that may take over a slot, in takeover order.
 
     ``candidates`` are the ids of live devices; ``device_loads`` is their current load.
     """
-    ask = movable.ask
+    ask = movable.placement_request
     eligible: list[str] = []
     reasons: dict[NodeName, str] = {}
     hosts = {
@@ -104,6 +108,6 @@ def rank(
             reasons[node.name] = problem
         else:
             eligible.append(device)
-    return Ranking(
+    return TakeoverRanking(
         order=sort_candidates(movable.slot, eligible, owners), reasons=reasons
     )

@@ -5,8 +5,8 @@ integer, and each step folds half of it into the rest, using ``x**64 = x**4 + x*
 1``, which stays true when both sides are squared.
 """
 
-SIZE = 64  # bits
-ONES = (1 << SIZE) - 1
+CRC_BITS = 64  # bits
+ONES = (1 << CRC_BITS) - 1
 TERMS = (
     60,
     61,
@@ -32,6 +32,6 @@ def update(data: bytes, before: int = 0) -> int:
 
 def _scale(left: int) -> int:
     """Return the largest power of two by which ``left`` bits can be folded."""
-    widest = (left + SIZE) // (TERMS[0] + TERMS[-1])
+    widest = (left + CRC_BITS) // (TERMS[0] + TERMS[-1])
     scale: int = 1 << max(0, widest.bit_length() - 1)
     return scale

@@ -18,12 +18,12 @@ import msgspec
 
 from node.images import crc64, podman_store
 
-FILE = 1  # in tar-split
+FILE_ENTRY_TYPE = 1  # in tar-split
 CHUNK = 64 * 1024
-IDLE = 19  # the lowest CPU priority
+NICENESS = 19  # the lowest CPU priority
 
 
-class Damage(msgspec.Struct, frozen=True, kw_only=True):
+class ImageDamage(msgspec.Struct, frozen=True, kw_only=True):
     """The first corrupt file of an image; ``file`` is empty if it is intact."""
 
     file: str = ""
@@ -40,22 +40,24 @@ class _Entry(msgspec.Struct, frozen=True):
     payload: str | None = None
 
 
-def look(store: Path, image_id: str) -> Damage:
+def check_image(store: Path, image_id: str) -> ImageDamage:
     """Check an image for corrupt files; a missing image counts as intact."""
     layers, images = podman_store.layers(store), podman_store.images(store)
     if image_id not in images:
-        return Damage()
+        return ImageDamage()
     corrupt = {
         layer: file
-        for layer in podman_store.chain(images[image_id], layers)
+        for layer in podman_store.layer_chain(images[image_id], layers)
         if (file := next(_corrupt_files(store, layer), ""))
     }
     sharing = (
         each.id
         for each in images.values()
-        if not corrupt.keys().isdisjoint(podman_store.chain(each, layers))
+        if not corrupt.keys().isdisjoint(podman_store.layer_chain(each, layers))
     )
-    return Damage(file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing)))
+    return ImageDamage(
+        file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing))
+    )
 
 
 def _corrupt_files(store: Path, layer: str) -> Iterator[str]:
@@ -80,7 +82,7 @@ def _files(metadata: Path) -> Iterator[_Entry]:
     with gzip.open(metadata) as lines:
         for line in lines:
             entry = msgspec.json.decode(line, type=_Entry)
-            if entry.type == FILE:
+            if entry.type == FILE_ENTRY_TYPE:
                 yield entry
 
 
@@ -103,9 +105,9 @@ def _is_intact(folder: Path, entry: _Entry) -> bool:
 def main() -> None:
     """Check the image given as ``STORE IMAGE_ID``, and print the result as JSON."""
     with suppress(OSError):  # a unit's filter may forbid it
-        os.nice(IDLE)
+        os.nice(NICENESS)
     store, image_id = sys.argv[1:]
-    sys.stdout.buffer.write(msgspec.json.encode(look(Path(store), image_id)))
+    sys.stdout.buffer.write(msgspec.json.encode(check_image(Path(store), image_id)))
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 
-class Stored(msgspec.Struct, frozen=True, rename="kebab"):
+class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
     """The fields that we read of an image or layer in Podman's storage."""
 
     id: str
@@ -22,17 +22,17 @@ class Stored(msgspec.Struct, frozen=True, rename="kebab"):
     diff_digest: str = ""
 
 
-def layers(store: Path) -> Mapping[str, Stored]:
+def layers(store: Path) -> Mapping[str, StorageEntry]:
     """Return all stored layers, by ID."""
     return _read(store, "*-layers/layers.json")
 
 
-def images(store: Path) -> Mapping[str, Stored]:
+def images(store: Path) -> Mapping[str, StorageEntry]:
     """Return all stored images, by ID without ``sha256:``."""
     return _read(store, "*-images/images.json")
 
 
-def digests(store: Path) -> frozenset[str]:
+def layer_digests(store: Path) -> frozenset[str]:
     """Return the compressed and uncompressed digests of all stored layers."""
     result: set[str] = set()
     for each in layers(store).values():
@@ -40,7 +40,9 @@ def digests(store: Path) -> frozenset[str]:
     return frozenset(result - {""})
 
 
-def chain(image: Stored, layers: Mapping[str, Stored]) -> Iterator[str]:
+def layer_chain(
+    image: StorageEntry, layers: Mapping[str, StorageEntry]
+) -> Iterator[str]:
     """Yield the IDs of an image's layers, from the top down."""
     at, left = image.layer, len(layers)
     while at and left:
@@ -48,11 +50,11 @@ def chain(image: Stored, layers: Mapping[str, Stored]) -> Iterator[str]:
         at, left = layers[at].parent if at in layers else "", left - 1
 
 
-def _read(store: Path, pattern: str) -> Mapping[str, Stored]:
-    entries: dict[str, Stored] = {}
+def _read(store: Path, pattern: str) -> Mapping[str, StorageEntry]:
+    entries: dict[str, StorageEntry] = {}
     for file in store.glob(pattern):
         try:
-            listed = msgspec.json.decode(file.read_bytes(), type=list[Stored])
+            listed = msgspec.json.decode(file.read_bytes(), type=list[StorageEntry])
         except (OSError, msgspec.MsgspecError, UnicodeError):
             continue
         entries |= {each.id: each for each in listed}

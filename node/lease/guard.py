@@ -21,16 +21,16 @@ from edge import files
 from edge.errors import StoreError
 from edge.names import Slot
 
-SCRIPT = Path(__file__).with_name("guard.sh")
-FOLDER = "leases"
-HEARTBEAT = "guard"
-SUFFIX = ".lease"
+GUARD_SCRIPT = Path(__file__).with_name("guard.sh")
+LEASE_FOLDER = "leases"
+HEARTBEAT_FILE = "guard"
+LEASE_SUFFIX = ".lease"
 LINE_MAX = 4096  # bytes; a path and an ID
-WITHIN = 3.0
+WAIT_TIMEOUT = 3.0
 """Seconds for the guard to start, and for voters to answer."""
-FRESH_FOR = 5.0
+HEARTBEAT_MAX_AGE = 5.0
 """In seconds; the guard writes a heartbeat at least every 2.5 s."""
-AHEAD = 0.1
+HEARTBEAT_MAX_LEAD = 0.1
 """Seconds by which a heartbeat may be later than a `now` read just before."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
 # higher priority, because a busy CPU must not lead to two running copies.
@@ -46,12 +46,12 @@ class GuardedLease(Struct, frozen=True, kw_only=True):
     container: str
 
 
-def command(run: Path) -> tuple[str, ...]:
+def guard_command(run: Path) -> tuple[str, ...]:
     """Return the command line that starts the guard for this run folder."""
-    return ("/bin/sh", str(SCRIPT), str(run / FOLDER))
+    return ("/bin/sh", str(GUARD_SCRIPT), str(run / LEASE_FOLDER))
 
 
-class Leases:
+class LeaseGuard:
     """Manages the guard process and the folder of lease files that it watches.
 
     If the guard is its own systemd unit, the daemon does not start it.
@@ -59,7 +59,7 @@ class Leases:
 
     def __init__(self, run: Path, *, is_unit: bool = False) -> None:
         """``run`` is the daemon's run folder, on a tmpfs; nothing is written yet."""
-        self.folder = run / FOLDER
+        self.folder = run / LEASE_FOLDER
         self._is_unit = is_unit
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
@@ -77,16 +77,19 @@ class Leases:
 
     def read_all(self) -> Mapping[Slot, GuardedLease]:
         """Return all readable leases, for a daemon that has restarted."""
-        paths = sorted(self.folder.glob(f"*{SUFFIX}"))
+        paths = sorted(self.folder.glob(f"*{LEASE_SUFFIX}"))
         read = {_slot(path): _read(path) for path in paths}
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def is_guarded(self, now: float) -> bool:
         """Return whether the guard's heartbeat is recent."""
         heartbeat = self._read_heartbeat()
-        return heartbeat is not None and -AHEAD <= now - heartbeat[0] <= FRESH_FOR
+        return (
+            heartbeat is not None
+            and -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
+        )
 
-    def ensure(self, now: float) -> None:
+    def ensure_running(self, now: float) -> None:
         """Start the guard if it is not running, and replace one that hangs.
 
         Raises `StoreError` if the folder cannot be created or the shell cannot start.
@@ -95,7 +98,7 @@ class Leases:
         if self._is_unit or self.is_guarded(now):
             return
         self._kill()
-        _start(command(self.folder.parent))
+        _start(guard_command(self.folder.parent))
 
     def has_seen(self, since: float) -> bool:
         """Return whether the guard has checked since then; if not, wake it."""
@@ -122,7 +125,7 @@ class Leases:
             arguments = Path(f"/proc/{heartbeat[1]}/cmdline").read_bytes().split(b"\0")
             if (
                 os.fsencode(self.folder) in arguments
-                and os.fsencode(SCRIPT) in arguments
+                and os.fsencode(GUARD_SCRIPT) in arguments
             ):
                 signal.pidfd_send_signal(descriptor, signal.SIGKILL)
         except OSError:
@@ -131,12 +134,12 @@ class Leases:
             os.close(descriptor)
 
     def _path(self, slot: Slot) -> Path:
-        return self.folder / f"{slot.replace('/', ':')}{SUFFIX}"
+        return self.folder / f"{slot.replace('/', ':')}{LEASE_SUFFIX}"
 
     def _read_heartbeat(self) -> tuple[float, int] | None:
         """Return the time of the guard's last check, and its PID."""
         try:
-            content = files.glance(f"{self.folder}/{HEARTBEAT}")
+            content = files.read_small(f"{self.folder}/{HEARTBEAT_FILE}")
             # The guard overwrites in place, so the rest of a longer line may follow.
             seconds, pid = content.partition("\n")[0].split()
             return float(seconds), int(pid)
@@ -145,7 +148,7 @@ class Leases:
 
 
 def _slot(path: Path) -> Slot:
-    return Slot(path.name.removesuffix(SUFFIX).replace(":", "/"))
+    return Slot(path.name.removesuffix(LEASE_SUFFIX).replace(":", "/"))
 
 
 def _read(path: Path) -> GuardedLease | None:
@@ -175,9 +178,9 @@ def _start(argv: Sequence[str]) -> None:
     started.wait()
 
 
-async def soon(clock: Callable[[], float], condition: Callable[[], bool]) -> bool:
+async def wait_until(clock: Callable[[], float], condition: Callable[[], bool]) -> bool:
     """Poll a condition for up to `WAIT_TIMEOUT`; return whether it became true."""
-    deadline = clock() + WITHIN
+    deadline = clock() + WAIT_TIMEOUT
     while not condition():
         if clock() >= deadline:
             return False

@@ -10,29 +10,29 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from node.containers.logs.log_folders import OLDER, PRESENT
-from node.logs.open_file import BLOCK, OpenFile
+from node.containers.log_rotation import CURRENT_SUFFIX, PREVIOUS_SUFFIX
+from node.logs.open_file import READ_SIZE, OpenLogFile
 
-HELD = 8
+OPEN_FILES_MAX = 8
 """Files kept open. All but the newest are deleted, yet still take disk space."""
 
 
-class LogFile:
+class RotatingLogReader:
     """Reads the rotating log at one path; `close` it after use."""
 
     def __init__(self, path: Path) -> None:
         """Open the existing files, positioned at the start."""
         self._path = path
-        self._files: list[OpenFile] = []
+        self._files: list[OpenLogFile] = []
         self.has_gap = False
         """Whether lines were lost before the next read."""
-        for ending in (OLDER, PRESENT, ""):
+        for ending in (PREVIOUS_SUFFIX, CURRENT_SUFFIX, ""):
             self._add(path.with_name(f"{path.name}{ending}"))
 
-    def look(self) -> None:
+    def check_rotation(self) -> None:
         """Open the current file if the log has rotated."""
         self._add(self._path)
-        if len(self._files) > HELD:
+        if len(self._files) > OPEN_FILES_MAX:
             self._drop(1)
             self.has_gap = True
 
@@ -41,7 +41,7 @@ class LogFile:
         self._drop(len(self._files))
 
     @property
-    def mark(self) -> str:
+    def cursor(self) -> str:
         """Return the cursor of the read position, or "" if the log is empty."""
         return self._files[0].mark if self._files else ""
 
@@ -67,12 +67,12 @@ class LogFile:
         while self._files and self._files[0].skip_before(at) and len(self._files) > 1:
             self._drop(1)
 
-    def end_here(self) -> None:
+    def stop_at_current_end(self) -> None:
         """Stop reading at the current end of the log."""
         for file in self._files:
             file.end = file.size
 
-    def read(self, at_most: int = BLOCK) -> bytes:
+    def read(self, at_most: int = READ_SIZE) -> bytes:
         """Return the next complete records, or b"" if there are none yet."""
         while self._files:
             content = self._files[0].read(at_most)
@@ -84,9 +84,11 @@ class LogFile:
     def _add(self, path: Path) -> None:
         with suppress(OSError):  # nothing was written yet, or its container is gone
             if not self._files or not self._files[-1].is_at(path):
-                self._files.append(OpenFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
+                self._files.append(
+                    OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+                )
 
     def _drop(self, count: int) -> None:
         for file in self._files[:count]:
-            os.close(file.number)
+            os.close(file.fd)
         del self._files[:count]

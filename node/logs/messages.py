@@ -11,16 +11,16 @@ import msgspec
 
 from edge.errors import WireError
 
-OWN = "edge-node"
+DEVICE_SOURCE = "edge-node"
 """The source name of the device's own event log."""
 RECORDS_MAX = 256 * 1024
 """Uncompressed bytes of records in one message."""
-FASTEST = 1
+COMPRESSION_LEVEL = 1
 LENGTH_BYTES = 4
 MESSAGE_MAX = 2 * RECORDS_MAX
 
 
-class LogPiece(
+class LogChunk(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"
 ):
     """The next log records of one source."""
@@ -35,23 +35,25 @@ class LogPiece(
     """Whether earlier lines were rotated away before they were read."""
 
 
-class Pause(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
+class LogCaughtUp(
+    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"
+):
     """All existing records have been sent; ``now`` is the device's time."""
 
     now: float
 
 
-Message = LogPiece | Pause
+LogMessage = LogChunk | LogCaughtUp
 _ENCODER = msgspec.msgpack.Encoder()
-_MESSAGES = msgspec.msgpack.Decoder(Message)
+_MESSAGES = msgspec.msgpack.Decoder(LogMessage)
 
 
-def packed(records: bytes) -> bytes:
+def compress(records: bytes) -> bytes:
     """Compress records for sending."""
-    return zlib.compress(records, FASTEST) if records else b""
+    return zlib.compress(records, COMPRESSION_LEVEL) if records else b""
 
 
-def unpacked(chunk: LogPiece) -> bytes:
+def decompress(chunk: LogChunk) -> bytes:
     """Return a chunk's records; raise `WireError` if invalid or too large."""
     if not chunk.packed:
         return b""
@@ -65,19 +67,19 @@ def unpacked(chunk: LogPiece) -> bytes:
     return records
 
 
-def encode(message: Message) -> bytes:
+def encode(message: LogMessage) -> bytes:
     """Encode a message with its length prefix."""
     body = _ENCODER.encode(message)
     return len(body).to_bytes(LENGTH_BYTES, "big") + body
 
 
-class Messages:
+class LogStreamDecoder:
     """Reassembles log messages from a byte stream."""
 
     def __init__(self) -> None:
         self._buffer = b""
 
-    def add(self, content: bytes) -> tuple[Message, ...]:
+    def feed(self, content: bytes) -> tuple[LogMessage, ...]:
         """Return the messages that these bytes complete, or raise `WireError`."""
         decoded, rest = [], self._buffer + content
         while len(rest) >= LENGTH_BYTES:
@@ -92,9 +94,9 @@ class Messages:
         return tuple(decoded)
 
 
-def _decode(body: bytes) -> Message:
+def _decode(body: bytes) -> LogMessage:
     try:
-        message: Message = _MESSAGES.decode(body)
+        message: LogMessage = _MESSAGES.decode(body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read a log: {error}") from error
     return message

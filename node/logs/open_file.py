@@ -7,17 +7,17 @@ from msgspec import Struct
 
 from node.logs import records
 
-BLOCK = 64 * 1024
+READ_SIZE = 64 * 1024
 RECORD_MAX = 16 * 1024
 """Bytes. conmon reads 8 KiB at a time, so anything longer is left from a power cut."""
-HEAD = 35
+FILE_ID_BYTES = 35
 """Leading bytes that identify a file: the timestamp of its first line."""
 
 
-class OpenFile(Struct):
+class OpenLogFile(Struct):
     """A log file's descriptor and read offset."""
 
-    number: int
+    fd: int
     offset: int = 0
     end: int | None = None
     """Offset at which reading stops, or None to follow new writes."""
@@ -25,17 +25,17 @@ class OpenFile(Struct):
     @property
     def size(self) -> int:
         """Return the file's size in bytes."""
-        return os.fstat(self.number).st_size
+        return os.fstat(self.fd).st_size
 
     @property
     def mark(self) -> str:
         """Return the cursor of the read position, or "" if the file is empty."""
-        head = os.pread(self.number, HEAD, 0).decode("ascii", "replace")
+        head = os.pread(self.fd, FILE_ID_BYTES, 0).decode("ascii", "replace")
         return f"{head} {self.offset}" if head else ""
 
     def is_at(self, path: Path) -> bool:
         """Return whether ``path`` is this file; an open file's inode is not reused."""
-        on_disk, opened = path.stat(), os.fstat(self.number)
+        on_disk, opened = path.stat(), os.fstat(self.fd)
         return (on_disk.st_ino, on_disk.st_dev) == (opened.st_ino, opened.st_dev)
 
     def resume(self, mark: str) -> bool:
@@ -51,11 +51,11 @@ class OpenFile(Struct):
         """Seek to the last lines; return whether there are enough, and their count."""
         count, position, rest = 0, self.size, b""
         while position > 0:
-            start = max(0, position - BLOCK)
-            content = os.pread(self.number, position - start, start) + rest
+            start = max(0, position - READ_SIZE)
+            content = os.pread(self.fd, position - start, start) + rest
             # Its first record may have begun in the block before.
             cut = (content.find(b"\n") + 1 or len(content)) if start else 0
-            at, more = records.last(content[cut:], lines - count)
+            at, more = records.find_last_lines(content[cut:], lines - count)
             count += more
             if at:
                 self.offset = start + cut + at
@@ -70,7 +70,7 @@ class OpenFile(Struct):
         This is a binary search, so it may find another line if the clock was set back.
         """
         low, high = 0, self.size
-        while high - low > BLOCK:
+        while high - low > READ_SIZE:
             middle = (low + high) // 2
             record = self._first_after(middle, at=0)
             if record is None or record[1] < at:
@@ -85,7 +85,7 @@ class OpenFile(Struct):
         """Return the next complete records, or b"" if there are none yet."""
         if self.end is not None:
             at_most = min(at_most, self.end - self.offset)
-        content = os.pread(self.number, at_most, self.offset)
+        content = os.pread(self.fd, at_most, self.offset)
         whole = content.rfind(b"\n") + 1
         if not whole and len(content) > RECORD_MAX:
             whole = len(content)
@@ -95,10 +95,10 @@ class OpenFile(Struct):
     def _first_after(self, start: int, at: int) -> tuple[int, int] | None:
         """Return offset and time of the first record after ``start`` from ``at`` on."""
         offset, rest, is_whole = start, b"", start == 0
-        while content := os.pread(self.number, BLOCK, offset + len(rest)):
+        while content := os.pread(self.fd, READ_SIZE, offset + len(rest)):
             *lines, rest = (rest + content).split(b"\n")
             for line in lines:
-                record = records.read(line) if is_whole else None
+                record = records.parse_record(line) if is_whole else None
                 if record is not None and record.at >= at:
                     return offset, record.at
                 offset, is_whole = offset + len(line) + 1, True

@@ -11,13 +11,13 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
-SECONDS = 19  # characters of a timestamp up to the seconds
-ZONE = 6  # characters of the UTC offset
-PARTS = 4
-BILLION = 1_000_000_000
+SECONDS_LENGTH = 19  # characters of a timestamp up to the seconds
+ZONE_LENGTH = 6  # characters of the UTC offset
+RECORD_FIELDS = 4
+NANOS_PER_SECOND = 1_000_000_000
 
 
-class Record(NamedTuple):
+class ContainerLogRecord(NamedTuple):
     """A line that a container wrote, or a part of one."""
 
     at: int
@@ -28,25 +28,25 @@ class Record(NamedTuple):
     is_end: bool = True
 
 
-def read(line: bytes) -> Record | None:
+def parse_record(line: bytes) -> ContainerLogRecord | None:
     """Parse one line of a log file; return None if it is damaged."""
-    parts = line.split(b" ", PARTS - 1)
-    if len(parts) < PARTS or parts[2] not in {b"F", b"P"}:
+    parts = line.split(b" ", RECORD_FIELDS - 1)
+    if len(parts) < RECORD_FIELDS or parts[2] not in {b"F", b"P"}:
         return None
-    at = moment(parts[0])
+    at = parse_timestamp(parts[0])
     if at is None:
         return None
     is_error, is_end = parts[1] == b"stderr", parts[2] == b"F"
-    return Record(at, parts[3], is_error=is_error, is_end=is_end)
+    return ContainerLogRecord(at, parts[3], is_error=is_error, is_end=is_end)
 
 
-def moment(stamp: bytes) -> int | None:
+def parse_timestamp(stamp: bytes) -> int | None:
     """Return nanoseconds since the epoch, or None for an invalid timestamp."""
-    whole = _parse_seconds(stamp[:SECONDS], stamp[-ZONE:])
-    fraction = stamp[SECONDS + 1 : -ZONE]
+    whole = _parse_seconds(stamp[:SECONDS_LENGTH], stamp[-ZONE_LENGTH:])
+    fraction = stamp[SECONDS_LENGTH + 1 : -ZONE_LENGTH]
     if whole is None or not fraction.isdigit():
         return None
-    return whole * BILLION + int(fraction[:9].ljust(9, b"0"))
+    return whole * NANOS_PER_SECOND + int(fraction[:9].ljust(9, b"0"))
 
 
 @lru_cache(maxsize=8)
@@ -58,14 +58,14 @@ def _parse_seconds(start: bytes, zone: bytes) -> int | None:
         return None
 
 
-def written(at: float, text: str) -> bytes:
+def format_record(at: float, text: str) -> bytes:
     """Format a line as conmon would record it for stdout."""
     whole = datetime.fromtimestamp(int(at), UTC).strftime("%Y-%m-%dT%H:%M:%S")
-    fraction = int(at % 1 * BILLION)
+    fraction = int(at % 1 * NANOS_PER_SECOND)
     return f"{whole}.{fraction:09}+00:00 stdout F {text}\n".encode()
 
 
-def last(content: bytes, lines: int) -> tuple[int, int]:
+def find_last_lines(content: bytes, lines: int) -> tuple[int, int]:
     """Return the offset of the last ``lines`` lines, and how many were found.
 
     Offset 0 means that more lines, or the start of one, may precede this content.
@@ -73,7 +73,7 @@ def last(content: bytes, lines: int) -> tuple[int, int]:
     count, start = 0, len(content)
     while start > 0:
         begin = content.rfind(b"\n", 0, start - 1) + 1
-        record = read(content[begin : start - 1])
+        record = parse_record(content[begin : start - 1])
         if record is not None and record.is_end:
             if count == lines:
                 break

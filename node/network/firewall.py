@@ -10,64 +10,70 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
-from node.network import programs, table
-from node.network.table import Table
+from node.network import commands, nft_table
+from node.network.nft_table import NftTable
 
-RULES = Path(__file__).with_name("table.nft")
-NETFILTER = 12
-GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
-TABLE_MADE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
-TABLE_GONE = TABLE_MADE | 2  # NFT_MSG_DELTABLE
-HEADER = struct.Struct("=IHHII")
-OURS = table.TABLE.rpartition(" ")[2].encode() + b"\0"
-BUFFER = 64 * 1024
+RULES_FILE = Path(__file__).with_name("table.nft")
+NETLINK_NETFILTER = 12
+NFTABLES_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
+NEW_TABLE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
+DELETE_TABLE = NEW_TABLE | 2  # NFT_MSG_DELTABLE
+NETLINK_HEADER = struct.Struct("=IHHII")
+TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
+RECEIVE_BYTES = 64 * 1024
 
 
 class Firewall:
     """Tutti's nftables table on this device. Its methods block: use a thread."""
 
     def __init__(self) -> None:
-        self.held: Table = {}
+        self.applied: NftTable = {}
         """The table contents that were last written."""
-        self._rules = RULES.read_text(encoding="utf-8")
+        self._rules = RULES_FILE.read_text(encoding="utf-8")
         self._targets: frozenset[str] = frozenset()
         """Addresses that connections may have been forwarded to."""
         self._was_missing = False
         """Whether the table has been missing since it was last written."""
-        self.ears: socket.socket | None = None
+        self.monitor: socket.socket | None = None
         """Netlink socket that becomes readable when any table changes."""
 
     def open(self) -> None:
         """Create an empty table if there is none; raise `RuntimeFailure` on failure."""
-        if programs.run("nft", "list", "table", *table.TABLE.split()).returncode:
+        if commands.run(
+            "nft", "list", "table", *nft_table.TABLE_NAME.split()
+        ).returncode:
             self._was_missing = True
-            programs.call("nft", "-f", "-", text=self._rules)
+            commands.run_checked("nft", "-f", "-", text=self._rules)
         self._open_monitor()
 
-    def load(self, desired: Table) -> None:
+    def load(self, desired: NftTable) -> None:
         """Write the whole table atomically; raise `RuntimeFailure` on failure.
 
         Connections made while the table was missing are dropped, because the rules
         check only new connections.
         """
-        programs.call("nft", "-f", "-", text=self._rules + table.changes(desired, {}))
-        for address in table.hidden(desired) if self._was_missing else ():
+        commands.run_checked(
+            "nft", "-f", "-", text=self._rules + nft_table.diff_script(desired, {})
+        )
+        for address in (
+            nft_table.protected_addresses(desired) if self._was_missing else ()
+        ):
             family = "ipv6" if ":" in address else "ipv4"
             _drop_connections("--family", family, "--orig-dst", address)
         self._was_missing = False
-        self.held = desired
-        self._targets |= table.targets(desired)
+        self.applied = desired
+        self._targets |= nft_table.backend_addresses(desired)
 
-    def change(self, desired: Table) -> None:
+    def update(self, desired: NftTable) -> None:
         """Write only the differences. On `RuntimeFailure`, nothing has changed."""
-        if script := table.changes(desired, self.held):
-            programs.call("nft", "-f", "-", text=script)
-            before, self.held = self.held, desired
-            self._targets |= table.targets(desired)
-            for filters in table.forbidden(desired, before):
+        if script := nft_table.diff_script(desired, self.applied):
+            commands.run_checked("nft", "-f", "-", text=script)
+            before, self.applied = self.applied, desired
+            self._targets |= nft_table.backend_addresses(desired)
+            for filters in nft_table.revoked_connections(desired, before):
                 _drop_connections(*filters)
 
-    def forget(self, alive: frozenset[str]) -> None:
+    def drop_stale_connections(self, alive: frozenset[str]) -> None:
         """Drop connections to containers whose address is not in ``alive``.
 
         Clients then fail at once instead of waiting for a timeout, which UDP does not
@@ -81,20 +87,20 @@ class Firewall:
         """Subscribe to table changes. Without this, a flush is not repaired."""
         with suppress(OSError):
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-            monitor = socket.socket(socket.AF_NETLINK, kind, NETFILTER)
-            monitor.bind((0, GROUP))
-            self.ears = monitor
+            monitor = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
+            monitor.bind((0, NFTABLES_GROUP))
+            self.monitor = monitor
 
-    def is_quiet(self, desired: Table, alive: frozenset[str]) -> bool:
+    def is_up_to_date(self, desired: NftTable, alive: frozenset[str]) -> bool:
         """Return whether `update` and `drop_stale_connections` have nothing to do."""
-        return desired == self.held and self._targets <= alive
+        return desired == self.applied and self._targets <= alive
 
-    def is_gone(self) -> bool:
+    def was_deleted(self) -> bool:
         """Return whether the table was deleted since the last call and is gone."""
         deleted = False
-        while self.ears is not None:
+        while self.monitor is not None:
             try:
-                messages = self.ears.recv(BUFFER)
+                messages = self.monitor.recv(RECEIVE_BYTES)
             except BlockingIOError:
                 break
             except OSError:  # buffer overflow: events were lost, so assume deletion
@@ -108,17 +114,17 @@ class Firewall:
 def _drop_connections(*filters: str) -> None:
     """Delete conntrack entries. If conntrack is not installed, they expire instead."""
     with suppress(RuntimeFailure):
-        programs.run("conntrack", "--delete", *filters)
+        commands.run("conntrack", "--delete", *filters)
 
 
 def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
     """Return whether Tutti's table is deleted after these netlink messages."""
     deleted = before
-    while len(messages) >= HEADER.size:
-        length, kind, *_ = HEADER.unpack_from(messages)
-        if length < HEADER.size:
+    while len(messages) >= NETLINK_HEADER.size:
+        length, kind, *_ = NETLINK_HEADER.unpack_from(messages)
+        if length < NETLINK_HEADER.size:
             break
-        if kind in {TABLE_MADE, TABLE_GONE} and OURS in messages[:length]:
-            deleted = kind == TABLE_GONE
+        if kind in {NEW_TABLE, DELETE_TABLE} and TABLE_NAME_BYTES in messages[:length]:
+            deleted = kind == DELETE_TABLE
         messages = messages[length + 3 & ~3 :]
     return deleted

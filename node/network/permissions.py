@@ -4,10 +4,10 @@ Both depend on the scope of the operators who signed the deployment.
 """
 
 from edge.documents import Deployment
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from edge.services import egress
 from edge.services.egress import EgressPolicy
-from edge.trust import authority, host
+from edge.trust import authority, host_access
 from node.containers.replica import Replica
 from node.desired.agent import Agent
 
@@ -15,7 +15,7 @@ from node.desired.agent import Agent
 def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
     """Return which destinations the daemon may connect to for a replica."""
     published: dict[int, egress.Endpoint] = {}
-    for container in agent.here.containers:
+    for container in agent.observed.containers:
         if container.deployment == replica.deployment and container.is_running:
             published |= egress.published_ports(container.ports, container.address)
     revision = agent.revisions.get(
@@ -38,7 +38,7 @@ def is_image_confined(agent: Agent, image: str) -> bool:
     )
 
 
-def registry_access(agent: Agent, image: str) -> Access | None:
+def registry_access(agent: Agent, image: str) -> RegistryAccess | None:
     """Return the registry login for an image, given the scopes that use it."""
     scopes = {each.scope for each in _revisions_using(agent, image)}
     return agent.device.registry_access(image, scopes)
@@ -76,4 +76,6 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.signers(revision.name, revision.version)
-    return authority.signers_cover(ledger, revision.scope, signers, host.covers)
+    return authority.signers_cover(
+        ledger, revision.scope, signers, host_access.has_host_access
+    )

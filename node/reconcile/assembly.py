@@ -7,110 +7,112 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.names import Slot
-from node.containers.container_spec import Host
+from node.containers.container_spec import HostConfig
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.probes import Prober
-from node.containers.processes import EndWatch
+from node.containers.processes import ExitWatcher
 from node.containers.vault import Vault
 from node.desired.agent import Agent
-from node.desired.wakeup import Bell
+from node.desired.wakeup import Wakeup
 from node.device import facts
-from node.device.disk_space import Room
-from node.images.collection import Collection, Stock
-from node.images.fetching import Fetching
-from node.images.mending import Mending
-from node.images.relay.process import RelayProcess
+from node.device.disk_space import FreeSpace
+from node.images.garbage_collection import ImageCollector, PulledImages
+from node.images.puller import ImagePuller
+from node.images.registry_proxy.process import RegistryProxyProcess
+from node.images.repair import ImageRepairer
 from node.network import permissions
-from node.reconcile.loop import Admit, Dismiss, Work
-from node.reconcile.probing import Probing
-from node.reconcile.storage_limits import StorageLimits
-from node.runs.runs import Runs
+from node.reconcile.health_checks import HealthChecker
+from node.reconcile.loop import BeforeStart, BeforeStop, Reconciler
+from node.reconcile.storage_limits import StorageLimiter
+from node.runs.scheduler import JobScheduler
 from node.settings import Settings
 
 
-class Supplies(Struct, frozen=True, kw_only=True):
+class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     """What the reconciler needs from the rest of the daemon."""
 
     settings: Settings
     agent: Agent
     runtime: PodmanRuntime
-    host: Host
-    images: Callable[[], Path]
+    host: HostConfig
+    image_folder: Callable[[], Path]
     """Returns the folder in which Podman keeps images."""
     clock: Callable[[], float]
     """Seconds since boot."""
-    bell: Bell
-    told: asyncio.Event
-    admit: Admit
-    write_down: Callable[[Slot, str], None]
+    wakeup: Wakeup
+    report_due: asyncio.Event
+    before_start: BeforeStart
+    record_job_note: Callable[[Slot, str], None]
     """Asks the site's voters to record the progress of a ``strict`` job."""
-    dismiss: Dismiss
+    before_stop: BeforeStop
 
     @property
-    def room(self) -> Room:
-        return facts.room(self.images())
+    def free_space(self) -> FreeSpace:
+        return facts.free_space(self.image_folder())
 
 
-def work(deps: Supplies) -> Work:
+def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     """Build the reconciler without starting it."""
     agent, runtime, settings = deps.agent, deps.runtime, deps.settings
     vault = Vault(settings.run / "secrets")
     warning = vault.open()
     if warning:
-        agent.tell("weak", "vault", warning)
-    puller = Fetching(
+        agent.emit_event("weak", "vault", warning)
+    puller = ImagePuller(
         runtime=runtime,
-        relay=RelayProcess(deps.bell.plan),
+        proxy=RegistryProxyProcess(deps.wakeup.request_plan),
         access=lambda image: permissions.registry_access(agent, image),
         is_confined=lambda image: permissions.is_image_confined(agent, image),
-        room=lambda: deps.room,
+        free_space=lambda: deps.free_space,
         folder=settings.state,
     )
     collector = _image_collector(deps, puller)
-    return Work(
+    return Reconciler(
         agent=agent,
         runtime=runtime,
         vault=vault,
-        watch=EndWatch(deps.bell.look),
-        probing=Probing(
+        exit_watcher=ExitWatcher(deps.wakeup.request_observation),
+        health_checks=HealthChecker(
             prober=Prober(runtime),
             agent=agent,
-            bell=deps.bell,
+            wakeup=deps.wakeup,
             clock=deps.clock,
         ),
-        collection=collector,
-        fetching=puller,
-        mending=Mending(
+        image_collector=collector,
+        puller=puller,
+        image_repair=ImageRepairer(
             runtime=runtime,
-            fetching=puller,
-            stock=collector.stock,
+            puller=puller,
+            pulled=collector.pulled,
             folder=settings.state,
-            tell=agent.tell,
+            emit_event=agent.emit_event,
             clock=lambda: max(agent.device.clock(), agent.ledger.floor),
         ),
-        storage=StorageLimits(
+        storage=StorageLimiter(
             runtime=runtime,
-            free=lambda: deps.room.disk_free,
+            free=lambda: deps.free_space.disk_free,
             clock=deps.clock,
-            on_excess=deps.bell.plan,
+            on_excess=deps.wakeup.request_plan,
         ),
         runs=_runs(deps),
         host=deps.host,
-        room=lambda: deps.room,
+        free_space=lambda: deps.free_space,
         clock=deps.clock,
         resync_every=settings.resync_every,
-        bell=deps.bell,
-        told=deps.told,
-        admit=deps.admit,
-        dismiss=deps.dismiss,
+        wakeup=deps.wakeup,
+        report_due=deps.report_due,
+        before_start=deps.before_start,
+        before_stop=deps.before_stop,
     )
 
 
-def _image_collector(deps: Supplies, puller: Fetching) -> Collection:
-    collector = Collection(
+def _image_collector(
+    deps: ReconcilerDependencies, puller: ImagePuller
+) -> ImageCollector:
+    collector = ImageCollector(
         agent=deps.agent,
         runtime=deps.runtime,
-        stock=Stock(deps.settings.state),
+        pulled=PulledImages(deps.settings.state),
         architecture=deps.agent.facts.architecture,
         sizes=puller.needed,
     )
@@ -118,18 +120,18 @@ def _image_collector(deps: Supplies, puller: Fetching) -> Collection:
     return collector
 
 
-def _runs(deps: Supplies) -> Runs:
+def _runs(deps: ReconcilerDependencies) -> JobScheduler:
     agent, device = deps.agent, deps.agent.device
-    runs = Runs(
+    runs = JobScheduler(
         folder=deps.settings.state / "runs",
         node=device.name,
-        handed=deps.host.handed,
+        outputs_folder=deps.host.outputs_folder,
         wall=device.clock,
         floor=lambda: agent.ledger.floor,
         clock=deps.clock,
-        tell=agent.tell,
-        woken=deps.bell.plan,
-        write_down=deps.write_down,
+        emit_event=agent.emit_event,
+        wake_reconciler=deps.wakeup.request_plan,
+        record_note=deps.record_job_note,
     )
-    runs.only(agent.deployed())
+    runs.prune(agent.active_deployments())
     return runs

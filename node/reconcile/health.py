@@ -12,41 +12,43 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import Health, ReplicaStatus
-from node.containers.replica import Verdict
-from node.reconcile.backoff import Trail
-from node.rollout.trial import Look
+from node.containers.replica import HealthVerdict
+from node.reconcile.backoff import RestartRecord
+from node.rollout.bake_time import HealthSample
 
-FIRST_AFTER = 0.05
+FIRST_PROBE_DELAY = 0.05
 """Seconds from start to the first probe; a small web server needs 6 ms to be ready."""
 
 
-class Pulse(Struct, frozen=True, kw_only=True):
+class ProbeState(Struct, frozen=True, kw_only=True):
     """The health check state of one container process."""
 
     started_at: float
     next_at: float
-    gap: float = FIRST_AFTER
+    gap: float = FIRST_PROBE_DELAY
     """Seconds between the last two probes, until the first success."""
     counted_at: float
     """When a failure last counted, or the end of the start period."""
     failures: int = 0
-    verdict: Verdict = "starting"
-    has_worked: bool = False
+    verdict: HealthVerdict = "starting"
+    has_passed: bool = False
     """Whether any probe of this process has succeeded."""
     reason: str = ""
     """The last failure's message."""
 
 
-def begin(now: float, health: Health) -> Pulse:
+def initial_state(now: float, health: Health) -> ProbeState:
     """Return the probe state of a container that was just seen running."""
-    return Pulse(
+    return ProbeState(
         started_at=now,
-        next_at=now + min(FIRST_AFTER, health.every),
+        next_at=now + min(FIRST_PROBE_DELAY, health.every),
         counted_at=now + health.start_period,
     )
 
 
-def record(state: Pulse, health: Health, now: float, problem: str) -> Pulse:
+def record_result(
+    state: ProbeState, health: Health, now: float, problem: str
+) -> ProbeState:
     """Return the state after a probe; an empty ``problem`` means success."""
     if not problem:
         return replace(
@@ -55,34 +57,34 @@ def record(state: Pulse, health: Health, now: float, problem: str) -> Pulse:
             counted_at=now,
             failures=0,
             verdict="healthy",
-            has_worked=True,
+            has_passed=True,
             reason="",
         )
     state = _count(state, health, now)
     return replace(_schedule_retry(state, health, now), reason=problem)
 
 
-def complaint(state: Pulse, health: Health) -> str:
+def unhealthy_reason(state: ProbeState, health: Health) -> str:
     """Return why a replica is unhealthy, with a hint if it never became ready."""
     reason = f"unhealthy: {state.reason}" if state.reason else "unhealthy"
-    if state.has_worked:
+    if state.has_passed:
         return reason
     period = f"{health.start_period:g} s" if health.start_period else "none"
     hint = f"if it needs longer to start, raise health.start_period ({period} now)"
     return f"{reason}; {hint}"
 
 
-def _count(state: Pulse, health: Health, now: float) -> Pulse:
+def _count(state: ProbeState, health: Health, now: float) -> ProbeState:
     is_healthy = state.verdict == "healthy"
     if not is_healthy and now < state.counted_at + health.every:
         return state
     failures = state.failures + 1
     is_down = failures >= health.fail_after
-    verdict: Verdict = "unhealthy" if is_down else state.verdict
+    verdict: HealthVerdict = "unhealthy" if is_down else state.verdict
     return replace(state, failures=failures, counted_at=now, verdict=verdict)
 
 
-def _schedule_retry(state: Pulse, health: Health, now: float) -> Pulse:
+def _schedule_retry(state: ProbeState, health: Health, now: float) -> ProbeState:
     if state.verdict != "starting":
         return replace(state, next_at=_next_probe_at(now, health))
     gap = min(state.gap * 2, health.every)
@@ -99,17 +101,19 @@ def _next_probe_at(now: float, health: Health) -> float:
     return tick * health.every
 
 
-def look_at(status: ReplicaStatus, record: Trail, state: Pulse | None) -> Look:
+def health_sample(
+    status: ReplicaStatus, record: RestartRecord, state: ProbeState | None
+) -> HealthSample:
     """Combine a replica's status, restart record and probe state into a sample."""
     is_unhealthy = state is not None and state.verdict == "unhealthy"
     probed = state.reason if state else ""
-    return Look(
+    return HealthSample(
         slot=status.slot,
         version=status.version,
-        has_begun=bool(record.life or record.is_started or record.failures),
+        has_begun=bool(record.process_key or record.is_started or record.failures),
         is_healthy=status.healthy,
         is_unhealthy=is_unhealthy,
         failures=max(record.failures, record.restarts),
-        in_a_row=record.in_a_row,
+        consecutive_failures=record.consecutive_failures,
         reason=(probed if is_unhealthy else "") or record.problem or probed,
     )

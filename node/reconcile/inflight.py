@@ -10,7 +10,7 @@ from collections.abc import Set as AbstractSet
 from msgspec import Struct, field
 
 
-class InFlight(Struct):
+class InFlightActions(Struct):
     """The slots whose action chains are running or not yet observed."""
 
     busy: set[str] = field(default_factory=set)
@@ -27,11 +27,11 @@ class InFlight(Struct):
         self._unseen.add(slot)
         self.busy.discard(slot)
 
-    def look(self) -> AbstractSet[str]:
+    def begin_observation(self) -> AbstractSet[str]:
         """Return the slots whose results an observation starting now will include."""
         return frozenset(self._unseen)
 
-    def looked(self, observed: AbstractSet[str]) -> None:
+    def end_observation(self, observed: AbstractSet[str]) -> None:
         """Record that an observation of these slots has completed."""
         self._unseen -= observed
 

@@ -22,66 +22,76 @@ from node.containers import container_spec
 from node.containers.actions import (
     Action,
     Create,
-    Provide,
+    ProvideSecrets,
     Reload,
     Remove,
     Start,
     Stop,
-    Wipe,
+    WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import Host
-from node.containers.replica import PASSING, STARTABLE, Container, Replica, Verdict
+from node.containers.container_spec import HostConfig
+from node.containers.replica import (
+    STARTABLE_STATES,
+    TRANSIENT_STATES,
+    Container,
+    HealthVerdict,
+    Replica,
+)
 from node.reconcile import backoff
-from node.reconcile.backoff import Trail
+from node.reconcile.backoff import RestartRecord
 
 WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - the spellings of "all addresses"
-LOOK_AGAIN = 0.25
+TRANSITION_POLL_INTERVAL = 0.25
 """Seconds between observations while Podman is restarting or stopping a container.
 
 A restart takes about 0.15 s, and the new process is not watched until it is observed.
 """
 
 
-class Case(Struct, frozen=True, kw_only=True):
+class ReplicaInput(Struct, frozen=True, kw_only=True):
     """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
-    host: Host
+    host: HostConfig
     current: Container | None
     """The container that matches the replica's spec."""
     others: tuple[Container, ...] = ()
     """The slot's other containers, which must be removed."""
     neighbours: tuple[Container, ...] = ()
     """Running containers of other slots, which may hold a port that it needs."""
-    going: frozenset[str] = frozenset()
+    leaving: frozenset[str] = frozenset()
     """The IDs of the containers that will be removed."""
     has_image: bool = True
-    provided: Mapping[str, str] = field(default_factory=dict)
+    secret_digests: Mapping[str, str] = field(default_factory=dict)
     """Container name → digest of the secrets that are in the vault for it."""
-    excess: str = ""
+    storage_violation: str = ""
     """Why `current` must be removed for exceeding its storage limit, or ""."""
-    verdict: Verdict | None = None
+    verdict: HealthVerdict | None = None
     """The health verdict of `current`; None before its first probe."""
-    trail: Trail
+    record: RestartRecord
     now: float
 
     @property
-    def kept(self) -> Container | None:
+    def reusable(self) -> Container | None:
         """Return `current` if it is usable, or None if it must be recreated."""
-        current = None if self.excess else self.current
+        current = None if self.storage_violation else self.current
         if current is None or current.is_running:
             return current
-        is_broken = self.trail.refused >= backoff.REMAKE_AFTER
-        return current if current.state in STARTABLE and not is_broken else None
+        is_broken = self.record.failed_actions >= backoff.RECREATE_AFTER_FAILURES
+        return current if current.state in STARTABLE_STATES and not is_broken else None
 
     @property
     def name(self) -> str:
         """Return the name of the desired container, existing or not."""
-        return self.kept.name if self.kept else container_spec.name(self.replica)
+        return (
+            self.reusable.name
+            if self.reusable
+            else container_spec.container_name(self.replica)
+        )
 
     @property
-    def bridge(self) -> Container | None:
+    def predecessor(self) -> Container | None:
         """Return the older container that serves until the new one is healthy."""
         if not self.replica.starts_first:
             return None
@@ -101,8 +111,8 @@ class Case(Struct, frozen=True, kw_only=True):
             return False
         if self.current and not set(old.volumes).isdisjoint(self.current.volumes):
             return True
-        unrotated = replace(self.replica, secrets=self.provided.get(old.name, ""))
-        return container_spec.digest(unrotated, self.host) == old.spec
+        unrotated = replace(self.replica, secrets=self.secret_digests.get(old.name, ""))
+        return container_spec.spec_digest(unrotated, self.host) == old.spec
 
     @property
     def image_id(self) -> str:
@@ -110,7 +120,7 @@ class Case(Struct, frozen=True, kw_only=True):
         return container_spec.image_id(self.replica, self.host.architecture)
 
 
-class Step(Struct, frozen=True, kw_only=True):
+class ReplicaStep(Struct, frozen=True, kw_only=True):
     """The next actions for a replica, and the status to report."""
 
     state: ReplicaState
@@ -122,54 +132,60 @@ class Step(Struct, frozen=True, kw_only=True):
     needs_image: bool = False
 
 
-def decide(inputs: Case) -> Step:
+def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
     """Return a service replica's next step; it has no actions if none are due."""
-    return _paused(inputs) if inputs.replica.rests else _decide(inputs)
+    return _paused(inputs) if inputs.replica.pause_reason else _decide(inputs)
 
 
-def _decide(inputs: Case) -> Step:
+def _decide(inputs: ReplicaInput) -> ReplicaStep:
     if inputs.current and inputs.current.is_running:
-        if inputs.excess:  # at once: the disk may fill up during a backoff
-            gone = leave(inputs.current, inputs.excess, inputs.provided)
-            return Step(state="stopping", reason=inputs.excess, actions=gone)
+        if inputs.storage_violation:  # at once: the disk may fill up during a backoff
+            gone = teardown_actions(
+                inputs.current, inputs.storage_violation, inputs.secret_digests
+            )
+            return ReplicaStep(
+                state="stopping", reason=inputs.storage_violation, actions=gone
+            )
         return _running(inputs, inputs.current)
     if not inputs.image_id:
         architecture = inputs.host.architecture
         reason = f"cannot run here: the image was not signed for {architecture}"
-        return Step(state="failed", reason=reason)
-    needs_image = inputs.kept is None and not inputs.has_image
+        return ReplicaStep(state="failed", reason=reason)
+    needs_image = inputs.reusable is None and not inputs.has_image
     if inputs.replica.waits_for:
         reason = inputs.replica.waits_for
-        return Step(state="waiting", reason=reason, needs_image=needs_image)
+        return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
     if needs_image:
-        return Step(state="pulling", needs_image=True)
-    return blocked(inputs) or _not_running(inputs)
+        return ReplicaStep(state="pulling", needs_image=True)
+    return port_conflict_step(inputs) or _not_running(inputs)
 
 
-def _paused(inputs: Case) -> Step:
+def _paused(inputs: ReplicaInput) -> ReplicaStep:
     """Return the step for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
-    stops = _stops(containers, inputs.replica.rests)
+    stops = _stops(containers, inputs.replica.pause_reason)
     if stops:
-        return Step(state="stopping", reason=inputs.replica.rests, actions=stops)
-    needs_image = inputs.kept is None and not inputs.has_image
+        return ReplicaStep(
+            state="stopping", reason=inputs.replica.pause_reason, actions=stops
+        )
+    needs_image = inputs.reusable is None and not inputs.has_image
     state: ReplicaState = "pulling" if needs_image else "ready"
-    return Step(
+    return ReplicaStep(
         state=state,
         is_healthy=not needs_image,
-        reason=inputs.replica.rests,
+        reason=inputs.replica.pause_reason,
         needs_image=needs_image,
     )
 
 
-def beside(blue: Replica, step: Step) -> str:
+def describe_blue(blue: Replica, step: ReplicaStep) -> str:
     """Describe the old (blue) replica, for the status of the new one."""
     state = "" if step.is_healthy else f", which is {step.state}"
     reason = f": {step.reason}" if state and step.reason else ""
     return f"running alongside revision {blue.version}{state}{reason}"
 
 
-def leave(
+def teardown_actions(
     container: Container, reason: str, secret_digests: Mapping[str, str]
 ) -> tuple[Action, ...]:
     """Return the actions that stop and remove a container and wipe its secrets."""
@@ -177,60 +193,62 @@ def leave(
     return (*stop, *_removals([container], reason, secret_digests))
 
 
-def _running(inputs: Case, current: Container) -> Step:
-    ready = backoff.ready_at(inputs.trail)
+def _running(inputs: ReplicaInput, current: Container) -> ReplicaStep:
+    ready = backoff.retry_at(inputs.record)
     is_ready = inputs.now >= ready
-    is_behind = bool(inputs.trail.refused and _reload(inputs))
+    is_behind = bool(inputs.record.failed_actions and _reload(inputs))
     is_healthy = _is_healthy(inputs, current) and not is_behind
-    predecessor = None if is_healthy else inputs.bridge
+    predecessor = None if is_healthy else inputs.predecessor
     tidy = _tidy(inputs, predecessor)
     if inputs.verdict == "unhealthy":
         if not is_ready:
-            return pausing(inputs)
+            return backoff_step(inputs)
         restart = (*tidy, *_restart(current, inputs.replica.version))
-        reason = inputs.trail.problem or "unhealthy"
-        return Step(state="starting", reason=reason, actions=restart)
+        reason = inputs.record.problem or "unhealthy"
+        return ReplicaStep(state="starting", reason=reason, actions=restart)
     is_waiting = bool(tidy) and not is_ready
-    problem = "" if is_healthy else inputs.trail.problem
-    return Step(
+    problem = "" if is_healthy else inputs.record.problem
+    return ReplicaStep(
         state="running" if is_healthy else "starting",
         is_healthy=is_healthy,
         actions=tidy if is_ready else (),
-        reason=inputs.trail.problem
+        reason=inputs.record.problem
         if is_waiting
         else problem or _describe_predecessor(predecessor),
         wake_at=ready if is_waiting else _wake_at(inputs, current),
     )
 
 
-def _is_healthy(inputs: Case, current: Container) -> bool:
+def _is_healthy(inputs: ReplicaInput, current: Container) -> bool:
     if inputs.replica.workload.health is not None:
         return inputs.verdict == "healthy"
-    return _is_tracked(inputs, current) and inputs.now >= backoff.steady_at(
-        inputs.trail
+    return _is_tracked(inputs, current) and inputs.now >= backoff.stable_at(
+        inputs.record
     )
 
 
-def _is_tracked(inputs: Case, current: Container) -> bool:
+def _is_tracked(inputs: ReplicaInput, current: Container) -> bool:
     """Return whether the restart record is of this process; not yet during a start."""
-    return inputs.trail.life == current.life
+    return inputs.record.process_key == current.process_key
 
 
 def _describe_predecessor(old: Container | None) -> str:
     return f"revision {old.version} serves until this one is healthy" if old else ""
 
 
-def _tidy(inputs: Case, predecessor: Container | None) -> tuple[Action, ...]:
+def _tidy(inputs: ReplicaInput, predecessor: Container | None) -> tuple[Action, ...]:
     """Return the actions that remove old containers and update secrets or files."""
     others = (each for each in inputs.others if each is not predecessor)
-    gone = [leave(each, "replaced", inputs.provided) for each in others]
+    gone = [
+        teardown_actions(each, "replaced", inputs.secret_digests) for each in others
+    ]
     tidied = (action for actions in gone for action in actions)
     return (*tidied, *_provide(inputs), *_reload(inputs))
 
 
-def _reload(inputs: Case) -> tuple[Action, ...]:
+def _reload(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the action that updates the container's config files, if they changed."""
-    workload, current = inputs.replica.workload, inputs.kept
+    workload, current = inputs.replica.workload, inputs.reusable
     if current is None or not workload.reload:
         return ()
     if current.files == config_mounts.digest(workload.files):
@@ -248,40 +266,46 @@ def _restart(current: Container, version: int) -> tuple[Action, ...]:
     return (kill, start)
 
 
-def _wake_at(inputs: Case, current: Container) -> float | None:
+def _wake_at(inputs: ReplicaInput, current: Container) -> float | None:
     """Return when the uptime will next change the health or reset the backoff."""
-    stable_at = backoff.steady_at(inputs.trail)
+    stable_at = backoff.stable_at(inputs.record)
     if inputs.replica.workload.health is None and inputs.now < stable_at:
         return stable_at if _is_tracked(inputs, current) else None
-    return inputs.trail.since + backoff.GOOD_RUN if inputs.trail.failures else None
+    return (
+        inputs.record.since + backoff.BACKOFF_RESET_AFTER
+        if inputs.record.failures
+        else None
+    )
 
 
-def _not_running(inputs: Case) -> Step:
+def _not_running(inputs: ReplicaInput) -> ReplicaStep:
     current = inputs.current
     if current is not None:
-        until = backoff.patience_until(inputs.trail, current)
+        until = backoff.grace_until(inputs.record, current)
         if until is not None:
             # Podman reports the exit reason a moment later.
-            ended = inputs.trail.problem or "its process exited"
+            ended = inputs.record.problem or "its process exited"
             reason = f"{ended}; waiting for Podman to restart it"
-            wake_at = min(until, inputs.now + LOOK_AGAIN)
-            return Step(state="starting", reason=reason, wake_at=wake_at)
-        if current.state in PASSING and current.is_alive:
-            wake_at = inputs.now + LOOK_AGAIN
-            return Step(state="stopping", reason=current.state, wake_at=wake_at)
-    if inputs.now < backoff.ready_at(inputs.trail):
-        return pausing(inputs)
-    return Step(state="starting", reason=inputs.trail.problem, actions=bring_up(inputs))
+            wake_at = min(until, inputs.now + TRANSITION_POLL_INTERVAL)
+            return ReplicaStep(state="starting", reason=reason, wake_at=wake_at)
+        if current.state in TRANSIENT_STATES and current.is_alive:
+            wake_at = inputs.now + TRANSITION_POLL_INTERVAL
+            return ReplicaStep(state="stopping", reason=current.state, wake_at=wake_at)
+    if inputs.now < backoff.retry_at(inputs.record):
+        return backoff_step(inputs)
+    return ReplicaStep(
+        state="starting", reason=inputs.record.problem, actions=start_actions(inputs)
+    )
 
 
-def bring_up(inputs: Case) -> tuple[Action, ...]:
+def start_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the actions that lead from the current state to a running container."""
     reason = _start_reason(inputs)
-    in_the_way = () if inputs.kept else _conflicting(inputs)
-    staying = (*in_the_way, inputs.bridge)
+    in_the_way = () if inputs.reusable else _conflicting(inputs)
+    staying = (*in_the_way, inputs.predecessor)
     rest = [each for each in inputs.others if each not in staying]
-    creation = () if inputs.kept else _create(inputs, in_the_way, rest, reason)
-    container = inputs.kept.id if inputs.kept else inputs.name
+    creation = () if inputs.reusable else _create(inputs, in_the_way, rest, reason)
+    container = inputs.reusable.id if inputs.reusable else inputs.name
     return (
         *creation,
         *_stops(rest, reason),
@@ -293,11 +317,11 @@ def bring_up(inputs: Case) -> tuple[Action, ...]:
             version=inputs.replica.version,
             reason=reason,
         ),
-        *_removals(rest, reason, inputs.provided),
+        *_removals(rest, reason, inputs.secret_digests),
     )
 
 
-def _conflicting(inputs: Case) -> tuple[Container, ...]:
+def _conflicting(inputs: ReplicaInput) -> tuple[Container, ...]:
     """Return the containers to remove first: a broken one, or one with its name.
 
     A broken container may still hold its ports through Podman's firewall rules.
@@ -307,13 +331,15 @@ def _conflicting(inputs: Case) -> tuple[Container, ...]:
 
 
 def _create(
-    inputs: Case,
+    inputs: ReplicaInput,
     in_the_way: Iterable[Container],
     replaced: Iterable[Container],
     reason: str,
 ) -> tuple[Action, ...]:
     """Return the actions that remove conflicting containers and create the new one."""
-    gone = [leave(each, reason, inputs.provided) for each in in_the_way]
+    gone = [
+        teardown_actions(each, reason, inputs.secret_digests) for each in in_the_way
+    ]
     create = Create(
         replica=inputs.replica,
         container=inputs.name,
@@ -323,22 +349,24 @@ def _create(
     return (*(action for actions in gone for action in actions), create)
 
 
-def _start_reason(inputs: Case) -> str:
-    if inputs.trail.problem:
-        return inputs.trail.problem
+def _start_reason(inputs: ReplicaInput) -> str:
+    if inputs.record.problem:
+        return inputs.record.problem
     if inputs.others:
         return f"updating to revision {inputs.replica.version}"
     return "not running" if inputs.current else "assigned"
 
 
-def _provide(inputs: Case, *, is_new: bool = False) -> tuple[Action, ...]:
+def _provide(inputs: ReplicaInput, *, is_new: bool = False) -> tuple[Action, ...]:
     wanted = inputs.replica.secrets
     if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
-    if not is_new and inputs.provided.get(inputs.name) == wanted:
+    if not is_new and inputs.secret_digests.get(inputs.name) == wanted:
         return ()
-    reason = "new values" if inputs.provided.get(inputs.name) else "not in memory"
-    return (Provide(replica=inputs.replica, container=inputs.name, reason=reason),)
+    reason = "new values" if inputs.secret_digests.get(inputs.name) else "not in memory"
+    return (
+        ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason),
+    )
 
 
 def _stops(containers: Iterable[Container], reason: str) -> tuple[Action, ...]:
@@ -358,21 +386,21 @@ def _removals(
             Remove(slot=container.slot, container=container.id, reason=reason)
         )
         if container.name in secret_digests:
-            actions.append(Wipe(container=container.name, reason=reason))
+            actions.append(WipeSecrets(container=container.name, reason=reason))
     return tuple(actions)
 
 
-def pausing(inputs: Case) -> Step:
+def backoff_step(inputs: ReplicaInput) -> ReplicaStep:
     """Return the step that waits for the restart backoff."""
-    seconds = backoff.pause(inputs.trail.failures)
-    return Step(
+    seconds = backoff.delay(inputs.record.failures)
+    return ReplicaStep(
         state="backing-off",
-        reason=f"{inputs.trail.problem}; retrying after {seconds:.0f} s",
-        wake_at=backoff.ready_at(inputs.trail),
+        reason=f"{inputs.record.problem}; retrying after {seconds:.0f} s",
+        wake_at=backoff.retry_at(inputs.record),
     )
 
 
-def blocked(inputs: Case) -> Step | None:
+def port_conflict_step(inputs: ReplicaInput) -> ReplicaStep | None:
     """Return the step that waits for a host port, or None if none is in use.
 
     If the port's holder is leaving too, this slot's old containers stop right away, so
@@ -383,9 +411,9 @@ def blocked(inputs: Case) -> Step | None:
         if port is None:
             continue
         reason = f"host port {port.host}/{port.protocol} is in use by {neighbour.slot}"
-        is_leaving = neighbour.id in inputs.going
+        is_leaving = neighbour.id in inputs.leaving
         stops = _stops(inputs.others, reason) if is_leaving else ()
-        return Step(state="waiting", reason=reason, actions=stops)
+        return ReplicaStep(state="waiting", reason=reason, actions=stops)
     return None
 
 

@@ -2,27 +2,36 @@
 
 from node.containers.actions import Start
 from node.reconcile import backoff
-from node.reconcile.planner import Chain, History
+from node.reconcile.planner import ActionChain, RestartHistory
 
 
-def performed(history: History, chain: Chain, now: float) -> History:
+def chain_succeeded(
+    history: RestartHistory, chain: ActionChain, now: float
+) -> RestartHistory:
     """Return the history after all actions of a chain succeeded."""
     record = history.get(chain.key)
     has_started = any(isinstance(each, Start) for each in chain.actions)
-    if record is None or record.about != chain.about or not has_started:
+    if record is None or record.subject != chain.subject or not has_started:
         return history
-    return {**history, chain.key: backoff.started(record, now)}
+    return {**history, chain.key: backoff.record_start(record, now)}
 
 
-def failed(
-    history: History, chain: Chain, problem: str, now: float, asked: float = 0.0
-) -> History:
+def chain_failed(
+    history: RestartHistory,
+    chain: ActionChain,
+    problem: str,
+    now: float,
+    retry_after: float = 0.0,
+) -> RestartHistory:
     """Return the history after an action of a chain failed.
 
     ``history`` may be newer than the chain; an old revision's failure does not count
     against a new one. ``retry_after`` is the minimum delay in seconds.
     """
     record = history.get(chain.key)
-    if record is None or record.about != chain.about:
+    if record is None or record.subject != chain.subject:
         return history
-    return {**history, chain.key: backoff.failed(record, problem, now, asked)}
+    return {
+        **history,
+        chain.key: backoff.record_failure(record, problem, now, retry_after),
+    }

@@ -7,17 +7,17 @@ only to the vault.
 from collections.abc import Callable, Mapping
 
 from edge import secret_files
-from node.containers.actions import Action, Create, Provide, Wipe
+from node.containers.actions import Action, Create, ProvideSecrets, WipeSecrets
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
-from node.containers.vault import Access, Vault
+from node.containers.vault import SecretAccess, Vault
 
-Open = Callable[[Replica], Mapping[str, bytes]]
+OpenSecrets = Callable[[Replica], Mapping[str, bytes]]
 """Returns the plain values of a replica's secrets, by short name."""
 
 
 async def perform(
-    action: Action, runtime: Runtime, vault: Vault, open_secrets: Open
+    action: Action, runtime: Runtime, vault: Vault, open_secrets: OpenSecrets
 ) -> tuple[str, ...]:
     """Perform an action and return its warnings.
 
@@ -25,17 +25,17 @@ async def perform(
     from the resulting state.
     """
     match action:
-        case Provide():
+        case ProvideSecrets():
             secrets = action.replica.workload.secrets
             values = open_secrets(action.replica)
-            access = Access(
-                owner=await runtime.owner(action.container),
+            access = SecretAccess(
+                owner=await runtime.process_owner(action.container),
                 readable=secret_files.readable_paths(action.replica.workload),
                 mounted=await runtime.mount_points(action.container),
             )
             files = {target: values[name] for name, target in secrets.items()}
-            vault.fill(action.container, files, access, action.replica.secrets)
-        case Wipe():
+            vault.write_secrets(action.container, files, access, action.replica.secrets)
+        case WipeSecrets():
             vault.wipe(action.container)
         case Create():
             # Podman refuses to create a mount of a folder that is not there.

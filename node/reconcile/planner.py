@@ -25,71 +25,77 @@ from edge.model import ReplicaStatus
 from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec
-from node.containers.actions import Action, Create, Pull, Wipe
-from node.containers.container_spec import Host
-from node.containers.replica import ELDER, Container, Replica, Sighting, Verdict
+from node.containers.actions import Action, Create, Pull, WipeSecrets
+from node.containers.container_spec import HostConfig
+from node.containers.replica import (
+    BLUE_KEY_SUFFIX,
+    Container,
+    HealthVerdict,
+    Replica,
+    RuntimeSnapshot,
+)
 from node.device import disk_space
-from node.device.disk_space import Room
-from node.reconcile import backoff, next_step, run_step, standby
-from node.reconcile.backoff import Trail
-from node.reconcile.next_step import Case, Step
-from node.runs.stand import Stand
+from node.device.disk_space import FreeSpace
+from node.reconcile import backoff, job_step, next_step, standby
+from node.reconcile.backoff import RestartRecord
+from node.reconcile.next_step import ReplicaInput, ReplicaStep
+from node.runs.job_state import JobState
 
-History = Mapping[str, Trail]
+RestartHistory = Mapping[str, RestartRecord]
 
-ROOM_AGAIN = 30.0
+SPACE_RETRY_INTERVAL = 30.0
 """Seconds between checks whether disk or memory has been freed for a pull."""
-PULL = "pull "
-WIPE = "wipe "
-SPARE = "spare "
-UNWANTED = "unwanted"
-UNDER_WAY = frozenset({"pulling", "starting", "stopping"})
+PULL_KEY_PREFIX = "pull "
+WIPE_KEY_PREFIX = "wipe "
+STANDBY_KEY_PREFIX = "spare "
+REMOVAL_SUBJECT = "unwanted"
+TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
 """While any replica is in one of these states, no standby container is created."""
 
 
-class Observed(Struct, frozen=True, kw_only=True):
+class PlannerInput(Struct, frozen=True, kw_only=True):
     """The observed state of the device, as input for one plan."""
 
-    sighting: Sighting
-    provided: Mapping[str, str] = field(default_factory=dict)
+    snapshot: RuntimeSnapshot
+    secret_digests: Mapping[str, str] = field(default_factory=dict)
     """Container name → digest of the secrets in the vault."""
-    verdicts: Mapping[str, Verdict] = field(default_factory=dict)
+    verdicts: Mapping[str, HealthVerdict] = field(default_factory=dict)
     """Process key → health verdict."""
-    complaints: Mapping[str, str] = field(default_factory=dict)
+    unhealthy_reasons: Mapping[str, str] = field(default_factory=dict)
     """Process key → why it is unhealthy."""
-    excess: Mapping[str, str] = field(default_factory=dict)
+    storage_violations: Mapping[str, str] = field(default_factory=dict)
     """Container ID → message, for containers over their storage limit."""
     busy: frozenset[str] = frozenset()
     """Keys of chains in flight."""
     standbys: tuple[Replica, ...] = ()
     """Replicas that may run here later; their images and containers are prepared."""
-    room: Room | None = None
+    free_space: FreeSpace | None = None
     """Free disk and memory; None skips that check."""
     sizes: Mapping[str, int] = field(default_factory=dict)
     """Image ID → bytes of disk, for those known to be large."""
-    steps: Mapping[str, str] = field(default_factory=dict)
+    pull_progress: Mapping[str, str] = field(default_factory=dict)
     """Key of a slow pull → progress message."""
-    jobs: Mapping[str, Stand] = field(default_factory=dict)
+    jobs: Mapping[str, JobState] = field(default_factory=dict)
     """Slot → run status, for jobs."""
     clock: float = 0.0
     """The device's wall clock, used only for display."""
 
 
-class Chain(Struct, frozen=True, kw_only=True):
+class ActionChain(Struct, frozen=True, kw_only=True):
     """Actions to perform in order; ``key`` identifies the replica, pull or wipe."""
 
     key: str
     actions: tuple[Action, ...]
-    about: str = ""
+    subject: str = ""
     """The revision and spec it is for, so its failure does not delay a later one."""
 
 
-class Plan(Struct, frozen=True, kw_only=True):
+class ReconcilePlan(Struct, frozen=True, kw_only=True):
     """The actions to perform and the statuses to report; no chains means converged."""
 
-    chains: tuple[Chain, ...]
+    chains: tuple[ActionChain, ...]
     statuses: tuple[ReplicaStatus, ...]
-    history: History
+    history: RestartHistory
     wake_at: float | None
     """When to plan again, by the clock of ``now``; None if only an event can matter."""
 
@@ -103,7 +109,7 @@ class _Entry(Struct, frozen=True, kw_only=True):
     """The plan for one key: its actions (if any), restart record and status."""
 
     key: str
-    trail: Trail
+    trail: RestartRecord
     actions: tuple[Action, ...] = ()
     status: ReplicaStatus | None = None
     wake_at: float | None = None
@@ -111,11 +117,11 @@ class _Entry(Struct, frozen=True, kw_only=True):
 
 def plan(
     desired: Iterable[Replica],
-    observed: Observed,
-    history: History,
-    host: Host,
+    observed: PlannerInput,
+    history: RestartHistory,
+    host: HostConfig,
     now: float,
-) -> Plan:
+) -> ReconcilePlan:
     """Plan the actions that turn ``observed`` into ``desired``.
 
     ``now`` is in seconds of the same monotonic clock in every call.
@@ -127,17 +133,17 @@ def plan(
     entries = [
         *pulls.values(),
         *(
-            planner.ruling(replica, step, record, pulls)
+            planner.replica_entry(replica, step, record, pulls)
             for replica, step, record in steps
         ),
         *planner.unwanted(),
-        *planner.orphans(),
+        *planner.orphaned_secrets(),
     ]
     is_idle = not any(each.actions for each in entries) and not observed.busy
-    entries += planner.ahead(pulls, is_idle=is_idle)
-    is_calm = all(step.state not in UNDER_WAY for _, step, _ in steps)
+    entries += planner.prefetches(pulls, is_idle=is_idle)
+    is_calm = all(step.state not in TRANSITIONAL_STATES for _, step, _ in steps)
     is_idle = is_idle and is_calm and not any(each.actions for each in entries)
-    entries += planner.spare(is_idle=is_idle)
+    entries += planner.standby_containers(is_idle=is_idle)
     return _plan_of(entries, planner.is_busy)
 
 
@@ -147,9 +153,9 @@ class _Planner:
     def __init__(
         self,
         replicas: list[Replica],
-        observed: Observed,
-        history: History,
-        host: Host,
+        observed: PlannerInput,
+        history: RestartHistory,
+        host: HostConfig,
         now: float,
     ) -> None:
         self.observed = observed
@@ -157,13 +163,13 @@ class _Planner:
         self.host = host
         self.now = now
         self.slots: dict[Slot, list[Container]] = {}
-        for container in observed.sighting.containers:
+        for container in observed.snapshot.containers:
             self.slots.setdefault(container.slot, []).append(container)
-        newer = {each.slot: each for each in replicas if not each.is_elder}
+        newer = {each.slot: each for each in replicas if not each.is_blue}
         self.elders = {
             each.slot: each
             for each in replicas
-            if each.is_elder and self._is_another(each, newer.get(each.slot))
+            if each.is_blue and self._is_another(each, newer.get(each.slot))
         }
         self.newer = newer
         self.beside: dict[Slot, str] = {}
@@ -172,39 +178,43 @@ class _Planner:
         stateless = (
             each
             for each in observed.standbys
-            if not standby.has_image_volumes(each, observed.sighting, host)
+            if not standby.has_image_volumes(each, observed.snapshot, host)
         )
-        self.spares = standby.spares(stateless, newer.keys())
+        self.spares = standby.standby_slots(stateless, newer.keys())
         self.current = {each.key: self._current(each) for each in self.replicas}
         staying = {each.id for each in self.current.values() if each}
-        everyone = observed.sighting.containers
+        everyone = observed.snapshot.containers
         self.going = frozenset(each.id for each in everyone if each.id not in staying)
 
-    def step(self, replica: Replica) -> tuple[Step, Trail]:
+    def step(self, replica: Replica) -> tuple[ReplicaStep, RestartRecord]:
         """Return a replica's next step and its updated restart record."""
         current = self.current[replica.key]
         job = self.observed.jobs.get(replica.slot)
         if job is not None:
             record = self._record_of(replica)
             inputs = self._replica_input(replica, current, None, record)
-            return run_step.decide(inputs, job), record
-        process_key = current.life if current else ""
+            return job_step.plan_job(inputs, job), record
+        process_key = current.process_key if current else ""
         verdict = self.observed.verdicts.get(process_key)
-        excess = self.observed.excess.get(current.id, "") if current else ""
+        excess = self.observed.storage_violations.get(current.id, "") if current else ""
         record = self._record_of(replica)
-        if replica.rests:  # being stopped for a pause is not a failure
-            record = Trail(
-                about=record.about, shown=record.shown, shown_at=record.shown_at
+        if replica.pause_reason:  # being stopped for a pause is not a failure
+            record = RestartRecord(
+                subject=record.subject,
+                reported=record.reported,
+                reported_at=record.reported_at,
             )
         elif not self.is_busy(replica.key):
             if current is not None:
                 record = self._recognised(replica.key, record, current)
-            why = self.observed.complaints.get(process_key, "unhealthy")
+            why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
-            record = backoff.follow(record, current, self.now, unhealthy=unhealthy)
-        step = next_step.decide(self._replica_input(replica, current, verdict, record))
-        if replica.is_elder:
-            self.beside[replica.slot] = next_step.beside(replica, step)
+            record = backoff.observe(record, current, self.now, unhealthy=unhealthy)
+        step = next_step.plan_replica(
+            self._replica_input(replica, current, verdict, record)
+        )
+        if replica.is_blue:
+            self.beside[replica.slot] = next_step.describe_blue(replica, step)
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
@@ -214,12 +224,14 @@ class _Planner:
             wanted.setdefault(self._lacking(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
-    def ahead(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
+    def prefetches(
+        self, needed: Mapping[str, _Entry], *, is_idle: bool
+    ) -> Iterable[_Entry]:
         """Yield an entry for each missing standby image; at most one is pulled.
 
         Only an idle device prefetches. A failed pull backs off, and the next one runs.
         """
-        present = self.observed.sighting.images
+        present = self.observed.snapshot.images
         missing = standby.missing_images(self.observed.standbys, present, self.host)
         for image_id, replica in missing.items():
             if image_id not in needed:
@@ -227,15 +239,15 @@ class _Planner:
                 yield pull if is_idle else replace(pull, actions=())
                 is_idle = is_idle and not pull.actions
 
-    def spare(self, *, is_idle: bool) -> Iterable[_Entry]:
+    def standby_containers(self, *, is_idle: bool) -> Iterable[_Entry]:
         """Yield an entry for each standby container; an idle device creates one."""
         for slot, replica in self.spares.items():
             if self._lacking(replica) is not None or slot in self.slots:
                 continue
-            key = f"{SPARE}{slot}"
+            key = f"{STANDBY_KEY_PREFIX}{slot}"
             create = Create(
                 replica=replica,
-                container=container_spec.name(replica),
+                container=container_spec.container_name(replica),
                 reason="standby for failover",
             )
             record = self._record(key, self._about(replica))
@@ -243,8 +255,12 @@ class _Planner:
             yield entry if is_idle else replace(entry, actions=())
             is_idle = is_idle and not entry.actions
 
-    def ruling(
-        self, replica: Replica, step: Step, record: Trail, pulls: Mapping[str, _Entry]
+    def replica_entry(
+        self,
+        replica: Replica,
+        step: ReplicaStep,
+        record: RestartRecord,
+        pulls: Mapping[str, _Entry],
     ) -> _Entry:
         """Return a replica's entry, with its status.
 
@@ -254,8 +270,8 @@ class _Planner:
             step = self._with_pull_status(step, pulls[self._lacking(replica) or ""])
         job = self.observed.jobs.get(replica.slot)
         reported = (step.state, step.is_healthy)
-        if reported != record.shown:
-            record = replace(record, shown=reported, shown_at=self.observed.clock)
+        if reported != record.reported:
+            record = replace(record, reported=reported, reported_at=self.observed.clock)
         status = ReplicaStatus(
             slot=replica.slot,
             deployment=replica.deployment,
@@ -264,9 +280,9 @@ class _Planner:
             state=step.state,
             term=replica.term,
             healthy=step.is_healthy,
-            since=record.shown_at,
+            since=record.reported_at,
             restarts=record.restarts,
-            proved=replica.is_proved,
+            proved=replica.has_baked,
             reason=step.reason or self.beside.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
@@ -275,7 +291,7 @@ class _Planner:
             key=replica.key,
             trail=record,
             actions=step.actions,
-            status=None if replica.is_elder else status,
+            status=None if replica.is_blue else status,
             wake_at=step.wake_at,
         )
 
@@ -285,21 +301,21 @@ class _Planner:
             leaving = [
                 each
                 for each in self.slots[slot]
-                if not standby.is_spare(each, self.spares, self.host)
+                if not standby.is_standby(each, self.spares, self.host)
             ]
             if leaving:
                 yield self._removal(slot, leaving)
 
-    def orphans(self) -> Iterable[_Entry]:
+    def orphaned_secrets(self) -> Iterable[_Entry]:
         """Yield the wiping of secrets whose container is gone."""
-        names = {each.name for each in self.observed.sighting.containers}
+        names = {each.name for each in self.observed.snapshot.containers}
         coming = (*self.replicas, *self.spares.values())
-        names |= {container_spec.name(each) for each in coming}
-        for name in sorted(self.observed.provided.keys() - names):
-            wipe = Wipe(container=name, reason="its container is gone")
-            record = self._record(f"{WIPE}{name}", UNWANTED)
+        names |= {container_spec.container_name(each) for each in coming}
+        for name in sorted(self.observed.secret_digests.keys() - names):
+            wipe = WipeSecrets(container=name, reason="its container is gone")
+            record = self._record(f"{WIPE_KEY_PREFIX}{name}", REMOVAL_SUBJECT)
             yield self._with_backoff(
-                _Entry(key=f"{WIPE}{name}", trail=record, actions=(wipe,))
+                _Entry(key=f"{WIPE_KEY_PREFIX}{name}", trail=record, actions=(wipe,))
             )
 
     def is_busy(self, key: str) -> bool:
@@ -307,11 +323,13 @@ class _Planner:
 
         A green or standby container can change roles, and must not be acted on twice.
         """
-        same = {key, _other(key), f"{SPARE}{key}"}
+        same = {key, _other(key), f"{STANDBY_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
     def _lacking(self, replica: Replica) -> str | None:
-        return standby.lacking(replica, self.observed.sighting.images, self.host)
+        return standby.next_missing_image(
+            replica, self.observed.snapshot.images, self.host
+        )
 
     def _is_another(self, blue: Replica, newer: Replica | None) -> bool:
         """Return whether a blue replica needs a different container than green."""
@@ -320,7 +338,7 @@ class _Planner:
         architecture = self.host.architecture
         one, other = (
             (
-                container_spec.digest(e, self.host),
+                container_spec.spec_digest(e, self.host),
                 container_spec.image_id(e, architecture),
             )
             for e in (blue, newer)
@@ -329,7 +347,7 @@ class _Planner:
 
     def _current(self, replica: Replica) -> Container | None:
         """Return the container that matches ``replica``, preferring a running one."""
-        spec = container_spec.digest(replica, self.host)
+        spec = container_spec.spec_digest(replica, self.host)
         image_id = container_spec.image_id(replica, self.host.architecture)
         fitting = [
             each
@@ -345,35 +363,37 @@ class _Planner:
         self,
         replica: Replica,
         current: Container | None,
-        verdict: Verdict | None,
-        record: Trail,
-    ) -> Case:
-        snapshot = self.observed.sighting
+        verdict: HealthVerdict | None,
+        record: RestartRecord,
+    ) -> ReplicaInput:
+        snapshot = self.observed.snapshot
         others = self._others(replica, current)
         if (
             replica.slot in self.elders
         ):  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
-        return Case(
+        return ReplicaInput(
             replica=replica,
             host=self.host,
             current=current,
             others=tuple(sorted(others, key=lambda each: each.name)),
             neighbours=tuple(each for each in neighbours if each.is_running),
-            going=self.going,
+            leaving=self.going,
             has_image=self._lacking(replica) is None,
-            provided=self.observed.provided,
-            excess=self.observed.excess.get(current.id, "") if current else "",
+            secret_digests=self.observed.secret_digests,
+            storage_violation=self.observed.storage_violations.get(current.id, "")
+            if current
+            else "",
             verdict=verdict,
-            trail=record,
+            record=record,
             now=self.now,
         )
 
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
         """Return the slot's containers to remove; blue removes only its own."""
         others = [e for e in self.slots.get(replica.slot, []) if e is not current]
-        if replica.is_elder:
+        if replica.is_blue:
             return [each for each in others if self._belongs_to_blue(each)]
         return [each for each in others if not self._belongs_to_blue(each)]
 
@@ -386,31 +406,37 @@ class _Planner:
         has_its_data = bool(container.volumes) and container.version <= blue.version
         return (
             container is current
-            or container.name == container_spec.name(blue)
+            or container.name == container_spec.container_name(blue)
             or (current is None and has_its_data and container.id in self.going)
         )
 
     def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
         about = ",".join(f"{each.slot}:{each.version}" for each in replicas)
-        key = f"{PULL}{image_id}"
+        key = f"{PULL_KEY_PREFIX}{image_id}"
         record = self._record(key, about)
         workload = replicas[0].workload
-        image, platform = platforms.wanted(workload, self.host.architecture)[image_id]
-        space = self.observed.room
-        needed = self.observed.sizes.get(image_id, disk_space.UNKNOWN_IMAGE)
-        problem = disk_space.problem(space, workload, needed, image) if space else ""
+        image, platform = platforms.images_to_pull(workload, self.host.architecture)[
+            image_id
+        ]
+        space = self.observed.free_space
+        needed = self.observed.sizes.get(image_id, disk_space.DEFAULT_IMAGE_BYTES)
+        problem = (
+            disk_space.pull_blocker(space, workload, needed, image) if space else ""
+        )
         if problem:
             record = replace(record, problem=problem)
-            return _Entry(key=key, trail=record, wake_at=self.now + ROOM_AGAIN)
+            return _Entry(
+                key=key, trail=record, wake_at=self.now + SPACE_RETRY_INTERVAL
+            )
         reason = f"{about.replace(',', ', ')} needs it"
         pull = Pull(image=image, platform=platform, reason=reason)
         return self._with_backoff(_Entry(key=key, trail=record, actions=(pull,)))
 
-    def _with_pull_status(self, step: Step, pull: _Entry) -> Step:
+    def _with_pull_status(self, step: ReplicaStep, pull: _Entry) -> ReplicaStep:
         if step.state != "pulling":
             return step
         if pull.actions or pull.key in self.observed.busy:
-            progress = self.observed.steps.get(pull.key, pull.trail.problem)
+            progress = self.observed.pull_progress.get(pull.key, pull.trail.problem)
             return replace(step, reason=progress)
         return replace(step, state="backing-off", reason=pull.trail.problem)
 
@@ -420,12 +446,14 @@ class _Planner:
         actions = [
             action
             for each in ordered
-            for action in next_step.leave(each, reason, self.observed.provided)
+            for action in next_step.teardown_actions(
+                each, reason, self.observed.secret_digests
+            )
         ]
         last = ordered[-1]
-        record = self._record(slot, UNWANTED)
-        if not record.shown_at:
-            record = replace(record, shown_at=self.observed.clock)
+        record = self._record(slot, REMOVAL_SUBJECT)
+        if not record.reported_at:
+            record = replace(record, reported_at=self.observed.clock)
         status = ReplicaStatus(
             slot=slot,
             deployment=last.deployment,
@@ -433,7 +461,7 @@ class _Planner:
             version=last.version,
             state="stopping",
             term=last.term,
-            since=record.shown_at,
+            since=record.reported_at,
             reason=record.problem or reason,
         )
         has_run = not all(each.has_never_run for each in containers)
@@ -447,42 +475,44 @@ class _Planner:
 
     def _with_backoff(self, entry: _Entry) -> _Entry:
         """Return the entry without its actions while it is backing off."""
-        ready = backoff.ready_at(entry.trail)
+        ready = backoff.retry_at(entry.trail)
         if self.now >= ready:
             return entry
         return replace(entry, actions=(), wake_at=ready)
 
-    def _recognised(self, key: str, record: Trail, current: Container) -> Trail:
+    def _recognised(
+        self, key: str, record: RestartRecord, current: Container
+    ) -> RestartRecord:
         """Return a new record that keeps the uptime of an already running container.
 
         It ran under an earlier revision with the same spec, or before the daemon
         started.
         """
-        if record.life or not current.is_running:
+        if record.process_key or not current.is_running:
             return record
         before = self.history.get(key)
         if before is None:
-            return backoff.adopted(record, current, self.now)
-        if before.life == current.life:
-            return replace(record, life=before.life, since=before.since)
+            return backoff.adopt(record, current, self.now)
+        if before.process_key == current.process_key:
+            return replace(record, process_key=before.process_key, since=before.since)
         return record
 
-    def _record_of(self, replica: Replica) -> Trail:
+    def _record_of(self, replica: Replica) -> RestartRecord:
         """Return a replica's restart record, from under its blue or green key."""
         about = self._about(replica)
         known = (self.history.get(each) for each in (replica.key, _other(replica.key)))
-        same = (each for each in known if each is not None and each.about == about)
-        return next(same, Trail(about=about))
+        same = (each for each in known if each is not None and each.subject == about)
+        return next(same, RestartRecord(subject=about))
 
     def _about(self, replica: Replica) -> str:
-        about = f"{replica.version}:{container_spec.digest(replica, self.host)}"
+        about = f"{replica.version}:{container_spec.spec_digest(replica, self.host)}"
         attempt = replica.attempt
         return f"{about}:{attempt.run}:{attempt.number}" if attempt else about
 
-    def _record(self, key: str, about: str) -> Trail:
+    def _record(self, key: str, about: str) -> RestartRecord:
         """Return the record under ``key``, or a new one if its subject differs."""
-        record = self.history.get(key, Trail())
-        return record if record.about == about else Trail(about=about)
+        record = self.history.get(key, RestartRecord())
+        return record if record.subject == about else RestartRecord(subject=about)
 
 
 def _is_run(container: Container) -> bool:
@@ -492,17 +522,21 @@ def _is_run(container: Container) -> bool:
 
 def _other(key: str) -> str:
     """Return the slot's blue key for its green key, and vice versa."""
-    return key.removesuffix(ELDER) if key.endswith(ELDER) else f"{key}{ELDER}"
+    return (
+        key.removesuffix(BLUE_KEY_SUFFIX)
+        if key.endswith(BLUE_KEY_SUFFIX)
+        else f"{key}{BLUE_KEY_SUFFIX}"
+    )
 
 
-def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> Plan:
+def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> ReconcilePlan:
     chains = [
-        Chain(key=each.key, actions=each.actions, about=each.trail.about)
+        ActionChain(key=each.key, actions=each.actions, subject=each.trail.subject)
         for each in entries
         if each.actions and not is_busy(each.key)
     ]
     wakes = [each.wake_at for each in entries if each.wake_at is not None]
-    return Plan(
+    return ReconcilePlan(
         chains=tuple(chains),
         statuses=tuple(each.status for each in entries if each.status),
         history={each.key: each.trail for each in entries},

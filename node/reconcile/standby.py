@@ -11,24 +11,32 @@ from collections.abc import Set as AbstractSet
 from edge import image_volumes
 from edge.names import Slot
 from node.containers import container_spec
-from node.containers.container_spec import Host
-from node.containers.replica import Container, Replica, Sighting
+from node.containers.container_spec import HostConfig
+from node.containers.replica import Container, Replica, RuntimeSnapshot
 
 
 def missing_images(
-    standbys: Iterable[Replica], present: AbstractSet[str], host: Host
+    standbys: Iterable[Replica], present: AbstractSet[str], host: HostConfig
 ) -> dict[str, Replica]:
     """Return each missing image ID with a replica that needs it."""
-    return {image: each for each in standbys if (image := lacking(each, present, host))}
+    return {
+        image: each
+        for each in standbys
+        if (image := next_missing_image(each, present, host))
+    }
 
 
-def lacking(replica: Replica, present: AbstractSet[str], host: Host) -> str | None:
+def next_missing_image(
+    replica: Replica, present: AbstractSet[str], host: HostConfig
+) -> str | None:
     """Return the next image to pull; None if all are present, "" if none is signed."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
     return next((each for each in wanted if each not in present), None)
 
 
-def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:
+def standby_slots(
+    standbys: Iterable[Replica], own: AbstractSet[Slot]
+) -> dict[Slot, Replica]:
     """Return the neighbours' slots whose containers can be created in advance.
 
     Excluded are ``strict`` replicas, whose spec includes the takeover's term; replicas
@@ -45,15 +53,17 @@ def spares(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Re
     }
 
 
-def has_image_volumes(replica: Replica, snapshot: Sighting, host: Host) -> bool:
+def has_image_volumes(
+    replica: Replica, snapshot: RuntimeSnapshot, host: HostConfig
+) -> bool:
     """Return whether its container would create volumes, which a standby must not."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
-    return bool(image_volumes.uncovered(replica.workload, declared))
+    return bool(image_volumes.unmounted_paths(replica.workload, declared))
 
 
-def is_spare(
-    container: Container, standbys: Mapping[Slot, Replica], host: Host
+def is_standby(
+    container: Container, standbys: Mapping[Slot, Replica], host: HostConfig
 ) -> bool:
     """Return whether a container is a standby that is still up to date."""
     replica = standbys.get(container.slot)
@@ -61,6 +71,6 @@ def is_spare(
         replica is not None
         and container.has_never_run
         and container.term == replica.term  # it is in its environment
-        and container.spec == container_spec.digest(replica, host)
+        and container.spec == container_spec.spec_digest(replica, host)
         and container.image_id == container_spec.image_id(replica, host.architecture)
     )

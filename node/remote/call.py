@@ -5,35 +5,35 @@ from dataclasses import dataclass, field
 
 from edge.errors import ConfigError
 from edge.remote import bodies
-from edge.remote.bodies import Body, OfVolume
-from edge.remote.permission import Subject
+from edge.remote.bodies import RequestT, VolumeRequest
+from edge.remote.permission import CallTarget
 from node.containers import container_spec, stored_volumes
-from node.containers.container_spec import Host
+from node.containers.container_spec import HostConfig
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
-from node.network.traffic import Traffic
-from node.remote.stream import Stream
-from node.runs.runs import Runs
+from node.network.manager import NetworkManager
+from node.remote.stream import CallStream
+from node.runs.scheduler import JobScheduler
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class CallContext:
     """The parts of this device that remote call handlers use."""
 
     agent: Agent
     runtime: Runtime
-    host: Host
+    host: HostConfig
     podman: str
     """The URL of Podman's API: ``unix:///run/podman/podman.sock``."""
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""
-    traffic: Traffic
-    runs: Callable[[], Runs]
+    traffic: NetworkManager
+    runs: Callable[[], JobScheduler]
     """Returns the jobs of this device."""
     on_volumes_changed: Callable[[], None] = lambda: None
     """Called after a call that may have created or removed a volume."""
-    carriers: set[str] = field(default_factory=set)
+    helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
 
 
@@ -45,99 +45,99 @@ class RemoteCall:
     body: str
     operators: str
     """The names of the operators who signed it, for messages."""
-    place: Place
-    found: Container | None = None
-    reaches: Callable[[Subject], bool] = lambda _: False
+    context: CallContext
+    target_container: Container | None = None
+    may_access: Callable[[CallTarget], bool] = lambda _: False
     """Returns whether the signers' scope covers a subject."""
 
     @property
     def container(self) -> Container:
         """Return the container that the call targets."""
-        assert self.found is not None  # noqa: S101 - set for calls that need one
-        return self.found
+        assert self.target_container is not None  # noqa: S101 - set for calls that need one
+        return self.target_container
 
-    def read(self, body_type: type[Body]) -> Body:
+    def decode_body(self, body_type: type[RequestT]) -> RequestT:
         """Decode the request body; raise `WireError` if it has another type."""
-        return bodies.read(self.body, body_type)
+        return bodies.decode_body(self.body, body_type)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Service:
+class HandlerSpec:
     """The handler of one kind of remote call, and how the call is authorised."""
 
-    serve: Callable[[RemoteCall, Stream], Awaitable[None]]
-    is_of_container: bool = True
+    serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
+    targets_container: bool = True
     """Whether the body names a replica, whose container must be in the operator's
     scope.
 
     Calls about the device itself need an unscoped operator.
     """
-    is_of_job: bool = False
+    targets_job: bool = False
     """Whether the body names a job, which may have no container yet."""
-    volume: type[OfVolume] | None = None
+    volume: type[VolumeRequest] | None = None
     """The type of the body, if it names a volume."""
-    is_sifted: bool = False
+    filters_by_scope: bool = False
     """Whether any operator may call, with the result filtered to their scope."""
 
 
-def find(context: Place, slot: str) -> Container:
+def find_container(context: CallContext, slot: str) -> Container:
     """Return a replica's container on this device; the newer one if there are two."""
-    matches = [each for each in context.agent.here.containers if each.slot == slot]
+    matches = [each for each in context.agent.observed.containers if each.slot == slot]
     if not matches:
         name = context.agent.device.name
         raise ConfigError(f"cannot find {slot} on {name}: it has no container there")
     return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 
-def job(context: Place, slot: str) -> Subject:
+def job_subject(context: CallContext, slot: str) -> CallTarget:
     """Return the authorisation subject of a job assigned to this device."""
     for replica in context.agent.replicas():
         if replica.slot == slot:
-            return Subject(deployment=replica.deployment, workload=replica.workload)
+            return CallTarget(deployment=replica.deployment, workload=replica.workload)
     name = context.agent.device.name
     raise ConfigError(f"cannot run {slot} on {name}: it is not assigned there")
 
 
-def subject(context: Place, container: Container) -> Subject | None:
+def container_subject(context: CallContext, container: Container) -> CallTarget | None:
     """Return a container's authorisation subject; None if its revision is unknown."""
-    replicas = (*context.agent.replicas(), *context.agent.older())
+    replicas = (*context.agent.replicas(), *context.agent.blue_replicas())
     for replica in replicas:
-        if container_spec.digest(replica, context.host) == container.spec:
-            return Subject(deployment=replica.deployment, workload=replica.workload)
+        if container_spec.spec_digest(replica, context.host) == container.spec:
+            return CallTarget(deployment=replica.deployment, workload=replica.workload)
     key = (container.deployment, container.version)
     revision = context.agent.revisions.get(key)
     for workload in revision.workloads if revision else ():
         if workload.name == container.workload:
-            return Subject(deployment=container.deployment, workload=workload)
+            return CallTarget(deployment=container.deployment, workload=workload)
     return None
 
 
-def placed(context: Place) -> tuple[Replica, ...]:
+def assigned_replicas(context: CallContext) -> tuple[Replica, ...]:
     """Return the replicas assigned to this device, including those without a lease."""
     agent = context.agent
-    return (*filter(None, map(agent.replica, agent.places)), *agent.older())
+    return (*filter(None, map(agent.replica, agent.assigned)), *agent.blue_replicas())
 
 
-def users(context: Place, volume: OfVolume) -> tuple[Replica, ...]:
+def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, ...]:
     """Return the replicas here that mount a volume, whether or not they run."""
     return tuple(
         each
-        for each in placed(context)
+        for each in assigned_replicas(context)
         if each.deployment == volume.deployment
         and any(one.source == volume.volume for one in each.workload.volumes)
     )
 
 
-def keeper(context: Place, volume: OfVolume) -> Subject:
+def volume_subject(context: CallContext, volume: VolumeRequest) -> CallTarget:
     """Return a volume's authorisation subject: its most privileged user."""
-    workloads = [each.workload for each in users(context, volume)]
+    workloads = [each.workload for each in volume_users(context, volume)]
     workloads += [
         each.workload
-        for each in placed(context)
+        for each in assigned_replicas(context)
         if each.deployment == volume.deployment
         and stored_volumes.belongs_to(volume.volume, each.slot)
     ]
     subjects = (
-        Subject(deployment=volume.deployment, workload=e) for e in (None, *workloads)
+        CallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads)
     )
-    return max(subjects, key=lambda each: each.has_host_rights)
+    return max(subjects, key=lambda each: each.needs_host_access)

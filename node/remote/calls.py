@@ -5,45 +5,45 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from node.containers.container_spec import Host
+from node.containers.container_spec import HostConfig
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
-from node.network.traffic import Traffic
-from node.runs.runs import Runs
+from node.network.manager import NetworkManager
+from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
-    from node.remote.switchboard import Switchboard
+    from node.remote.dispatcher import CallDispatcher
 
 
 class Uplink(Protocol):
     """The connection to the hub."""
 
-    async def answer(self, frame: bytes) -> bool:
+    async def publish_call_frame(self, frame: bytes) -> bool:
         """Publish a frame of a call; return whether the broker accepted it."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Calls:
+class RemoteCallServer:
     """Receives operators' remote calls and starts the dispatcher on demand."""
 
     agent: Agent
     runtime: Runtime
-    host: Host
+    host: HostConfig
     podman: str
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""
-    traffic: Traffic
-    runs: Callable[[], Runs]
+    traffic: NetworkManager
+    runs: Callable[[], JobScheduler]
     on_volumes_changed: Callable[[], None] = lambda: None
     clock: Callable[[], float]
     """Seconds since boot, so that a wrong date cannot end a call."""
     _tasks: asyncio.TaskGroup | None = None
-    _dispatcher: "Switchboard | None" = None
+    _dispatcher: "CallDispatcher | None" = None
     _publish: Callable[[bytes], Awaitable[bool]] | None = None
 
     async def run(self, uplink: Uplink) -> None:
         """Serve calls until cancelled."""
-        self._publish = uplink.answer
+        self._publish = uplink.publish_call_frame
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             await asyncio.Event().wait()
@@ -58,11 +58,11 @@ class Calls:
 
     def _create_dispatcher(
         self, tasks: asyncio.TaskGroup, publish: Callable[[bytes], Awaitable[bool]]
-    ) -> "Switchboard":
-        from node.remote.call import Place
-        from node.remote.switchboard import Switchboard
+    ) -> "CallDispatcher":
+        from node.remote.call import CallContext
+        from node.remote.dispatcher import CallDispatcher
 
-        context = Place(
+        context = CallContext(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
@@ -72,6 +72,6 @@ class Calls:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
         )
-        return Switchboard(
-            place=context, tasks=tasks, publish=publish, clock=self.clock
+        return CallDispatcher(
+            context=context, tasks=tasks, publish=publish, clock=self.clock
         )

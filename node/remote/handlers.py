@@ -8,62 +8,72 @@ operator.
 from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 
-from edge.remote.bodies import CopyVolume, OfVolume
+from edge.remote.bodies import CopyVolumeRequest, VolumeRequest
 from node.remote import (
-    copying,
-    describing,
-    executing,
-    forwarding,
-    reaching,
-    reading_logs,
-    restarting,
-    running_jobs,
+    copy_handler,
+    describe_handler,
+    exec_handler,
+    job_handler,
+    logs_handler,
+    ping_handler,
+    port_forward_handler,
+    restart_handler,
 )
-from node.remote.call import RemoteCall, Service
-from node.remote.stream import Stream
-from node.remote.volumes import content, stock
+from node.remote.call import HandlerSpec, RemoteCall
+from node.remote.stream import CallStream
+from node.remote.volumes import volume_admin, volume_copy
 
-Handler = Callable[[RemoteCall, Stream], Awaitable[None]]
+Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
 
 def _changing_volumes(handler: Handler) -> Handler:
     """Return a handler after which the device reports its volumes again."""
 
-    async def serve(call: RemoteCall, stream: Stream) -> None:
+    async def serve(call: RemoteCall, stream: CallStream) -> None:
         try:
             await handler(call, stream)
         finally:
-            call.place.on_volumes_changed()
+            call.context.on_volumes_changed()
 
     return serve
 
 
-HANDLERS: Mapping[str, Service] = MappingProxyType(
+HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
     {
-        "copy-in": Service(serve=copying.take),
-        "copy-out": Service(serve=copying.send),
-        "describe": Service(serve=describing.serve, is_of_container=False),
-        "exec": Service(serve=executing.serve),
-        "log": Service(serve=reading_logs.serve_one),
-        "logs": Service(serve=reading_logs.serve_all, is_of_container=False),
-        "port-forward": Service(serve=forwarding.serve),
-        "reach": Service(serve=reaching.serve),
-        "restart": Service(serve=restarting.serve),
-        "run": Service(serve=running_jobs.serve, is_of_container=False, is_of_job=True),
-        "volume-in": Service(
-            serve=_changing_volumes(content.take),
-            is_of_container=False,
-            volume=CopyVolume,
+        "copy-in": HandlerSpec(serve=copy_handler.copy_in),
+        "copy-out": HandlerSpec(serve=copy_handler.copy_out),
+        "describe": HandlerSpec(serve=describe_handler.serve, targets_container=False),
+        "exec": HandlerSpec(serve=exec_handler.serve),
+        "log": HandlerSpec(serve=logs_handler.serve_replica_log),
+        "logs": HandlerSpec(
+            serve=logs_handler.serve_device_logs, targets_container=False
         ),
-        "volume-out": Service(
-            serve=content.send, is_of_container=False, volume=CopyVolume
+        "port-forward": HandlerSpec(serve=port_forward_handler.serve),
+        "reach": HandlerSpec(serve=ping_handler.serve),
+        "restart": HandlerSpec(serve=restart_handler.serve),
+        "run": HandlerSpec(
+            serve=job_handler.serve, targets_container=False, targets_job=True
         ),
-        "volume-remove": Service(
-            serve=_changing_volumes(stock.remove),
-            is_of_container=False,
-            volume=OfVolume,
+        "volume-in": HandlerSpec(
+            serve=_changing_volumes(volume_copy.copy_in),
+            targets_container=False,
+            volume=CopyVolumeRequest,
         ),
-        "volumes": Service(serve=stock.tell, is_of_container=False, is_sifted=True),
+        "volume-out": HandlerSpec(
+            serve=volume_copy.copy_out,
+            targets_container=False,
+            volume=CopyVolumeRequest,
+        ),
+        "volume-remove": HandlerSpec(
+            serve=_changing_volumes(volume_admin.remove_volume),
+            targets_container=False,
+            volume=VolumeRequest,
+        ),
+        "volumes": HandlerSpec(
+            serve=volume_admin.list_volumes,
+            targets_container=False,
+            filters_by_scope=True,
+        ),
     }
 )
 """Call name, as operators sign it → its handler."""

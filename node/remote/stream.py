@@ -6,15 +6,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 
 from edge.errors import Unreachable
-from edge.remote import line
-from edge.remote.line import End, Line, Piece
+from edge.remote import channel
+from edge.remote.channel import CallChannel, CallEnd, DataChunk
 
 Publish = Callable[[bytes], Awaitable[bool]]
 """Sends an encrypted frame to the hub; returns whether it arrived."""
 
 
 @asynccontextmanager
-async def beside(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
+async def run_in_background(
+    work: Coroutine[object, object, None],
+) -> AsyncIterator[None]:
     """Run a coroutine during a block; an error from either is raised unwrapped."""
     try:
         async with asyncio.TaskGroup() as tasks:
@@ -25,10 +27,10 @@ async def beside(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
         raise group.exceptions[0] from None
 
 
-class Stream:
+class CallStream:
     """The byte stream through which a handler talks to the operator."""
 
-    def __init__(self, sealed: Line, publish: Publish) -> None:
+    def __init__(self, sealed: CallChannel, publish: Publish) -> None:
         """Encrypt with ``sealed`` and send through ``publish``."""
         self._line = sealed
         self._publish = publish
@@ -38,11 +40,11 @@ class Stream:
         self._send_lock = asyncio.Lock()  # numbered frames must be sent in order
 
     async def send(self, content: bytes) -> None:
-        """Send bytes as flow control allows, in chunks of at most `line.PIECE_MAX`.
+        """Send bytes as flow control allows, in chunks of at most `channel.CHUNK_MAX`.
 
         Raises `Unreachable` if the hub cannot be reached, which ends the call.
         """
-        for piece in line.pieces(content):
+        for piece in channel.split_chunks(content):
             while not await self._try_send(piece):
                 await self._has_credit.wait()
 
@@ -56,29 +58,29 @@ class Stream:
             return None
         self._pieces.popleft()
         async with self._send_lock:
-            if credit := self._line.taken(piece):
+            if credit := self._line.consume(piece):
                 await self._send_frame(credit)
         return piece
 
-    async def end(self, result: End) -> None:
+    async def end(self, result: CallEnd) -> None:
         """Send the result of the call; nothing can be sent afterwards."""
         async with self._send_lock:
-            await self._send_frame(self._line.end(result))
+            await self._send_frame(self._line.encode_end(result))
 
-    def hear(self, part: bytes) -> End | None:
+    def receive(self, part: bytes) -> CallEnd | None:
         """Handle an encrypted frame; return it if it ends the call.
 
         Raises `WireError` for a frame that breaks the call.
         """
-        message = self._line.hear(part)
+        message = self._line.receive(part)
         match message:
-            case Piece(content):
+            case DataChunk(content):
                 self._pieces.append(content)
-            case line.Finish():
+            case channel.EndOfStream():
                 self._pieces.append(None)
-            case line.Credit():
+            case channel.CreditGranted():
                 self._has_credit.set()
-            case End():
+            case CallEnd():
                 return message
             case None:
                 pass
@@ -90,7 +92,7 @@ class Stream:
             if not self._line.can_send(piece):
                 self._has_credit.clear()
                 return False
-            await self._send_frame(self._line.piece(piece))
+            await self._send_frame(self._line.encode_chunk(piece))
             return True
 
     async def _send_frame(self, part: bytes) -> None:

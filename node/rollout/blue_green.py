@@ -26,13 +26,13 @@ from edge.model import Workload
 from edge.names import Counter, Seconds
 from edge.rollout import order, strategies
 
-NOTED_EVERY = 60.0
+MIN_CHECKPOINT_INTERVAL = 60.0
 """Seconds between saves of the elapsed time, to limit flash wear."""
-NOTES = 8
+MAX_CHECKPOINTS = 8
 """Saves of the elapsed time during one `keep_for` period, however long it is."""
 
 
-class Elder(
+class BlueReplica(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
@@ -48,58 +48,58 @@ class Elder(
     """Seconds between the promotion and ``since``."""
 
     @property
-    def is_leaving(self) -> bool:
+    def is_expiring(self) -> bool:
         """Return whether green was promoted and the `keep_for` period is running."""
         return self.version > 0 and self.since is not None
 
 
-Elders = Mapping[str, Elder]
+BlueReplicas = Mapping[str, BlueReplica]
 """By slot."""
 
 
-class Newcomer(Struct, frozen=True, kw_only=True):
+class GreenRevision(Struct, frozen=True, kw_only=True):
     """A new (green) revision assigned to a slot in a blue-green rollout."""
 
     version: int
-    held: int = 0
+    previous: int = 0
     """The revision that was in the slot until now, or 0."""
-    back: int = 0
+    rollback: int = 0
     """The rollback revision, or 0 if it cannot run in this slot."""
     is_promoted: bool = False
     was_promoted: bool = False
     """Whether the previous revision was promoted."""
 
 
-def has_elders(deployment: Deployment, workload: Workload) -> bool:
+def keeps_blue(deployment: Deployment, workload: Workload) -> bool:
     """Return whether an update of this workload keeps the old replica running."""
     rollout = deployment.rollout
     if rollout is None or not deployment.fallback:
         return False
-    has_two_sets = strategies.of(rollout.strategy).has_two_sets
+    has_two_sets = strategies.get_strategy(rollout.strategy).has_two_sets
     return has_two_sets and not order.clash(workload, rollout)
 
 
-def beside(green: Newcomer, current: Elder | None) -> Elder:
+def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplica:
     """Return the blue replica for a green revision, given the slot's current one."""
     if current is not None and current.beside == green.version:
         return current
-    if green.held in {0, green.version}:
+    if green.previous in {0, green.version}:
         # Nothing ran here before, or the record of it is lost.
-        return Elder(
-            beside=green.version, version=0 if green.is_promoted else green.back
+        return BlueReplica(
+            beside=green.version, version=0 if green.is_promoted else green.rollback
         )
     is_waiting = current is not None and current.version and current.since is None
     if (
         current
         and is_waiting
-        and current.beside == green.held
+        and current.beside == green.previous
         and not green.was_promoted
     ):
-        return Elder(beside=green.version, version=current.version)
-    return Elder(beside=green.version, version=green.held)
+        return BlueReplica(beside=green.version, version=current.version)
+    return BlueReplica(beside=green.version, version=green.previous)
 
 
-def count(blue: Elder, keep_for: float, now: float) -> Elder:
+def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica:
     """Advance the `keep_for` timer after the promotion; ``now`` is CLOCK_BOOTTIME."""
     if blue.since is None:
         blue = replace(blue, since=now)
@@ -108,12 +108,14 @@ def count(blue: Elder, keep_for: float, now: float) -> Elder:
     since = blue.since or 0.0
     total = blue.counted + now - since
     if total >= keep_for:
-        return Elder(beside=blue.beside)
-    is_checkpoint_due = now - since >= max(NOTED_EVERY, keep_for / NOTES)
+        return BlueReplica(beside=blue.beside)
+    is_checkpoint_due = now - since >= max(
+        MIN_CHECKPOINT_INTERVAL, keep_for / MAX_CHECKPOINTS
+    )
     return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
 
 
-def leaves_at(blue: Elder, keep_for: float) -> float | None:
+def expires_at(blue: BlueReplica, keep_for: float) -> float | None:
     """Return the CLOCK_BOOTTIME at which blue is removed; None before promotion."""
     if not blue.version or blue.since is None:
         return None

@@ -10,44 +10,47 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 
 from edge.model import Failure
-from node.rollout.trial import Look
+from node.rollout.bake_time import HealthSample
 
-ENDS_MAX = 3
+CRASH_LOOP_THRESHOLD = 3
 """Consecutive failures that count as a crash loop; a slow dependency causes 1 or 2."""
 
 
-class CrashLoops(Struct):
+class CrashLoopTracker(Struct):
     """The crash-looping replicas that were already reported, by slot."""
 
-    known: dict[str, Failure] = field(default_factory=dict)
+    reported: dict[str, Failure] = field(default_factory=dict)
 
-    def look(self, samples: Iterable[Look]) -> Mapping[str, str]:
+    def detect(self, samples: Iterable[HealthSample]) -> Mapping[str, str]:
         """Return slot → reason for each crash loop that is not yet reported.
 
         A loop is forgotten after a stable run or a change of revision. A replica that
         is briefly healthy between crashes is reported only once.
         """
         by_slot = {each.slot: each for each in samples}
-        self.known = {
+        self.reported = {
             slot: each
-            for slot, each in self.known.items()
+            for slot, each in self.reported.items()
             if slot in by_slot and _is_still(each, by_slot[slot])
         }
         return {
             slot: look.reason
             for slot, look in sorted(by_slot.items())
-            if slot not in self.known and is_looping(look)
+            if slot not in self.reported and is_looping(look)
         }
 
     def add(self, failure: Failure) -> None:
         """Record a reported crash loop, with its last log lines."""
-        self.known[failure.slot] = failure
+        self.reported[failure.slot] = failure
 
 
-def is_looping(sample: Look) -> bool:
+def is_looping(sample: HealthSample) -> bool:
     """Return whether a replica has failed too often in a row to count as starting."""
-    return not sample.is_healthy and sample.in_a_row >= ENDS_MAX
+    return not sample.is_healthy and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
 
 
-def _is_still(failure: Failure, sample: Look) -> bool:
-    return failure.version == sample.version and sample.in_a_row >= ENDS_MAX
+def _is_still(failure: Failure, sample: HealthSample) -> bool:
+    return (
+        failure.version == sample.version
+        and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
+    )

@@ -8,37 +8,37 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, structs
 
-from edge.legible import printed
 from edge.model import Failure, SealedText
+from edge.text_utils import sanitise_output
 
-BAD_MAX = 4
+MAX_FAILURES_PER_SLOT = 4
 REASON_MAX = 300  # characters
 LINES_MAX = 40
 LOG_MAX = 4096  # bytes of the last lines of a failing container
 LOGS_MAX = 8
 """Failures that keep their log lines, all of which must fit into one report."""
-TOLD_MAX = 64
+MAX_REPORTED = 64
 """Failures in a report (`edge.documents.Report.failures`)."""
 
 
-class LastWords(Struct, frozen=True, kw_only=True):
+class FailureLog(Struct, frozen=True, kw_only=True):
     """A failed container's last log lines: plain, and encrypted for operators."""
 
     plain: str = ""
     sealed: SealedText | None = None
 
 
-SILENCE = LastWords()
+EMPTY_LOG = FailureLog()
 
 
-class Remembered(Struct, frozen=True, kw_only=True):
+class FailureHistory(Struct, frozen=True, kw_only=True):
     """Failures and the log lines of some of them, both by `failure_key`."""
 
     bad: dict[str, Failure]
     lines: dict[str, str]
 
 
-def key(slot: str, version: int) -> str:
+def failure_key(slot: str, version: int) -> str:
     """Return the key for a revision in a slot."""
     return f"{slot} {version}"
 
@@ -47,32 +47,32 @@ def add(
     bad: Mapping[str, Failure],
     lines: Mapping[str, str],
     failure: Failure,
-    log: LastWords,
-) -> Remembered:
+    log: FailureLog,
+) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
-    name = key(failure.slot, failure.version)
+    name = failure_key(failure.slot, failure.version)
     failure = structs.replace(
         failure, reason=failure.reason[:REASON_MAX], sealed_log=log.sealed
     )
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
-    logs = only_of(recent, {**lines, name: log.plain})
+    logs = trim_logs(recent, {**lines, name: log.plain})
     trimmed = {
         name: each if name in logs else _without_log(each)
         for name, each in recent.items()
     }
-    return Remembered(bad=trimmed, lines=logs)
+    return FailureHistory(bad=trimmed, lines=logs)
 
 
-def only_of(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
+def trim_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
     """Return the log lines of the newest failures that have any."""
     with_logs = sorted(name for name in bad if lines.get(name))
     newest = sorted(with_logs, key=lambda name: -bad[name].at)[:LOGS_MAX]
     return {name: lines[name] for name in newest}
 
 
-def told(bad: Iterable[Failure]) -> tuple[Failure, ...]:
+def for_report(bad: Iterable[Failure]) -> tuple[Failure, ...]:
     """Return the newest failures, trimmed to fit into a report."""
-    newest = sorted(bad, key=lambda each: -each.at)[:TOLD_MAX]
+    newest = sorted(bad, key=lambda each: -each.at)[:MAX_REPORTED]
     with_logs = [each for each in newest if each.sealed_log][:LOGS_MAX]
     trimmed = (each if each in with_logs else _without_log(each) for each in newest)
     return tuple(sorted(trimmed, key=lambda each: (each.slot, each.version)))
@@ -81,14 +81,16 @@ def told(bad: Iterable[Failure]) -> tuple[Failure, ...]:
 def last_lines(log: bytes) -> str:
     """Return the end of a log, with terminal control codes removed."""
     text = log[-LOG_MAX:].decode("utf-8", "replace")
-    tail = "\n".join(map(printed, text.splitlines()[-LINES_MAX:]))
+    tail = "\n".join(map(sanitise_output, text.splitlines()[-LINES_MAX:]))
     return tail.encode()[-LOG_MAX:].decode("utf-8", "ignore")
 
 
 def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
     """Drop a slot's oldest failures if it has more than the limit."""
     revisions = sorted(each.version for each in bad.values() if each.slot == slot)
-    dropped = {key(slot, version) for version in revisions[:-BAD_MAX]}
+    dropped = {
+        failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_SLOT]
+    }
     return {name: each for name, each in bad.items() if name not in dropped}
 
 

@@ -18,12 +18,12 @@ DEVICES_MAX = 4 * (PROOFS_MAX + BAD_MAX)
 """Per revision: enough for what a hub sends at once, plus earlier batches."""
 
 
-class Proofs(Struct):
+class HealthProofs(Struct):
     """Each device's reported result, by deployment and revision; not persisted."""
 
-    kept: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
+    results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
-    def take(
+    def add_reports(
         self, reports: Iterable[Report], deployments: Mapping[str, Deployment]
     ) -> bool:
         """Record verified reports; return whether they contained anything new.
@@ -46,21 +46,23 @@ class Proofs(Struct):
                     )
         return is_new
 
-    def about(self, deployment: str, version: int) -> tuple[Seen, ...]:
+    def results_for(self, deployment: str, version: int) -> tuple[Seen, ...]:
         """Return all devices' results for a revision."""
-        return tuple(self.kept.get((deployment, version), {}).values())
+        return tuple(self.results.get((deployment, version), {}).values())
 
-    def is_bad(self, deployment: str, version: int) -> bool:
+    def has_failed(self, deployment: str, version: int) -> bool:
         """Return whether any device reported the revision as failed."""
-        return any(each.bad for each in self.about(deployment, version))
+        return any(each.bad for each in self.results_for(deployment, version))
 
     def _forget(self, tracked: set[tuple[str, int]]) -> None:
-        self.kept = {key: each for key, each in self.kept.items() if key in tracked}
+        self.results = {
+            key: each for key, each in self.results.items() if key in tracked
+        }
 
     def _record(self, key: tuple[str, int], result: Seen) -> bool:
-        if key not in self.kept and len(self.kept) >= DEPLOYMENTS_MAX:
+        if key not in self.results and len(self.results) >= DEPLOYMENTS_MAX:
             return False
-        by_node = self.kept.setdefault(key, {})
+        by_node = self.results.setdefault(key, {})
         before = by_node.get(result.node)
         if before == result or (before and before.bad):
             return False

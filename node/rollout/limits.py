@@ -14,15 +14,15 @@ from msgspec.structs import replace
 from edge import placement
 from edge.documents import Deployment, Scheduling
 from edge.model import ReplicaPlace, Workload
-from edge.names import SLOT, SiteName
-from edge.placement import slot_kinds, together
+from edge.names import SLOT_PATTERN, SiteName
+from edge.placement import colocation, slot_kinds
 from edge.trust import Refused
-from node.rollout.versions import Revisions, Staging
+from node.rollout.revision_rules import Revisions, RolloutGates
 
-Places = Mapping[str, ReplicaPlace]
+AssignedSlots = Mapping[str, ReplicaPlace]
 
 
-class Settled(Struct, frozen=True, kw_only=True):
+class SlotOwnership(Struct, frozen=True, kw_only=True):
     """The owners of the movable slots, as decided by failover (`node.failover`)."""
 
     ours: Mapping[str, int] = field(default_factory=dict)
@@ -43,7 +43,7 @@ class Settled(Struct, frozen=True, kw_only=True):
         return replace(self, ours=ours)
 
 
-class Standing(Struct, frozen=True, kw_only=True):
+class DeviceStatus(Struct, frozen=True, kw_only=True):
     """The device's site, labels (facts included) and scheduling state."""
 
     name: str
@@ -54,19 +54,19 @@ class Standing(Struct, frozen=True, kw_only=True):
     is_revoked: bool = False
     planned: frozenset[str] = frozenset()
     """Slots in the hub's plan for its site."""
-    settled: Settled = field(default_factory=Settled)
-    staging: Staging = field(default_factory=Staging)
+    ownership: SlotOwnership = field(default_factory=SlotOwnership)
+    rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 
 
-class Law(Struct, frozen=True, kw_only=True):
+class SignedLimits(Struct, frozen=True, kw_only=True):
     """The signed deployments, and the device that they are checked against."""
 
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment, by name."""
-    standing: Standing
+    device: DeviceStatus
     revisions: Revisions
 
-    def signed(self, place: ReplicaPlace) -> Deployment | None:
+    def deployment_for(self, place: ReplicaPlace) -> Deployment | None:
         """Return the document of a slot's exact revision, or None if it is missing."""
         newest = self.deployments.get(place.deployment)
         if newest is not None and newest.version == place.version:
@@ -74,19 +74,21 @@ class Law(Struct, frozen=True, kw_only=True):
         return self.revisions.get((place.deployment, place.version))
 
 
-def beyond(place: ReplicaPlace, limits: Law) -> Refused | None:
+def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
     """Return a refusal if a slot exceeds its revision's signed limits, or else None."""
-    signed = limits.signed(place)
+    signed = limits.deployment_for(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return refusal(place, f"this device has no signed {about}")
+        return out_of_limits(place, f"this device has no signed {about}")
     workload = workload_of(place, signed)
     if workload is None:
-        return refusal(place, f"the deployment has no workload {place.workload!r}")
-    problem_with_slot = slot_problem(place, workload, limits.standing)
+        return out_of_limits(
+            place, f"the deployment has no workload {place.workload!r}"
+        )
+    problem_with_slot = slot_problem(place, workload, limits.device)
     if problem_with_slot:
-        return refusal(place, problem_with_slot)
-    return unsuitable(place, signed, limits.standing)
+        return out_of_limits(place, problem_with_slot)
+    return check_eligibility(place, signed, limits.device)
 
 
 def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
@@ -97,16 +99,16 @@ def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
     return None
 
 
-def slot_problem(place: ReplicaPlace, workload: Workload, status: Standing) -> str:
+def slot_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
     """Return why the slot is invalid for this workload and device, or ""."""
-    match = SLOT.fullmatch(place.slot)
+    match = SLOT_PATTERN.fullmatch(place.slot)
     if match is None or (match["deployment"], match["workload"]) != (
         place.deployment,
         place.workload,
     ):
         return "the slot belongs to another workload"
-    if not slot_kinds.is_of(workload, place.slot):
-        return f"the operator signed {slot_kinds.told(workload)}"
+    if not slot_kinds.has_slot(workload, place.slot):
+        return f"the operator signed {slot_kinds.describe_replicas(workload)}"
     if match["node"] not in {None, status.name}:
         return "the slot belongs to another node"
     if match["site"] not in {None, status.site}:
@@ -114,25 +116,25 @@ def slot_problem(place: ReplicaPlace, workload: Workload, status: Standing) -> s
     return ""
 
 
-def unsuitable(
-    place: ReplicaPlace, signed: Deployment, status: Standing
+def check_eligibility(
+    place: ReplicaPlace, signed: Deployment, status: DeviceStatus
 ) -> Refused | None:
     """Return a refusal if the device's site or labels do not suit the workload.
 
     The workloads that it must be co-located with are checked too.
     """
     workload = workload_of(place, signed)
-    for member in together.company(signed, workload) if workload else ():
+    for member in colocation.colocated_workloads(signed, workload) if workload else ():
         problem = placement.eligible(
             member, site=SiteName(status.site), labels=dict(status.labels)
         )
         if problem:
             prefix = "" if member is workload else f"{member.name}: "
-            return refusal(place, f"{prefix}{problem}")
+            return out_of_limits(place, f"{prefix}{problem}")
     return None
 
 
-def refusal(place: ReplicaPlace, problem: str) -> Refused:
+def out_of_limits(place: ReplicaPlace, problem: str) -> Refused:
     """Return the refusal for an assignment that exceeds the signed limits."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

@@ -2,29 +2,29 @@
 
 from pathlib import Path
 
-SET_WITHIN = 300.0
+NTP_WAIT = 300.0
 """Seconds after boot after which the clock is trusted even without NTP."""
 TIMEX_BYTES = 512
 """At least the size of `struct timex` on every architecture."""
-FORBIDDEN, TIME_ERROR = -1, 5
+NOT_PERMITTED, TIME_ERROR = -1, 5
 """Results of adjtimex(2): the call is not permitted, and the clock is not set."""
-SYNCHRONIZED = Path("/run/systemd/timesync/synchronized")
+TIMESYNC_FLAG_FILE = Path("/run/systemd/timesync/synchronized")
 """The file that systemd-timesyncd creates once it has set the clock."""
 
 
-def is_set(since_boot: float) -> bool:
+def is_synchronised(since_boot: float) -> bool:
     """Return whether the clock is synchronised, or NTP has had enough time.
 
     Many boards boot with the time of the power cut until NTP corrects it.
     """
-    if since_boot >= SET_WITHIN:
+    if since_boot >= NTP_WAIT:
         return True
-    if asked() in {FORBIDDEN, TIME_ERROR}:
-        return SYNCHRONIZED.exists()
+    if adjtimex_status() in {NOT_PERMITTED, TIME_ERROR}:
+        return TIMESYNC_FLAG_FILE.exists()
     return True
 
 
-def asked() -> int:
+def adjtimex_status() -> int:
     """Return the kernel's clock state; systemd's sandbox may forbid the call."""
     import ctypes  # noqa: PLC0415 - half a megabyte, for jobs soon after a boot
 

@@ -17,12 +17,12 @@ from node.runs.record import NUMBER_DIGITS
 WAITING_MAX, BYTES_MAX = 1_000, 16 * 1024 * 1024
 """The limits on queued messages and bytes; beyond them, the sender must wait."""
 FAILED_MAX = 100
-FAILED = "failed"
+FAILED_FOLDER = "failed"
 TOPIC_MAX = 65_535
 """Bytes; MQTT's limit."""
 
 
-class Letter(Struct, frozen=True, kw_only=True):
+class QueuedMessage(Struct, frozen=True, kw_only=True):
     """One message in a function's queue."""
 
     number: int
@@ -37,16 +37,16 @@ class Letter(Struct, frozen=True, kw_only=True):
         return len(self.payload) > MESSAGE_MAX
 
 
-class Inbox:
+class FunctionInbox:
     """The messages of one function, oldest first."""
 
     def __init__(self, folder: Path, *, after: int = 0) -> None:
         """Load the queue; message numbers up to ``after`` were already used."""
         self._folder = folder
-        self._failed = folder / FAILED
+        self._failed = folder / FAILED_FOLDER
         self.is_new = not folder.exists()
         """Whether the function has not subscribed yet since it was deployed."""
-        files.sweep(folder)
+        files.remove_temporary(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
         failed = (int(each.name) for each in self._failed.glob("[0-9]*"))
@@ -63,7 +63,7 @@ class Inbox:
         size = sum(self._waiting.values())
         return len(self._waiting) >= WAITING_MAX or size >= BYTES_MAX
 
-    def open(self) -> None:
+    def mark_subscribed(self) -> None:
         """Record the first subscription, so later ones resume the broker's session."""
         self.is_new = False
         with suppress(OSError):  # otherwise the first message creates it
@@ -88,7 +88,7 @@ class Inbox:
         self._waiting[number] = len(content)
         return number
 
-    def read(self, number: int) -> Letter | None:
+    def read(self, number: int) -> QueuedMessage | None:
         """Return a message, None for one that is gone."""
         limit = TOPIC_MAX + len("\n") + MESSAGE_MAX + 1
         for folder in (self._folder, self._failed):
@@ -96,10 +96,10 @@ class Inbox:
             if content is not None:
                 topic, _, payload = content.partition(b"\n")
                 text = topic.decode(errors="replace")
-                return Letter(number=number, topic=text, payload=payload)
+                return QueuedMessage(number=number, topic=text, payload=payload)
         return None
 
-    def close(self, number: int, *, is_done: bool) -> None:
+    def finish(self, number: int, *, is_done: bool) -> None:
         """Delete a finished message, or move it to ``failed/`` if its run failed."""
         if number not in self._waiting:
             return

@@ -12,15 +12,15 @@ from msgspec import Struct, field
 
 from edge.errors import StoreError
 from node.containers.config import run_files
-from node.containers.config.run_mounts import HANDED_MAX
+from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 
-COUNT_EVERY = 0.2
+POLL_INTERVAL = 0.2
 """Seconds; an SD card writes up to 10 MB in that time."""
-REST = 20.0
+COOLDOWN_FACTOR = 20.0
 """Pause after a measurement, in multiples of its duration; many files take long."""
 
 
-class Outputs(Struct, kw_only=True):
+class JobOutputs(Struct, kw_only=True):
     """The output folders of the running jobs."""
 
     sizes: dict[str, int] = field(default_factory=dict)
@@ -57,7 +57,7 @@ class Outputs(Struct, kw_only=True):
         for folder in sorted(self._unsaved):
             problem = ""
             try:
-                await asyncio.to_thread(run_files.save, folder)
+                await asyncio.to_thread(run_files.sync_to_disk, folder)
             except StoreError as error:
                 problem = str(error)
             if folder in self._unsaved:
@@ -75,14 +75,14 @@ class Outputs(Struct, kw_only=True):
     async def _keep_counting(self, on_excess: Callable[[], None]) -> None:
         took = 0.0
         while await self._has_any.wait():
-            await asyncio.sleep(max(COUNT_EVERY, REST * took))
+            await asyncio.sleep(max(POLL_INTERVAL, COOLDOWN_FACTOR * took))
             began = time.thread_time()
-            if self.count():
+            if self.measure():
                 on_excess()
             took = time.thread_time() - began
 
-    def count(self) -> bool:
+    def measure(self) -> bool:
         """Measure the folders; return whether another one has exceeded the limit."""
-        within = [each for each, size in self.sizes.items() if size <= HANDED_MAX]
-        self.sizes |= {each: run_files.size(each) for each in within}
-        return any(self.sizes[each] > HANDED_MAX for each in within)
+        within = [each for each, size in self.sizes.items() if size <= MAX_OUTPUT_BYTES]
+        self.sizes |= {each: run_files.folder_size(each) for each in within}
+        return any(self.sizes[each] > MAX_OUTPUT_BYTES for each in within)

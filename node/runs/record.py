@@ -12,8 +12,8 @@ from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Text
 
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
-OPEN = frozenset({"due", "running"})
-KEPT = 20
+OPEN_STATES = frozenset({"due", "running"})
+MAX_RUNS = 20
 """Runs kept per job."""
 NUMBER_DIGITS = 12
 """The most digits in a message number."""
@@ -21,7 +21,7 @@ RECORD_MAX = 256 * 1024
 """Bytes; a record has about 4 KiB."""
 
 
-class Past(
+class JobRun(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
     forbid_unknown_fields=True,
 ):  # fmt: skip
@@ -53,7 +53,7 @@ class Past(
     @property
     def is_open(self) -> bool:
         """Return whether it is running or due to start."""
-        return self.state in OPEN
+        return self.state in OPEN_STATES
 
 
 class JobRecord(
@@ -62,7 +62,7 @@ class JobRecord(
 ):  # fmt: skip
     """The last runs of one job, oldest first; at most the last one is open."""
 
-    runs: Annotated[tuple[Past, ...], Meta(max_length=KEPT)] = ()
+    runs: Annotated[tuple[JobRun, ...], Meta(max_length=MAX_RUNS)] = ()
     handled: Seconds = 0.0
     """The latest scheduled time that was processed, in seconds since the epoch."""
     ended: Counter = 0
@@ -71,19 +71,19 @@ class JobRecord(
     """When a run last succeeded on this device."""
 
     @property
-    def open(self) -> Past | None:
+    def open_run(self) -> JobRun | None:
         """Return the unfinished run, or None."""
         last = self.runs[-1] if self.runs else None
         return last if last is not None and last.is_open else None
 
-    def knows(self, name: str) -> bool:
+    def has_run(self, name: str) -> bool:
         """Return whether there is a run of this name."""
         return any(each.name == name for each in self.runs)
 
-    def having(self, run: Past) -> "JobRecord":
+    def with_run(self, run: JobRun) -> "JobRecord":
         """Return the record with this run added, replacing any of the same name."""
         others = [each for each in self.runs if each.name != run.name]
-        return msgspec.structs.replace(self, runs=(*others, run)[-KEPT:])
+        return msgspec.structs.replace(self, runs=(*others, run)[-MAX_RUNS:])
 
 
 def encode(record: JobRecord) -> bytes:

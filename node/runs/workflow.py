@@ -10,17 +10,17 @@ from typing import Literal
 
 from msgspec import Struct, field
 
-from edge.runs.needs import Need
+from edge.runs.dependencies import Dependency
 from node.runs.record import JobRecord
 
 StepState = Literal["waiting", "due", "open", "done", "failed", "passed over"]
-AHEAD = frozenset({"waiting", "due", "open"})
+PENDING_STATES = frozenset({"waiting", "due", "open"})
 
 
 class Workflow(Struct, frozen=True, kw_only=True):
     """The jobs of a deployment on this device, by the names of their workloads."""
 
-    needs: Mapping[str, tuple[Need, ...]]
+    needs: Mapping[str, tuple[Dependency, ...]]
     """Each step's dependencies; a job without an entry starts the workflow."""
     records: Mapping[str, JobRecord]
     version: int = 0
@@ -28,14 +28,16 @@ class Workflow(Struct, frozen=True, kw_only=True):
     _states: dict[str, StepState] = field(default_factory=dict)
     _runs: dict[str, str] = field(default_factory=dict)
 
-    def run(self, name: str) -> str:
+    def current_run_id(self, name: str) -> str:
         """Return the ID of the workflow run that a job is in, or ""."""
         if name not in self._runs:
             self._runs[name] = ""  # stops a dependency cycle
-            ids = {self.run(each.workload) for each in self.needs.get(name, ())}
+            ids = {
+                self.current_run_id(each.workload) for each in self.needs.get(name, ())
+            }
             runs = self.records.get(name, JobRecord()).runs
             if name not in self.needs:
-                ids = {run_of(runs[-1].name)} if runs else {""}
+                ids = {run_id(runs[-1].name)} if runs else {""}
             self._runs[name] = ids.pop() if len(ids) == 1 else ""
         return self._runs[name]
 
@@ -46,7 +48,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
             self._states[name] = self._state(name)
         return self._states[name]
 
-    def is_under_way(self, name: str) -> bool:
+    def has_pending_steps(self, name: str) -> bool:
         """Return whether any step after a job is still pending or running."""
         seen, left = {name}, [name]
         while left:
@@ -55,13 +57,13 @@ class Workflow(Struct, frozen=True, kw_only=True):
                 follows = any(each.workload == before for each in needs)
                 if other in seen or not follows:
                     continue
-                if self.run(other) and self.state(other) in AHEAD:
+                if self.current_run_id(other) and self.state(other) in PENDING_STATES:
                     return True
                 seen.add(other)
                 left.append(other)
         return False
 
-    def first(self, name: str) -> str:
+    def first_job(self, name: str) -> str:
         """Return the job that starts the workflow of a step."""
         seen: set[str] = set()
         while name in self.needs and name not in seen:
@@ -70,9 +72,9 @@ class Workflow(Struct, frozen=True, kw_only=True):
         return name
 
     def _state(self, name: str) -> StepState:
-        run = self.run(name)
+        run = self.current_run_id(name)
         runs = self.records.get(name, JobRecord()).runs
-        past = next((each for each in runs if run and run_of(each.name) == run), None)
+        past = next((each for each in runs if run and run_id(each.name) == run), None)
         if past is not None:
             if past.is_open:
                 return "open"
@@ -80,7 +82,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         before = [
             (self.state(each.workload), each.outcome) for each in self.needs[name]
         ] if name in self.needs else []  # fmt: skip
-        if not (run and before) or any(state in AHEAD for state, _ in before):
+        if not (run and before) or any(state in PENDING_STATES for state, _ in before):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
         is_late = not runs and self._began_in(name, run) < self.version
@@ -88,11 +90,11 @@ class Workflow(Struct, frozen=True, kw_only=True):
 
     def _began_in(self, name: str, run: str) -> int:
         """Return the revision in which a run began; steps added later are skipped."""
-        first = self.records.get(self.first(name), JobRecord())
-        revisions = (each.version for each in first.runs if run_of(each.name) == run)
+        first = self.records.get(self.first_job(name), JobRecord())
+        revisions = (each.version for each in first.runs if run_id(each.name) == run)
         return next(revisions, self.version)
 
 
-def run_of(name: str) -> str:
+def run_id(name: str) -> str:
     """Return the workflow run ID in a run's name: the part after the ``@``."""
     return name.partition("@")[2]

@@ -11,41 +11,43 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.telemetry import messages, stretches
-from edge.telemetry.stretches import Stretch
+from edge.telemetry import aggregation, messages
+from edge.telemetry.aggregation import MetricsWindow
 
-THIN_TO = 0.5
+DOWNSAMPLE_TO = 0.5
 """Fraction of the limit to shrink to when full.
 
 Merging one pair at a time would rewrite the file for every new entry.
 """
 
 
-class Entry(Struct, frozen=True):
+class BacklogEntry(Struct, frozen=True):
     """One aggregation window of the device, or of a ``deployment/workload``."""
 
     workload: str
-    stretch: Stretch
-    is_own: bool = False
+    window: MetricsWindow
+    is_from_this_run: bool = False
     """Whether this daemon process measured it, so that its time is by this clock."""
 
     @property
-    def line(self) -> bytes:
+    def encoded(self) -> bytes:
         """Return the entry as it is sent and stored."""
-        return messages.write_past(self.workload, self.stretch)
+        return messages.encode_past(self.workload, self.window)
 
 
-def size(entries: Iterable[Entry]) -> int:
+def size_on_disk(entries: Iterable[BacklogEntry]) -> int:
     """Return the entries' bytes on disk, each with an empty line before it."""
-    return sum(len(each.line) + 2 for each in entries)
+    return sum(len(each.encoded) + 2 for each in entries)
 
 
-def thinned(entries: tuple[Entry, ...], max_bytes: int) -> tuple[Entry, ...]:
+def downsample(
+    entries: tuple[BacklogEntry, ...], max_bytes: int
+) -> tuple[BacklogEntry, ...]:
     """Merge entries until they cover the same time within the size limit.
 
     If one window per workload is still too much, the least important are dropped.
     """
-    while size(entries) > max_bytes:
+    while size_on_disk(entries) > max_bytes:
         fewer = _halve(entries)
         if len(fewer) == len(entries):
             return _most_important(entries, max_bytes)
@@ -53,58 +55,62 @@ def thinned(entries: tuple[Entry, ...], max_bytes: int) -> tuple[Entry, ...]:
     return entries
 
 
-def first(entries: Iterable[Entry]) -> Entry | None:
+def next_to_send(entries: Iterable[BacklogEntry]) -> BacklogEntry | None:
     """Return the most important entry, or None if there is none."""
     return max(entries, key=_importance, default=None)
 
 
-def moved(entries: Iterable[Entry], seconds: float) -> tuple[Entry, ...]:
+def shift_times(
+    entries: Iterable[BacklogEntry], seconds: float
+) -> tuple[BacklogEntry, ...]:
     """Correct the times of this process's entries after a clock step."""
     return tuple(
-        replace(each, stretch=stretches.moved(each.stretch, seconds))
-        if each.is_own
+        replace(each, window=aggregation.shift_time(each.window, seconds))
+        if each.is_from_this_run
         else each
         for each in entries
     )
 
 
-def _importance(entry: Entry) -> tuple[bool, float, str]:
-    return not entry.workload, entry.stretch.at, entry.workload
+def _importance(entry: BacklogEntry) -> tuple[bool, float, str]:
+    return not entry.workload, entry.window.at, entry.workload
 
 
-def _most_important(entries: tuple[Entry, ...], max_bytes: int) -> tuple[Entry, ...]:
+def _most_important(
+    entries: tuple[BacklogEntry, ...], max_bytes: int
+) -> tuple[BacklogEntry, ...]:
     kept, room = [], max_bytes
     for entry in sorted(entries, key=_importance, reverse=True):
-        if (needed := size([entry])) <= room:
+        if (needed := size_on_disk([entry])) <= room:
             kept.append(entry)
             room -= needed
     return tuple(kept)
 
 
-def _halve(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
+def _halve(entries: tuple[BacklogEntry, ...]) -> tuple[BacklogEntry, ...]:
     """Merge the shorter adjacent windows of the workloads with the most entries."""
-    by_workload: dict[str, list[Entry]] = {}
+    by_workload: dict[str, list[BacklogEntry]] = {}
     for entry in entries:
         by_workload.setdefault(entry.workload, []).append(entry)
     longest = max(map(len, by_workload.values()))
-    merged: list[Entry] = []
+    merged: list[BacklogEntry] = []
     for series in by_workload.values():
         merged += _merge_pairs(series) if 2 * len(series) > longest else series
     return tuple(merged)
 
 
-def _merge_pairs(series: list[Entry]) -> list[Entry]:
+def _merge_pairs(series: list[BacklogEntry]) -> list[BacklogEntry]:
     """Merge the pairs whose combined length is at most the median."""
     pairs = list(zip(series[::2], series[1::2], strict=False))
     if not pairs:
         return series
-    lengths = sorted(a.stretch.lasts + b.stretch.lasts for a, b in pairs)
+    lengths = sorted(a.window.lasts + b.window.lasts for a, b in pairs)
     median = lengths[len(lengths) // 2]
-    merged: list[Entry] = []
+    merged: list[BacklogEntry] = []
     for early, late in pairs:
-        if early.stretch.lasts + late.stretch.lasts > median:
+        if early.window.lasts + late.window.lasts > median:
             merged += [early, late]
             continue
-        both = stretches.joined(early.stretch, late.stretch)
-        merged.append(Entry(late.workload, both, late.is_own))
+        both = aggregation.merge(early.window, late.window)
+        merged.append(BacklogEntry(late.workload, both, late.is_from_this_run))
     return merged + series[2 * len(pairs) :]

@@ -9,15 +9,15 @@ import math
 from dataclasses import dataclass
 
 DAY = 86_400.0
-SAVED = 0.25
+BURST_DAYS = 0.25
 """Days of budget that can accumulate, so that a month stays within its limit."""
-OVERHEAD = 230
+MESSAGE_OVERHEAD = 230
 """Bytes beyond payload and topic: TCP/IP, TLS and MQTT for the message, the broker's
 reply and its acknowledgement. tests/integration/test_mosquitto.py measures it."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Budget:
+class BandwidthBudget:
     """A token bucket of ``daily`` bytes per day; `math.inf` means unlimited."""
 
     daily: float
@@ -26,12 +26,12 @@ class Budget:
 
     def __post_init__(self) -> None:
         """Start full: a device that has just started has new data to send."""
-        self.left = self.most
+        self.left = self.capacity
 
     @property
-    def most(self) -> float:
+    def capacity(self) -> float:
         """Return the bucket's size in bytes."""
-        return self.daily * SAVED
+        return self.daily * BURST_DAYS
 
     def allows(self, size: int, now: float, *, share: float = 1.0) -> bool:
         """Return whether a message may be sent now.
@@ -43,8 +43,10 @@ class Budget:
             return True
         elapsed = 0.0 if math.isnan(self._at) else max(0.0, now - self._at)
         self._at = now
-        self.left = min(self.most, self.left + elapsed * self.daily / DAY)
-        return self.left - self.most * (1.0 - share) >= min(size, self.most * share)
+        self.left = min(self.capacity, self.left + elapsed * self.daily / DAY)
+        return self.left - self.capacity * (1.0 - share) >= min(
+            size, self.capacity * share
+        )
 
     def spend(self, size: int) -> None:
         """Deduct the size of a sent message."""
@@ -52,6 +54,6 @@ class Budget:
             self.left -= size
 
 
-def cost(topic: str, payload: bytes) -> int:
+def wire_size(topic: str, payload: bytes) -> int:
     """Return the bytes that a message and its acknowledgement take on the wire."""
-    return OVERHEAD + len(topic) + len(payload)
+    return MESSAGE_OVERHEAD + len(topic) + len(payload)

@@ -13,7 +13,7 @@ UNIFIED = f"{ROOT}/unified"
 NANO, MICRO = 1e9, 1e6
 
 
-def folders(text: str) -> dict[str, tuple[str, ...]]:
+def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
     """Return controller → candidate cgroup directories; the key for v2 is "".
 
     ``text`` is the content of ``/proc/PID/cgroup``. A mount is named after all the
@@ -32,13 +32,13 @@ def folders(text: str) -> dict[str, tuple[str, ...]]:
     return paths
 
 
-def field(text: str, name: str) -> int | None:
+def parse_field(text: str, name: str) -> int | None:
     """Return a number from a flat keyed file such as ``memory.stat``, or None."""
     _, found, rest = f"\n{text}".partition(f"\n{name} ")
     return int(rest.partition("\n")[0]) if found else None
 
 
-def written(text: str) -> int:
+def parse_bytes_written(text: str) -> int:
     """Return the bytes written to all disks, from cgroup v2's ``io.stat``."""
     words: Iterable[str] = text.split()
     return sum(int(word[7:]) for word in words if word.startswith("wbytes="))

@@ -15,29 +15,29 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge.telemetry import stretches
-from edge.telemetry.stretches import Span
-from node.telemetry import publishing
-from node.telemetry.publishing import SERIES_MAX, Refused
+from edge.telemetry import aggregation
+from edge.telemetry.aggregation import SeriesSummary
+from node.telemetry import custom_metrics
+from node.telemetry.custom_metrics import SERIES_MAX, MetricsRejection
 
 FOLDER, SOCKET = "published", "telemetry.sock"
-ANSWER_WITHIN = 1.0
+REQUEST_TIMEOUT = 1.0
 """Seconds for a workload to send its whole request."""
-REST = 0.05
+REQUEST_PAUSE = 0.05
 """Seconds between two requests of one workload: 20 a second are plenty."""
-WAITING = 16  # connections the kernel queues; more are refused
-PASSABLE, ANYBODY = 0o755, 0o666
+LISTEN_BACKLOG = 16  # connections the kernel queues; more are refused
+FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
 """Set regardless of the umask: a container may run as any user, and nothing else can
 reach the folder."""
 
 
-class Endpoint(Struct):
+class CustomMetricsServer(Struct):
     """Serves the custom metrics sockets in one folder of the device's state."""
 
     folder: Path
     _listeners: dict[str, socket.socket] = field(default_factory=dict)
     _new: asyncio.Queue[str] = field(default_factory=asyncio.Queue)
-    _published: dict[str, dict[str, Span]] = field(default_factory=dict)
+    _published: dict[str, dict[str, SeriesSummary]] = field(default_factory=dict)
 
     def open(self) -> None:
         """Listen for every workload that has a folder; call before starting one."""
@@ -47,7 +47,7 @@ class Endpoint(Struct):
                     self._listeners[name] = _listen(folder)
                     self._new.put_nowait(name)
 
-    def take(self) -> Mapping[str, Mapping[str, Span]]:
+    def take(self) -> Mapping[str, Mapping[str, SeriesSummary]]:
         """Return and clear the published metrics, by ``deployment/workload``."""
         published, self._published = self._published, {}
         return published
@@ -83,29 +83,35 @@ class Endpoint(Struct):
         while True:
             connection, _ = await loop.sock_accept(listener)
             with connection, suppress(OSError, TimeoutError):
-                async with asyncio.timeout(ANSWER_WITHIN):
+                async with asyncio.timeout(REQUEST_TIMEOUT):
                     answer = await self._answer(name, connection)
                     await loop.sock_sendall(connection, answer)
-            await asyncio.sleep(REST)
+            await asyncio.sleep(REQUEST_PAUSE)
 
     async def _answer(self, name: str, connection: socket.socket) -> bytes:
         loop, data = asyncio.get_running_loop(), b""
-        while (body := publishing.body(data)) is None:
-            more = await loop.sock_recv(connection, publishing.REQUEST_MAX)
+        while (body := custom_metrics.parse_body(data)) is None:
+            more = await loop.sock_recv(connection, custom_metrics.REQUEST_MAX)
             if not more:
                 return b""
             data += more
-        metrics = body if isinstance(body, Refused) else publishing.figures(body)
-        if isinstance(metrics, Refused):
-            return metrics.answer
+        metrics = (
+            body
+            if isinstance(body, MetricsRejection)
+            else custom_metrics.parse_metrics(body)
+        )
+        if isinstance(metrics, MetricsRejection):
+            return metrics.response
         return self._record(name, metrics)
 
     def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
         before = self._published.get(name, {})
         if len(before.keys() | metrics.keys()) > SERIES_MAX:
-            return Refused(f"send at most {SERIES_MAX} different metrics").answer
-        self._published[name] = stretches.gathered(before, metrics)
-        return publishing.DONE
+            return MetricsRejection(
+                f"send at most {SERIES_MAX} different metrics"
+            ).response
+        self._published[name] = aggregation.add_reading(before, metrics)
+        return custom_metrics.OK_RESPONSE
 
 
 def _listen(folder: Path) -> socket.socket:
@@ -115,9 +121,9 @@ def _listen(folder: Path) -> socket.socket:
     try:
         (folder / SOCKET).unlink(missing_ok=True)
         listener.bind(f"/proc/self/fd/{descriptor}/{SOCKET}")
-        folder.chmod(PASSABLE)
-        (folder / SOCKET).chmod(ANYBODY)
-        listener.listen(WAITING)
+        folder.chmod(FOLDER_MODE)
+        (folder / SOCKET).chmod(SOCKET_MODE)
+        listener.listen(LISTEN_BACKLOG)
         listener.settimeout(0.0)
     except BaseException:
         listener.close()

@@ -13,17 +13,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from edge.errors import StoreError
-from edge.telemetry import messages, stretches
-from edge.telemetry.stretches import Span, Stretch
-from node.device.wallclock import WallClock
-from node.settings import Pace
-from node.telemetry import backlog, budget, store
-from node.telemetry.backlog import Entry
-from node.telemetry.budget import Budget
-from node.telemetry.pending import Pending
+from edge.telemetry import aggregation, messages
+from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
+from node.device.wallclock import ClockJumpDetector
+from node.settings import UplinkProfile
+from node.telemetry import backlog, backlog_file, budget
+from node.telemetry.backlog import BacklogEntry
+from node.telemetry.budget import BandwidthBudget
+from node.telemetry.pending import PendingMetrics
 
-Measured = Mapping[str, Mapping[str, Span]]
-KEEP_EVERY = 900.0
+SampledMetrics = Mapping[str, Mapping[str, SeriesSummary]]
+BACKLOG_WINDOW = 900.0
 """Seconds covered by a backlog entry before downsampling.
 
 A power cut loses at most this much, and flash is written four times an hour.
@@ -32,39 +32,39 @@ BACKLOG_MAX = 64 * 1024
 """Bytes on disk: 200 entries or more."""
 BACKLOG_DAYS = 0.4
 """Days of budget that the backlog may use, so that a slow uplink can drain it."""
-PAST_AFTER = 30.0
+BACKLOG_START_DELAY = 30.0
 """Seconds after connecting until the backlog is sent.
 
 Documents, the report and, on boards without a battery, the time come first.
 """
-PAST_EVERY = 5.0
+BACKLOG_SEND_INTERVAL = 5.0
 """Seconds between backlog messages: a site of 100 devices may reconnect at once."""
-SHORTEST = 0.01
+SLEEP_MIN = 0.01
 """Seconds to sleep when work is already due or almost due."""
-PAST_SHARE = 0.5
+BACKLOG_BUDGET_SHARE = 0.5
 """Fraction of the accumulated budget for the backlog; the rest is for new metrics."""
-SAVED_AFTER = 50
+SAVE_AFTER_MESSAGES = 50
 """Backlog messages sent between rewrites of the file; a power cut repeats some."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Telemetry:
+class MetricsReporter:
     """Samples and sends this device's metrics. ``clock`` is CLOCK_BOOTTIME."""
 
-    pace: Pace
+    pace: UplinkProfile
     folder: Path
     """The folder of the backlog file."""
-    measure: Callable[[float], Measured]
+    measure: Callable[[float], SampledMetrics]
     """Returns ``deployment/workload`` → series; those of the device are under ""."""
     send: Callable[[str, bytes], Awaitable[bool]]
     """Sends a payload to a topic leaf; returns False if it must be kept for later."""
     is_connected: Callable[[], bool]
     clock: Callable[[], float]
     wall: Callable[[], float]
-    past: tuple[Entry, ...] = ()
-    _pending: Pending = field(init=False)
-    _budget: Budget = field(init=False)
-    _wall: WallClock = field(init=False)
+    buffered: tuple[BacklogEntry, ...] = ()
+    _pending: PendingMetrics = field(init=False)
+    _budget: BandwidthBudget = field(init=False)
+    _wall: ClockJumpDetector = field(init=False)
     _measured_at: float = math.nan
     _sample_at: float = -math.inf
     _connected_at: float = math.inf
@@ -72,13 +72,13 @@ class Telemetry:
     _unsaved: int = 0
 
     def __post_init__(self) -> None:
-        self._pending = Pending(every=self.pace.telemetry_every)
-        self._budget = Budget(daily=self.pace.telemetry_budget)
-        self._wall = WallClock(self.wall() - self.clock())
+        self._pending = PendingMetrics(interval=self.pace.telemetry_every)
+        self._budget = BandwidthBudget(daily=self.pace.telemetry_budget)
+        self._wall = ClockJumpDetector(self.wall() - self.clock())
 
     async def run(self) -> None:
         """Sample and send metrics until cancelled."""
-        self.past = store.load(self._path)
+        self.buffered = backlog_file.load(self._path)
         try:
             while True:
                 self._follow_clock_step()
@@ -91,7 +91,7 @@ class Telemetry:
 
     @property
     def _path(self) -> Path:
-        return self.folder / store.FILE
+        return self.folder / backlog_file.FILE
 
     @property
     def _backlog_limit(self) -> float:
@@ -104,12 +104,14 @@ class Telemetry:
         elapsed = 0.0 if math.isnan(self._measured_at) else now - self._measured_at
         self._measured_at, self._sample_at = now, now + self.pace.sample_every
         for workload, series in self.measure(now).items():
-            self._pending.add(workload, Stretch(at=now, lasts=elapsed, series=series))
+            self._pending.add(
+                workload, MetricsWindow(at=now, lasts=elapsed, series=series)
+            )
 
     async def _send_or_buffer(self) -> None:
         if not self.is_connected():
             self._connected_at = math.inf
-            self._buffer(KEEP_EVERY)
+            self._buffer(BACKLOG_WINDOW)
             return
         self._connected_at = min(self._connected_at, self.clock())
         if await self._send_current() and self.clock() >= self._backlog_due:
@@ -117,33 +119,39 @@ class Telemetry:
 
     async def _send_current(self) -> bool:
         """Send the metrics that are due; return whether more can be sent."""
-        while (workload := self._pending.due(self.clock())) is not None:
-            leaf = f"{messages.WORKLOAD}/{workload}" if workload else messages.SYSTEM
-            payload = messages.write(self._pending.held[workload])
+        while (workload := self._pending.next_due(self.clock())) is not None:
+            leaf = (
+                f"{messages.WORKLOAD_LEAF}/{workload}"
+                if workload
+                else messages.SYSTEM_LEAF
+            )
+            payload = messages.encode(self._pending.windows[workload])
             if not await self._send_within_budget(leaf, payload, share=1.0):
                 return False
-            self._pending.told(workload, self.clock())
+            self._pending.mark_sent(workload, self.clock())
         return True
 
     async def _send_backlog(self) -> None:
-        entry = backlog.first(self.past)
+        entry = backlog.next_to_send(self.buffered)
         if entry is None:
             return
         if not await self._send_within_budget(
-            messages.PAST, entry.line, share=PAST_SHARE
+            messages.PAST_LEAF, entry.encoded, share=BACKLOG_BUDGET_SHARE
         ):
             self._backlog_after = self._sample_at
             return
-        self._backlog_after = self.clock() + PAST_EVERY
-        self.past = tuple(each for each in self.past if each is not entry)
+        self._backlog_after = self.clock() + BACKLOG_SEND_INTERVAL
+        self.buffered = tuple(each for each in self.buffered if each is not entry)
         self._unsaved += 1
-        if self._unsaved >= SAVED_AFTER or (self._unsaved and not self.past):
+        if self._unsaved >= SAVE_AFTER_MESSAGES or (
+            self._unsaved and not self.buffered
+        ):
             self._save()
 
     async def _send_within_budget(
         self, leaf: str, payload: bytes, *, share: float
     ) -> bool:
-        size = budget.cost(leaf, payload)
+        size = budget.wire_size(leaf, payload)
         if not self._budget.allows(size, self.clock(), share=share):
             return False
         if not await self.send(leaf, payload):
@@ -154,45 +162,49 @@ class Telemetry:
     @property
     def _backlog_due(self) -> float:
         """Return when the next backlog message may be sent."""
-        after = min(PAST_AFTER, self.pace.telemetry_every / 2)
+        after = min(BACKLOG_START_DELAY, self.pace.telemetry_every / 2)
         return max(self._connected_at + after, self._backlog_after)
 
     def _pause(self) -> float:
         """Return the seconds until there is something to do."""
         due = self._sample_at
-        if self.past and self.is_connected():
+        if self.buffered and self.is_connected():
             due = min(due, self._backlog_due)
-        return max(SHORTEST, due - self.clock())
+        return max(SLEEP_MIN, due - self.clock())
 
     def _buffer(self, seconds: float) -> None:
         """Move pending windows of at least this length to the backlog on disk."""
         ahead = self.wall() - self.clock()
         new = [
-            Entry(workload, stretches.moved(stretches.kept(window), ahead), is_own=True)
-            for workload, window in self._pending.take_long(seconds)
+            BacklogEntry(
+                workload,
+                aggregation.shift_time(aggregation.without_droppable(window), ahead),
+                is_from_this_run=True,
+            )
+            for workload, window in self._pending.pop_longer_than(seconds)
         ]
         if not new:
             return
         self._add(new)
 
-    def _add(self, new: Iterable[Entry]) -> None:
-        self.past = (*self.past, *new)
-        if backlog.size(self.past) > self._backlog_limit:
-            target = round(self._backlog_limit * backlog.THIN_TO)
-            self.past = backlog.thinned(self.past, target)
+    def _add(self, new: Iterable[BacklogEntry]) -> None:
+        self.buffered = (*self.buffered, *new)
+        if backlog.size_on_disk(self.buffered) > self._backlog_limit:
+            target = round(self._backlog_limit * backlog.DOWNSAMPLE_TO)
+            self.buffered = backlog.downsample(self.buffered, target)
             self._save()
             return
         with suppress(StoreError):  # disk full: it stays in memory
-            store.append(self._path, new)
+            backlog_file.append(self._path, new)
 
     def _save(self) -> None:
         self._unsaved = 0
         with suppress(StoreError):
-            store.replace(self._path, self.past)
+            backlog_file.replace(self._path, self.buffered)
 
     def _follow_clock_step(self) -> None:
         """Correct the backlog's times after a clock step: a board may boot in 1970."""
-        if jump := self._wall.set_by(self.wall(), self.clock()):
-            self.past = backlog.moved(self.past, jump)
-            if self.past:
+        if jump := self._wall.detect_jump(self.wall(), self.clock()):
+            self.buffered = backlog.shift_times(self.buffered, jump)
+            if self.buffered:
                 self._save()

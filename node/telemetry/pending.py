@@ -8,50 +8,50 @@ import math
 
 from msgspec import Struct, field
 
-from edge.telemetry import stretches
-from edge.telemetry.stretches import Stretch
+from edge.telemetry import aggregation
+from edge.telemetry.aggregation import MetricsWindow
 
-DEVICE = ""
+DEVICE_KEY = ""
 WORKLOADS_MAX = 256
 """Workloads whose metrics are sent; a device with more has bigger problems."""
 
 
-class Pending(Struct, kw_only=True):
+class PendingMetrics(Struct, kw_only=True):
     """Aggregation windows that grow until sent, by ``deployment/workload``."""
 
-    every: float
+    interval: float
     """Seconds between two messages for the same workload."""
-    held: dict[str, Stretch] = field(default_factory=dict)
+    windows: dict[str, MetricsWindow] = field(default_factory=dict)
     _sent_at: dict[str, float] = field(default_factory=dict)
 
-    def add(self, workload: str, sample: Stretch) -> None:
+    def add(self, workload: str, sample: MetricsWindow) -> None:
         """Merge a new sample into a workload's window."""
-        before = self.held.get(workload)
+        before = self.windows.get(workload)
         if before is not None:
-            self.held[workload] = stretches.joined(before, sample)
-        elif len(self.held) < WORKLOADS_MAX:
-            self.held[workload] = sample
+            self.windows[workload] = aggregation.merge(before, sample)
+        elif len(self.windows) < WORKLOADS_MAX:
+            self.windows[workload] = sample
 
-    def due(self, now: float) -> str | None:
+    def next_due(self, now: float) -> str | None:
         """Return the workload whose message is due next, or None."""
         waiting = [
-            (name != DEVICE, self._sent_at.get(name, -math.inf), name)
-            for name in self.held
-            if now >= self._sent_at.get(name, -math.inf) + self.every
+            (name != DEVICE_KEY, self._sent_at.get(name, -math.inf), name)
+            for name in self.windows
+            if now >= self._sent_at.get(name, -math.inf) + self.interval
         ]
         return min(waiting)[2] if waiting else None
 
-    def told(self, workload: str, now: float) -> None:
+    def mark_sent(self, workload: str, now: float) -> None:
         """Drop a workload's window after it was sent."""
-        self.held.pop(workload, None)
+        self.windows.pop(workload, None)
         self._sent_at.pop(workload, None)  # moves it to the end of the order
         self._sent_at[workload] = now
         if len(self._sent_at) > WORKLOADS_MAX:
             del self._sent_at[next(iter(self._sent_at))]
 
-    def take_long(self, seconds: float) -> list[tuple[str, Stretch]]:
+    def pop_longer_than(self, seconds: float) -> list[tuple[str, MetricsWindow]]:
         """Remove and return the windows of at least this many seconds."""
-        windows = [each for each in self.held.items() if each[1].lasts >= seconds]
+        windows = [each for each in self.windows.items() if each[1].lasts >= seconds]
         for workload, _ in windows:
-            del self.held[workload]
+            del self.windows[workload]
         return windows

@@ -15,14 +15,14 @@ from msgspec import Struct
 KIB = 1024
 MILLI = 1000.0
 SECTOR = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
-HERE = Path("/")
+FS_ROOT = Path("/")
 THERMAL = "sys/class/thermal/thermal_zone0/temp"
 COOLING = "sys/class/thermal"
 PI_THROTTLED = "sys/devices/platform/soc/soc:firmware/get_throttled"
-PI_NOW = 0xF
+PI_THROTTLED_NOW = 0xF
 """Raspberry Pi flags for the current state: under-voltage, capped, throttled, hot."""
-COOLS_CPU = ("processor", "cpufreq")  # cooling devices that throttle the CPU
-DIALLED = "ppp"  # modem interfaces have no device entry in sysfs
+CPU_COOLING_TYPES = ("processor", "cpufreq")  # cooling devices that throttle the CPU
+MODEM_PREFIX = "ppp"  # modem interfaces have no device entry in sysfs
 
 
 class CpuTime(Struct, frozen=True, kw_only=True):
@@ -32,7 +32,7 @@ class CpuTime(Struct, frozen=True, kw_only=True):
     total: int
 
 
-class Reading(Struct, frozen=True, kw_only=True):
+class SystemSample(Struct, frozen=True, kw_only=True):
     """One sample of system metrics; ``cpu`` is the baseline for the next one."""
 
     cpu: CpuTime
@@ -77,7 +77,7 @@ def parse_written(diskstats: str, disks: Iterable[str]) -> int:
     return sum(int(words[9]) * SECTOR for words in lines if words[2] in wanted)
 
 
-def traffic(
+def sum_traffic(
     counts: dict[str, tuple[int, int]], physical: Iterable[str]
 ) -> dict[str, int]:
     """Return the bytes received and sent on the device's external interfaces.
@@ -93,7 +93,7 @@ def traffic(
     }
 
 
-def read(before: CpuTime | None, disk: Path, root: Path = HERE) -> Reading:
+def read(before: CpuTime | None, disk: Path, root: Path = FS_ROOT) -> SystemSample:
     """Sample system metrics; ``disk`` is a path on the file system to measure."""
     cpu = parse_cpu((root / "proc/stat").read_text())
     values = parse_memory((root / "proc/meminfo").read_text())
@@ -102,7 +102,7 @@ def read(before: CpuTime | None, disk: Path, root: Path = HERE) -> Reading:
     values["uptime_s"] = float((root / "proc/uptime").read_text().split()[0])
     values |= _space(disk) | _temperature(root) | throttling(root)
     values |= _network(root) | _disk_writes(root)
-    return Reading(cpu=cpu, values=values)
+    return SystemSample(cpu=cpu, values=values)
 
 
 def _space(disk: Path) -> dict[str, float]:
@@ -131,11 +131,11 @@ def throttling(root: Path) -> dict[str, float]:
 
 def _throttle_flags(root: Path) -> Iterator[bool | None]:
     with suppress(OSError, ValueError):
-        yield bool(int((root / PI_THROTTLED).read_text(), 16) & PI_NOW)
+        yield bool(int((root / PI_THROTTLED).read_text(), 16) & PI_THROTTLED_NOW)
     for device in (root / COOLING).glob("cooling_device*"):
         with suppress(OSError, ValueError):
             kind = (device / "type").read_text().lower()
-            if any(word in kind for word in COOLS_CPU):
+            if any(word in kind for word in CPU_COOLING_TYPES):
                 yield int((device / "cur_state").read_text()) > 0
 
 
@@ -147,10 +147,10 @@ def _network(root: Path) -> dict[str, float]:
     physical = [
         name
         for name in counts
-        if name.startswith(DIALLED)
+        if name.startswith(MODEM_PREFIX)
         or (root / "sys/class/net" / name / "device").exists()
     ]
-    return {**traffic(counts, physical)}
+    return {**sum_traffic(counts, physical)}
 
 
 def _disk_writes(root: Path) -> dict[str, float]:

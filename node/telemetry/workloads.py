@@ -14,18 +14,18 @@ from edge import files
 from node.containers.replica import Container
 from node.telemetry import cgroups, system
 
-HERE = Path("/")
-SLOWEST = "probe_ms"
+FS_ROOT = Path("/")
+PROBE_KEY = "probe_ms"
 
 
-class Usage(Struct, frozen=True, kw_only=True):
+class CpuUsage(Struct, frozen=True, kw_only=True):
     """A container's CPU time up to ``at``, in seconds of one core."""
 
     at: float
     cpu: float
 
 
-class Known(Struct, frozen=True, kw_only=True):
+class ReplicaHealthStats(Struct, frozen=True, kw_only=True):
     """Restart counts and health check durations of replicas, by slot."""
 
     restarts: Mapping[str, int] = field(default_factory=dict)
@@ -33,15 +33,15 @@ class Known(Struct, frozen=True, kw_only=True):
     """Seconds that each replica's last health check took."""
 
 
-class Workloads(Struct, kw_only=True):
+class WorkloadSampler(Struct, kw_only=True):
     """Samples container metrics, and keeps the last sample to compute CPU use."""
 
     cores: int
-    root: Path = HERE
-    _before: dict[str, Usage] = field(default_factory=dict)
+    root: Path = FS_ROOT
+    _before: dict[str, CpuUsage] = field(default_factory=dict)
 
     def read(
-        self, containers: Iterable[Container], health: Known, now: float
+        self, containers: Iterable[Container], health: ReplicaHealthStats, now: float
     ) -> dict[str, dict[str, float]]:
         """Return ``deployment/workload`` → metrics; ``now`` is monotonic."""
         metrics: dict[str, dict[str, float]] = {}
@@ -49,30 +49,30 @@ class Workloads(Struct, kw_only=True):
         for container in containers:
             if not container.is_running:
                 continue
-            values = self._read(container, before.get(container.life), now)
+            values = self._read(container, before.get(container.process_key), now)
             if container.slot in health.restarts:
                 values["restarts"] = health.restarts[container.slot]
             if container.slot in health.probes:
-                values[SLOWEST] = health.probes[container.slot] * system.MILLI
-            add(
+                values[PROBE_KEY] = health.probes[container.slot] * system.MILLI
+            add_replica_metrics(
                 metrics.setdefault(f"{container.deployment}/{container.workload}", {}),
                 values,
             )
         return metrics
 
     def _read(
-        self, container: Container, before: Usage | None, now: float
+        self, container: Container, before: CpuUsage | None, now: float
     ) -> dict[str, float]:
         process = f"{self.root}/proc/{container.pid}"
-        text = files.glance(f"{process}/cgroup")
+        text = files.read_small(f"{process}/cgroup")
         if container.id not in text:
             return {}  # it exited, and its PID was reused
-        groups = cgroups.folders(text)
+        groups = cgroups.controller_paths(text)
         values = self._memory(groups) | self._written(groups) | self._network(process)
         cpu = self._cpu(groups)
         if cpu is None:
             return values
-        self._before[container.life] = Usage(at=now, cpu=cpu)
+        self._before[container.process_key] = CpuUsage(at=now, cpu=cpu)
         if before and now > before.at:
             share = (cpu - before.cpu) / (now - before.at) / self.cores
             values["cpu_percent"] = 100.0 * max(0.0, share)
@@ -82,7 +82,7 @@ class Workloads(Struct, kw_only=True):
         """Return the CPU seconds that a container has used since it started."""
         if text := self._file(groups, "cpuacct", "cpuacct.usage"):
             return int(text) / cgroups.NANO
-        used = cgroups.field(self._file(groups, "", "cpu.stat"), "usage_usec")
+        used = cgroups.parse_field(self._file(groups, "", "cpu.stat"), "usage_usec")
         return None if used is None else used / cgroups.MICRO
 
     def _memory(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
@@ -93,14 +93,14 @@ class Workloads(Struct, kw_only=True):
         ):
             if used := self._file(groups, name, file):
                 stat = self._file(groups, name, "memory.stat")
-                reclaimable = cgroups.field(stat, cached) or 0
+                reclaimable = cgroups.parse_field(stat, cached) or 0
                 return {"mem_used_bytes": max(0, int(used) - reclaimable)}
         return {}
 
     def _written(self, groups: Mapping[str, tuple[str, ...]]) -> dict[str, float]:
         """Return a container's disk writes; cgroup v1 cannot attribute cached ones."""
         text = self._file(groups, "", "io.stat")
-        return {"disk_written_bytes": cgroups.written(text)} if text else {}
+        return {"disk_written_bytes": cgroups.parse_bytes_written(text)} if text else {}
 
     def _network(self, process: str) -> dict[str, float]:
         """Return a container's traffic; with host networking it cannot be separated."""
@@ -109,19 +109,19 @@ class Workloads(Struct, kw_only=True):
             is_own = Path(f"{process}/ns/net").readlink() != ours
         except OSError:
             return {}
-        text = files.glance(f"{process}/net/dev") if is_own else ""
-        return {**system.traffic(system.parse_network(text), ())} if text else {}
+        text = files.read_small(f"{process}/net/dev") if is_own else ""
+        return {**system.sum_traffic(system.parse_network(text), ())} if text else {}
 
     def _file(
         self, groups: Mapping[str, tuple[str, ...]], controller: str, name: str
     ) -> str:
         folders = groups.get(controller, ())
-        texts = (files.glance(f"{self.root}/{each}/{name}") for each in folders)
+        texts = (files.read_small(f"{self.root}/{each}/{name}") for each in folders)
         return next(filter(None, texts), "")
 
 
-def add(totals: dict[str, float], values: Mapping[str, float]) -> None:
+def add_replica_metrics(totals: dict[str, float], values: Mapping[str, float]) -> None:
     """Add one replica's metrics to its workload's totals."""
     for key, value in values.items():
         before = totals.get(key, 0.0)
-        totals[key] = max(before, value) if key == SLOWEST else before + value
+        totals[key] = max(before, value) if key == PROBE_KEY else before + value

@@ -31,34 +31,34 @@ from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from node.device.device import Device
-from node.uplink import find
+from node.uplink import hub_discovery
 from node.uplink.https import HubApi
 
-OTHER = re.compile(r"[^a-z0-9-]")
-SERIAL = "certificate.serial"
+INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
+SERIAL_FILE = "certificate.serial"
 SERIAL_SKIP = 900
 """How far to skip if the hub has seen a higher serial, as after a disk restore.
 
 It stays below what `edge.trust.versions` rejects as a jump.
 """
-SKIPS = 8
+MAX_SERIAL_SKIPS = 8
 
 
-def raise_floors(ledger: Ledger, join: JoinFile) -> None:
+def apply_minimum_versions(ledger: Ledger, join: JoinFile) -> None:
     """Make an empty ledger reject documents older than the join file allows."""
     for stream, low in join.floors.items():
         if ledger.head(stream) is None and low > 1:
             ledger.heads[stream] = Head(counter=(low - 1,), digest="")
 
 
-def name_of(host: str) -> str:
+def name_from_host(host: str) -> str:
     """Derive a node name from a host name; return "" if nothing valid is left.
 
     It takes the first label in lower case and replaces invalid characters with hyphens:
     ``Store_7.lan`` becomes ``store-7``.
     """
     first = host.lower().partition(".")[0]
-    return OTHER.sub("-", first)[:LABEL_MAX].strip("-")
+    return INVALID_NAME_CHARACTER.sub("-", first)[:LABEL_MAX].strip("-")
 
 
 def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str:
@@ -66,7 +66,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
     Raises `RequestError` if a hub refuses, and `Unreachable` if none responds.
     """
-    raise_floors(device.ledger, join)
+    apply_minimum_versions(device.ledger, join)
     if not is_name(name):
         problem = f"cannot enrol as {name!r}: a name is {NAME_RULE}"
         raise ConfigError(f"{problem}; choose another with --name")
@@ -93,7 +93,7 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     _keep_certificate(device, certificate)
     _accept(device, voucher)
     _accept(device, judge(document, device.ledger, device.clock()))
-    find.remember(device.store.folder, url, device.ledger)
+    hub_discovery.save_proxy(device.store.folder, url, device.ledger)
 
 
 def _find_trust(device: Device, url: str) -> None:
@@ -104,7 +104,7 @@ def _find_trust(device: Device, url: str) -> None:
         raise TrustError("not-authorised", f"cannot trust {url}: {error}") from error
 
 
-def forget(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
+def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     """Delete a used join file, unless it is another fleet's; return whether it did.
 
     The file is not overwritten first, because flash would write to another block. A
@@ -137,7 +137,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
     _learn_trust(device, url, learned)
     hub = _verified(device, url)
     member = device.ledger.members[device.identity.device].member
-    for _ in range(SKIPS):
+    for _ in range(MAX_SERIAL_SKIPS):
         try:
             _renew_with(device, hub, member, _next_serial(device.store.folder))
         except RequestError as error:
@@ -145,7 +145,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
                 _rejoin(device, hub, member)
                 return
             if error.reason == "revoked":
-                _learn(device, hub.revocation(), learned)
+                _learn(device, hub.fetch_revocation(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
             _next_serial(device.store.folder, skip=SERIAL_SKIP)
@@ -156,7 +156,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
 def _learn_trust(device: Device, url: str, learned: list[bytes]) -> None:
     current = device.ledger.trust.version if device.ledger.trust else 0
     with suppress(RequestError, WireError):  # an impostor fails the next step anyway
-        newer = HubApi(url, tls.unverified_context()).trust(current)
+        newer = HubApi(url, tls.unverified_context()).fetch_trust(current)
         _learn(device, newer, learned)
 
 
@@ -185,7 +185,7 @@ def fetch_trust(device: Device, hub: HubApi) -> None:
     """Fetch the newest trust; raise `TrustError` if it does not chain to the root."""
     current = device.ledger.trust.version if device.ledger.trust else 0
     problem = f"cannot trust {hub.url}: it has no trust document"
-    for data in hub.trust(current):
+    for data in hub.fetch_trust(current):
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Refused):
             problem = f"cannot trust {hub.url}: {verdict.problem}"
@@ -202,7 +202,9 @@ def _verified(device: Device, url: str) -> HubApi:
             "not-authorised", f"cannot trust {url}: the root key has not named a CA yet"
         )
     context = tls.client_context(trust.ca.encode())
-    return HubApi(url, context, device.judge_peer, _expected_name(url, trust))
+    return HubApi(
+        url, context, device.verify_peer_certificate, _expected_name(url, trust)
+    )
 
 
 def _expected_name(url: str, trust: Trust) -> str:
@@ -257,7 +259,7 @@ def _renew_with(device: Device, hub: HubApi, member: Member, serial: int) -> Non
 
 
 def _next_serial(folder: Path, *, skip: int = 1) -> int:
-    path = folder / SERIAL
+    path = folder / SERIAL_FILE
     content = files.read(path, at_most=32) or b"0"
     number = (int(content) if content.isdigit() else 0) + skip
     files.write(path, b"%d" % number)
@@ -275,4 +277,4 @@ def _accept(device: Device, verdict: Accepted | Known | Refused) -> None:
         raise TrustError(verdict.reason, f"cannot enrol: {verdict.problem}")
     if isinstance(verdict, Accepted):
         device.ledger.record(verdict)
-    device.store.keep([verdict], device.ledger)
+    device.store.save_documents([verdict], device.ledger)

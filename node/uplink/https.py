@@ -18,15 +18,15 @@ from edge import envelope
 from edge.errors import RequestError
 from edge.web import addresses, client
 
-TIMEOUT = 10.0
+IDLE_TIMEOUT = 10.0
 """Seconds without data; a small board needs about one for the TLS handshake."""
-CALL_MAX = 60.0
+REQUEST_TIMEOUT = 60.0
 """Total seconds for one request.
 
 Enrolment makes two, and the supervisor's watchdog allows three minutes.
 """
-ANSWER_MAX = 2 * envelope.BUNDLE_MAX
-PORT = 8443
+RESPONSE_MAX = 2 * envelope.BUNDLE_MAX
+DEFAULT_PORT = 8443
 
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,19 +59,19 @@ class HubApi:
         parts = urlsplit(url)
         self.url = url
         self._host = parts.hostname or ""
-        self._port = parts.port or PORT
+        self._port = parts.port or DEFAULT_PORT
         self._name = name or self._host
         self._context = context
         self._check_certificate = check_certificate
 
-    def trust(self, since: int) -> tuple[bytes, ...]:
+    def fetch_trust(self, since: int) -> tuple[bytes, ...]:
         """Return trust documents newer than version ``since``, oldest first."""
         status, body = self._request("GET", f"/v1/trust?since={since}", None)
         if status != http.client.OK:
             raise _request_error(status, body, f"cannot fetch trust from {self.url}")
         return envelope.unbundle(body)
 
-    def revocation(self) -> tuple[bytes, ...]:
+    def fetch_revocation(self) -> tuple[bytes, ...]:
         """Return the newest revocation, if there is one."""
         status, body = self._request("GET", "/v1/revocation", None)
         return envelope.unbundle(body) if status == http.client.OK else ()
@@ -100,13 +100,13 @@ class HubApi:
         headers: Mapping[str, str] | None = None,
     ) -> tuple[int, bytes]:
         def attempt(address: str) -> tuple[int, bytes]:
-            raw = socket.create_connection((address, self._port), TIMEOUT)
-            with raw, client.deadline(raw, CALL_MAX):
+            raw = socket.create_connection((address, self._port), IDLE_TIMEOUT)
+            with raw, client.deadline(raw, REQUEST_TIMEOUT):
                 return self._exchange(raw, method, path, body, headers or {})
 
         problem = f"cannot reach the hub at {self.url}"
         with client.as_unreachable(problem), client.as_trust_error(self.url):
-            *others, last = addresses.of(self._host, self._port)
+            *others, last = addresses.resolve(self._host, self._port)
             for (
                 address
             ) in others:  # a frozen hub accepts connections but never responds
@@ -136,7 +136,7 @@ class HubApi:
                 method, path, body=body, headers={**content_type, **headers}
             )
             response = connection.getresponse()
-            return response.status, client.read_body(response, ANSWER_MAX, self.url)
+            return response.status, client.read_body(response, RESPONSE_MAX, self.url)
 
 
 def _decode(body: bytes) -> _Response:

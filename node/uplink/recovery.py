@@ -10,28 +10,28 @@ import msgspec
 
 from edge import envelope
 from edge.mqtt.messages import Question
-from edge.trust.versions import JUMP_MAX
+from edge.trust.versions import VERSION_JUMP_MAX
 
 STREAMS_MAX = 256  # per request
-BUDGET = envelope.BUNDLE_MAX - 8 * 1024
+MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024
 COUNT_MAX = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
 """Documents per message, assuming at most four signatures each on average."""
-COMMA = 1
+SEPARATOR_BYTES = 1
 
 
-def asked(payload: bytes) -> tuple[str, ...]:
+def requested_streams(payload: bytes) -> tuple[str, ...]:
     """Return the streams that a request names; none if it is malformed."""
     return tuple(dict.fromkeys(_read(payload).streams[:STREAMS_MAX]))
 
 
-def behind(payload: bytes) -> int:
+def hub_boot_number(payload: bytes) -> int:
     """Return the hub's last boot number for this device, or 0 if it sent none.
 
-    The hub sends it if the device's disk was restored. A value of `JUMP_MAX` or more is
+    The hub sends it if the device's disk was restored. A value of `VERSION_JUMP_MAX` or more is
     ignored, so that a malicious hub cannot exhaust the counter.
     """
     number = _read(payload).behind
-    return number if 0 < number < JUMP_MAX else 0
+    return number if 0 < number < VERSION_JUMP_MAX else 0
 
 
 def has_notice(payload: bytes) -> bool:
@@ -46,7 +46,7 @@ def _read(payload: bytes) -> Question:
         return Question(streams=())
 
 
-def bundles(
+def pack_bundles(
     streams: Iterable[str],
     stored: Container[str],
     envelopes: Callable[[str], tuple[bytes, ...]],
@@ -57,10 +57,12 @@ def bundles(
     for document in (
         e for stream in streams if stream in stored for e in envelopes(stream)
     ):
-        if packed and (size + len(document) > BUDGET or len(packed) >= COUNT_MAX):
+        if packed and (
+            size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= COUNT_MAX
+        ):
             yield envelope.bundle(packed)
             packed, size = [], 0
         packed.append(document)
-        size += len(document) + COMMA
+        size += len(document) + SEPARATOR_BYTES
     if packed:
         yield envelope.bundle(packed)

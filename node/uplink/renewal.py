@@ -17,48 +17,48 @@ from edge import tls
 from edge.errors import EdgeError
 from node.desired.agent import Agent
 from node.settings import Settings
-from node.uplink.link import Link
+from node.uplink.hub_connection import HubConnection
 
 RENEW_AT = 2 / 3
 """The fraction of a certificate's lifetime after which it is renewed."""
-LOOK_EVERY = 3600.0
+CHECK_INTERVAL = 3600.0
 """Seconds between checks of the certificate's dates."""
-LOST_AFTER = 60.0
+BROKER_LOST_AFTER = 60.0
 """Seconds without the broker before searching for it; a hub restart takes two."""
-REFUSED_AGAIN = 15.0
+INITIAL_RETRY_DELAY = 15.0
 """Seconds before a retry; doubles, as the device itself may be what is refused."""
 
 
-class Renewal(Struct, kw_only=True):
+class CertificateRenewer(Struct, kw_only=True):
     """Renews the device's certificate, and reconnects with the new one."""
 
     agent: Agent
-    link: Link
+    link: HubConnection
     settings: Settings
     _is_lost: bool = False
     """Whether the broker has been unreachable for a while."""
 
     async def run(self) -> None:
         """Renew whenever it is due, until cancelled."""
-        pause = REFUSED_AGAIN
+        pause = INITIAL_RETRY_DELAY
         while True:
             is_cut_off = self.link.refused.is_set() or self._is_lost
             if is_cut_off or self._is_due():
                 await self._renew()
             if is_cut_off:
                 await asyncio.sleep(pause)
-                pause = min(2 * pause, LOOK_EVERY)
+                pause = min(2 * pause, CHECK_INTERVAL)
             else:
-                pause = REFUSED_AGAIN
+                pause = INITIAL_RETRY_DELAY
                 await self._wait()
             if self.link.is_connected:
                 self._is_lost = False
 
     async def _wait(self) -> None:
         """Wait an hour, or until the broker refuses us or stays unreachable."""
-        for _ in range(round(LOOK_EVERY / LOST_AFTER)):
+        for _ in range(round(CHECK_INTERVAL / BROKER_LOST_AFTER)):
             was_connected = self.link.is_connected
-            await self._refused_or(LOST_AFTER)
+            await self._refused_or(BROKER_LOST_AFTER)
             self._is_lost = not (was_connected or self.link.is_connected)
             if self.link.refused.is_set() or self._is_lost:
                 return
@@ -77,7 +77,7 @@ class Renewal(Struct, kw_only=True):
         """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
         command = [sys.executable, "-Pm", "node.cli", "renew"]
-        hub = self.link.passed_on_at or self.settings.hub
+        hub = self.link.proxy_url or self.settings.hub
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]
         try:
@@ -85,15 +85,17 @@ class Renewal(Struct, kw_only=True):
                 *command, stderr=asyncio.subprocess.PIPE
             )
         except OSError as error:
-            self.agent.tell("failed", "certificate", f"cannot renew it: {error}")
+            self.agent.emit_event("failed", "certificate", f"cannot renew it: {error}")
             return
         _, stderr = await process.communicate()
         if process.returncode:
             text = stderr.decode(errors="replace").strip()
-            self.agent.tell("failed", "certificate", text.removeprefix("edge-node: "))
+            self.agent.emit_event(
+                "failed", "certificate", text.removeprefix("edge-node: ")
+            )
         elif self._certificate() != before:
-            self.agent.tell("renewed", "certificate", "new certificate in use")
-            await self.link.reload()
+            self.agent.emit_event("renewed", "certificate", "new certificate in use")
+            await self.link.reconnect()
 
     def _certificate(self) -> bytes:
         try:

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from edge import documents, envelope, sealing
-from edge.ctl.home import last_seen
+from edge.ctl.home import trust_store
 from edge.documents import Deployment, Secret, SecretValue, Tombstone
 from edge.errors import TrustError
 from edge.trust import Accepted, Refused, open_secret
@@ -34,12 +34,14 @@ def agent(fleet, tmp_path) -> Agent:
 
 
 @pytest.fixture
-def edgectl(fleet, tmp_path) -> last_seen.Memory:
+def edgectl(fleet, tmp_path) -> trust_store.TrustStore:
     """Return the memory of an operator's machine that saw everything."""
-    seen = last_seen.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
+    seen = trust_store.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
     for document, data in fleet.said.values():
         joined = getattr(document, "name", "") == "n3"
-        last_seen.demand(seen.take(data, NOW - 8.5 * a.DAY if joined else NOW), "it")
+        trust_store.require_valid(
+            seen.verify_and_record(data, NOW - 8.5 * a.DAY if joined else NOW), "it"
+        )
     return seen
 
 
@@ -187,7 +189,7 @@ def test_a_valid_token_takes_no_name(agent, edgectl):
     rogue = a.Device("rogue")
     hijack = a.signed(a.member(rogue, name="n1"), a.JOIN, rogue.sign)
     assert sent(agent, hijack) == {"member: name-taken": 1}
-    verdict = edgectl.take(hijack, NOW)
+    verdict = edgectl.verify_and_record(hijack, NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "name-taken"
 
@@ -199,11 +201,13 @@ def test_the_hub_plants_no_device(agent, edgectl):
         ((a.HUB, rogue.sign), "not-authorised"),
         ((LEAKED, a.HUB), "not-authorised"),
     ):
-        verdict = edgectl.take(a.signed(a.member(rogue, voucher="leaked"), *keys), NOW)
+        verdict = edgectl.verify_and_record(
+            a.signed(a.member(rogue, voucher="leaked"), *keys), NOW
+        )
         assert isinstance(verdict, Refused)
         assert verdict.reason == reason
     minted = a.signed(a.member(rogue, voucher="leaked"), LEAKED, rogue.sign)
-    assert isinstance(edgectl.take(minted, NOW), Accepted)
+    assert isinstance(edgectl.verify_and_record(minted, NOW), Accepted)
     withheld = a.trust.withheld(edgectl.ledger, TOKEN, rogue.id)
     assert withheld is not None
     assert sent(agent, minted) == {"member: unknown-voucher": 1}
@@ -260,7 +264,7 @@ def test_an_operator_dated_2100_ages_nothing(agent, edgectl):
     late = a.signed(a.deployment("db", 2, issued_at=4.1e9))
     assert sent(agent, late) == {"deployment: expired": 1}
     soon = a.signed(a.deployment("db", 2, issued_at=NOW + 30 * a.DAY))
-    verdict = edgectl.take(soon, NOW)
+    verdict = edgectl.verify_and_record(soon, NOW)
     assert isinstance(verdict, Refused)
     assert verdict.reason == "future-dated"
 
@@ -382,9 +386,9 @@ def test_odd_numbers_are_refused_even_from_an_operator(agent, value):
 def test_a_restored_hub_cannot_hide_a_revocation_from_the_operator(edgectl, tmp_path):
     """The next command knows its number, and hands nothing out without it."""
     edgectl.save()
-    again = last_seen.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
+    again = trust_store.load(tmp_path, a.FLEET, a.empty_ledger().anchor)
     for data in world.founded().envelopes("voucher/", "member/", "node/"):
-        again.take(data, NOW)
+        again.verify_and_record(data, NOW)
     doubt = a.trust.doubt(again.ledger, STOLEN.id)
     assert doubt is not None
     assert doubt.reason == "rolled-back"

@@ -16,15 +16,15 @@ import pytest
 
 from edge import sealing
 from edge.api.nodes import NodeRow
-from edge.ctl.fleet.approval import Device
+from edge.ctl.fleet.approval import MemberDevice
 from edge.ctl.fleet.fleet import Fleet as Opened
-from edge.ctl.home import last_seen
+from edge.ctl.home import trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.keys import OperatorKey
-from edge.ctl.home.last_seen import Memory
-from edge.ctl.secrets import handout, holders
-from edge.ctl.secrets.handout import Handout, Maker
-from edge.ctl.secrets.holders import Rows
+from edge.ctl.home.trust_store import TrustStore
+from edge.ctl.secrets import distribution, eligibility
+from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node, Revocation, Secret, SecretValue, Voucher
 from edge.errors import TrustError
 from edge.model import MIB, Facts
@@ -142,7 +142,7 @@ def run(folder: Path, hub: LyingHub) -> Command:
         name="shop",
         context=Context(fleet=a.FLEET, anchor=anchor),
         folder=folder,
-        memory=last_seen.load(folder, a.FLEET, anchor),
+        store=trust_store.load(folder, a.FLEET, anchor),
         _hub=cast("Any", hub),
         _operator=KEY,
         _public=KEY.public,
@@ -152,15 +152,15 @@ def run(folder: Path, hub: LyingHub) -> Command:
 def remembered(fleet: Fleet, folder: Path) -> None:
     """Leave the memory of a machine that was there from the first day."""
     folder.mkdir()
-    seen: Memory = last_seen.load(folder, a.FLEET, a.empty_ledger().anchor)
+    seen: TrustStore = trust_store.load(folder, a.FLEET, a.empty_ledger().anchor)
     joined = {"n3": NOW - 8.5 * a.DAY}
     for document, data in list(fleet.said.values()):
         now = joined.get(getattr(document, "name", ""), NOW)
-        last_seen.demand(seen.take(data, now), document.stream)
+        trust_store.require_valid(seen.verify_and_record(data, now), document.stream)
     seen.save()
 
 
-def knows(shown: Sequence[Device]) -> bool:
+def knows(shown: Sequence[MemberDevice]) -> bool:
     """Answer as a person does who compares what is shown with the devices at hand."""
     return all(each.id in MAY_HAVE for each in shown)
 
@@ -169,19 +169,21 @@ def used(command: Command, hub: LyingHub) -> None:
     """Do what an operator does: look, hand out secrets, approve, revoke one more."""
     with suppress(TrustError):  # a forgery ends the command, and was named
         command.sync_trust()
-    handout.learn(command)
+    distribution.fetch_devices_and_secrets(command)
     command.fetch("deployment/")
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
-    rows = Rows(nodes=hub.rows(names), replicas=())
-    found = Maker(holders=holders.sort_devices(command, rows, knows))
+    rows = FleetStatus(nodes=hub.rows(names), replicas=())
+    found = SecretDistributor(
+        holders=eligibility.load_eligibility(command, rows, knows)
+    )
     deployments = list(command.ledger.deployments.values())
-    makers: list[Callable[[], Handout]] = [found.approve_all]
-    makers += [partial(found.handout, each) for each in deployments]
+    makers: list[Callable[[], SecretChanges]] = [found.approve_all]
+    makers += [partial(found.seal_for_deployment, each) for each in deployments]
     for make in makers:
         with suppress(TrustError):
             made = make().documents
-            command.hand_in(made, [command.sign(one) for one in made])
-    version = command.memory.next_version("revocation")
+            command.submit_signed(made, [command.sign(one) for one in made])
+    version = command.store.next_version("revocation")
     held = command.ledger.revocation
     devices = (*(held.devices if held else ()), f"d-{version}")
     with suppress(TrustError):
@@ -270,7 +272,7 @@ def attacked(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
             fleet.said.setdefault(world.digest(data), (a.opened(data)[0], data))
         look.look(command.ledger, hub.shown)
         judge_posted(command, hub, revoked)
-        command.memory.save()
+        command.store.save()
 
 
 @pytest.mark.timeout(attack.WITHIN)

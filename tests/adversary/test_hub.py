@@ -9,13 +9,13 @@ from random import Random
 
 import pytest
 
-from edge.mqtt.events import Message
+from edge.mqtt.events import MqttMessage
 from edge.sealing import SigningKey
 from edge.trust import Accepted, Ledger, Refused, judge, withheld
-from edge.trust.verdict import Reason
-from hub.intake import submitted
-from hub.intake.mqtt import Hearing
-from hub.store.state import State
+from edge.trust.verdict import RejectReason
+from hub.intake import bundles
+from hub.intake.mqtt import MessageHandler
+from hub.store.state import HubState
 from tests.adversary import attack, world
 from tests.adversary.enemy import Enemy
 from tests.adversary.watch import Watch
@@ -23,7 +23,7 @@ from tests.adversary.world import NOW, Fleet
 from tests.support import builders as a
 
 PART = 0.45
-REASONS = frozenset(Reason.__args__)
+REASONS = frozenset(RejectReason.__args__)
 LEAVES = ("report", "report", "status", "event", "telemetry/system", "x")
 
 
@@ -40,20 +40,22 @@ def honest(fleet: Fleet) -> Ledger:
     return ledger
 
 
-def handed_in(state: State, data: bytes) -> None:
+def handed_in(state: HubState, data: bytes) -> None:
     """Hand a document in over HTTPS; a refusal has a name and a short sentence."""
-    refused = submitted.take(state, [data], NOW).refused
+    refused = bundles.accept_bundle(state, [data], NOW).refused
     if refused is not None:
         assert refused.reason in REASONS
         assert refused.problem.isprintable()
         assert len(refused.problem) < 500
 
 
-def published(state: State, hearing: Hearing, rng: Random, data: bytes) -> None:
+def published(
+    state: HubState, hearing: MessageHandler, rng: Random, data: bytes
+) -> None:
     """Publish a document on a node's topic, as the owner of the broker may."""
     node = rng.choice(("n1", "n2", "n3", "n7", "rogue", "+", "../n1"))
     topic = f"edge/v1/shop/nodes/{node}/{rng.choice(LEAVES)}"
-    message = Message(topic=topic, payload=data, retain=rng.random() < 0.5)
+    message = MqttMessage(topic=topic, payload=data, retain=rng.random() < 0.5)
     hearing.receive(state, message, NOW)
 
 
@@ -65,13 +67,13 @@ def newcomer(token: str, key: SigningKey) -> bytes:
 
 def test_tokens_of_a_removed_operator_let_nobody_in():
     """A file that leaked does as long as it is open; its devices get no secrets."""
-    state = State(hub=a.HUB.public, ledger=honest(world.founded()))
+    state = HubState(hub=a.HUB.public, ledger=honest(world.founded()))
     for token, key, result in (
         ("gone", world.GONE, "voucher-closed"),
         ("leaked", world.LEAKED, "voucher-closed"),
         ("shared", world.SHARED, ""),
     ):
-        refused = submitted.take(state, [newcomer(token, key)], NOW).refused
+        refused = bundles.accept_bundle(state, [newcomer(token, key)], NOW).refused
         assert (refused.reason if refused else "") == result
         if not refused:
             found = withheld(state.ledger, "web/token", a.Device(f"by-{token}").id)
@@ -81,8 +83,8 @@ def test_tokens_of_a_removed_operator_let_nobody_in():
 
 def attacked(fleet: Fleet, rng: Random, count: int) -> None:
     """Attack a hub from both sides."""
-    state = State(hub=a.HUB.public, ledger=honest(fleet))
-    hearing = Hearing(counters=Counter())
+    state = HubState(hub=a.HUB.public, ledger=honest(fleet))
+    hearing = MessageHandler(counters=Counter())
     look = Watch(fleet=fleet, lets_in=frozenset({"shared"}))
     look.look(state.ledger, [])
     corpus = [*world.foreign(), *(data for _, data in fleet.said.values())]

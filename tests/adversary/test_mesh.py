@@ -14,11 +14,11 @@ import pytest
 from edge.sealing import to_text
 from netmesh import wire
 from netmesh.cipher import PairCipher
-from netmesh.gossip import Rumours
-from netmesh.membership import Settings
-from netmesh.post import Send
+from netmesh.gossip import GossipStore
+from netmesh.membership import MembershipSettings
+from netmesh.transport import SendDatagram
 from netmesh.view import Address, Roster
-from netmesh.wire import Hello, News, Ping, Plain, Tell
+from netmesh.wire import AppMessage, GossipOnly, Hello, Payload, Ping
 from tests.adversary import attack
 from tests.support import mesh_net
 from tests.support.builders import Device
@@ -61,11 +61,11 @@ class Enemy:
     def send(self, target: str, datagram: bytes) -> None:
         """Deliver a datagram; it is refused, and counted once."""
         machine = self.net.machines[target]
-        before = machine.post.refused.total()
+        before = machine.transport.refused.total()
         source = self.rng.choice((ELSEWHERE, None))
         effects = machine.receive(datagram, source, self.net.now)
-        assert machine.post.refused.total() == before + 1, "it was not counted"
-        assert not [each for each in effects if isinstance(each, Send)][1:]
+        assert machine.transport.refused.total() == before + 1, "it was not counted"
+        assert not [each for each in effects if isinstance(each, SendDatagram)][1:]
         self.net.act(target, effects)
 
     def noise(self) -> bytes:
@@ -108,20 +108,22 @@ class Enemy:
         to = self.net.devices[self.rng.choice(NAMES)]
         who = self.rng.choice((STRANGER, *self.net.devices.values()))
         machine = self.net.machines[to.name]
-        header = wire.Header(
-            hint=wire.hint(who.id),
+        header = wire.DatagramHeader(
+            hint=wire.id_hash(who.id),
             session=self.rng.randbytes(wire.SESSION_BYTES),
             count=self.rng.randrange(2**32),
         )
-        plain = Plain(machine.post.session, 0, 2**31, self._body(), self._gossip())
+        plain = Payload(
+            machine.transport.session, 0, 2**31, self._body(), self._gossip()
+        )
         sealed = wire.encode(plain)
-        return self.cipher.seal(to.id, wire.write_header(header), sealed)
+        return self.cipher.seal(to.id, wire.encode_header(header), sealed)
 
-    def _body(self) -> wire.Body:
-        return self.rng.choice((Hello(), News(), Ping(1, 2), Tell(b"evil")))
+    def _body(self) -> wire.MessageBody:
+        return self.rng.choice((Hello(), GossipOnly(), Ping(1, 2), AppMessage(b"evil")))
 
     def _gossip(self) -> tuple[wire.Gossip, ...]:
-        rumours = Rumours(me=STRANGER.id, cipher=self.cipher, sequence=2**50)
+        rumours = GossipStore(me=STRANGER.id, cipher=self.cipher, sequence=2**50)
         return (rumours.announce("web/web.1", b"evil"),)
 
     def _some(self) -> bytes:
@@ -131,7 +133,7 @@ class Enemy:
             if at < until:
                 return data
 
-    def _record(self, name: str, sent: Send) -> None:
+    def _record(self, name: str, sent: SendDatagram) -> None:
         if sent.address != ELSEWHERE:  # an answer to him, which nobody else has seen
             self.recorded.append((self.net.now, name, sent.datagram))
 
@@ -162,12 +164,16 @@ def site(seed: int) -> Net:
 def settle(net: Net, enemy: Enemy) -> None:
     """Let honest things happen, a restart among them, so that there is much to bend."""
     net.say("n2", lambda machine: machine.announce("web/web.1", b"mine", net.now))
-    net.say("n1", lambda machine: machine.tell(net.devices["n3"].id, b"hi", net.now))
+    net.say(
+        "n1", lambda machine: machine.send_message(net.devices["n3"].id, b"hi", net.now)
+    )
     net.run(2)
     net.kill("n3")
     net.start("n3")
     net.run_until(net.is_whole, 30)
-    net.say("n1", lambda machine: machine.tell(net.devices["n3"].id, b"ho", net.now))
+    net.say(
+        "n1", lambda machine: machine.send_message(net.devices["n3"].id, b"ho", net.now)
+    )
     net.run(2)
     assert enemy.recorded
 
@@ -183,9 +189,9 @@ def demand(net: Net) -> None:
             if of != who:
                 device = net.devices[who].id
                 said = {"web/web.1": b"mine"} if who == "n2" else {}
-                assert view.rumours[device] == said
+                assert view.gossip[device] == said
                 assert view.peers[device].address == mesh_net.address(who)
-        assert set(net.machines[of].post.refused) <= REASONS
+        assert set(net.machines[of].transport.refused) <= REASONS
 
 
 @pytest.mark.timeout(attack.WITHIN)
@@ -227,12 +233,14 @@ def test_no_number_of_false_hints_hides_a_device(seed):
     net.start("n1")
     for _ in range(1000):
         place = (f"10.7.{rng.randrange(256)}.{rng.randrange(256)}", 8445)
-        net.say("n1", lambda machine, at=place: machine.hint(n2, at, net.now))
+        net.say(
+            "n1", lambda machine, at=place: machine.suggest_address(n2, at, net.now)
+        )
     net.sent.clear()
     net.run(10)
     assert net.sent["n1"] < 20_000
     net.start("n2")
-    net.machines["n2"].settings = Settings(greets=False)
+    net.machines["n2"].settings = MembershipSettings(sends_handshakes=False)
     net.run_until(lambda: net.sees("n1", "n2") == "alive", 10)
 
 
@@ -242,13 +250,13 @@ def test_what_a_device_says_elsewhere_is_worth_nothing_here(seed):
     machine, twin = net.machines["n1"], Device("n2 of another fleet")
     cipher = PairCipher(twin.mesh, twin.sign)
     cipher.set_roster(mesh_net.roster((*net.devices.values(), twin)))
-    header = wire.Header(
-        hint=wire.hint(net.devices["n2"].id), session=b"12345678", count=1
+    header = wire.DatagramHeader(
+        hint=wire.id_hash(net.devices["n2"].id), session=b"12345678", count=1
     )
-    plain = wire.encode(Plain(machine.post.session, 0, 0, Hello()))
-    data = cipher.seal(net.devices["n1"].id, wire.write_header(header), plain)
+    plain = wire.encode(Payload(machine.transport.session, 0, 0, Hello()))
+    data = cipher.seal(net.devices["n1"].id, wire.encode_header(header), plain)
     before = machine.view(0.0)
     assert machine.receive(data, ("10.6.6.6", 9), net.now) == []
-    assert machine.post.refused["forged"] == 1
+    assert machine.transport.refused["forged"] == 1
     assert machine.view(0.0) == before
     assert to_text(twin.mesh) not in repr(before)

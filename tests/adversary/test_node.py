@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from edge import envelope
-from edge.trust.verdict import Reason
+from edge.trust.verdict import RejectReason
 from node.desired.agent import Agent
 from tests.adversary import attack, victim, watch, world
 from tests.adversary.enemy import WAYS, Enemy
@@ -21,7 +21,7 @@ from tests.adversary.world import NOW, VICTIM, VICTIM_ID, Fleet
 from tests.support import builders as a
 
 PART = 0.45
-REASONS = frozenset(Reason.__args__)
+REASONS = frozenset(RejectReason.__args__)
 VOTERS = (VICTIM, world.THIRD)
 CLOCKS = (NOW, NOW, NOW + 3600.0, 0.0)
 
@@ -61,7 +61,7 @@ def beliefs(agent: Agent) -> tuple[object, ...]:
         ledger.secrets,
         ledger.plans,
         ledger.voters,
-        agent.places,
+        agent.assigned,
         agent.replicas(),
     )
 

@@ -12,10 +12,10 @@ import pytest
 
 from edge import envelope
 from node.desired.agent import Agent
-from node.desired.here import Here
-from node.failover.loop import Site
-from node.failover.saved import Memory
-from node.lease.guard import Leases
+from node.desired.observed import ObservedState
+from node.failover.loop import FailoverLoop
+from node.failover.state_store import FailoverStore
+from node.lease.guard import LeaseGuard
 from tests.adversary import attack, victim, world
 from tests.adversary.enemy import Enemy
 from tests.adversary.watch import DeviceWatch, Watch
@@ -46,37 +46,37 @@ class Victim:
         self.clock, run = Clock(), folder / "run"
         self.agent: Agent = victim.enrolled(fleet, folder / "state")
         run.mkdir()
-        self.site = Site(
+        self.site = FailoverLoop(
             agent=self.agent,
             mesh=FakeMesh(),
-            leases=Leases(run),
-            memory=Memory(self.agent.device.store.folder, run),
+            leases=LeaseGuard(run),
+            store=FailoverStore(self.agent.device.store.folder, run),
             port=8445,
             clock=self.clock,
-            bell=lambda: None,
-            told=lambda: None,
-            learned=lambda: None,
-            woken=asyncio.Event(),
+            on_desired_change=lambda: None,
+            request_report=lambda: None,
+            on_owner_change=lambda: None,
+            wakeup=asyncio.Event(),
         )
         self._start(OURS)
         self.agent.receive(envelope.bundle([deployed(fleet), assigned()]))
-        self.turn(20)
+        self.step(20)
 
-    def turn(self, count: int = 1) -> None:
+    def step(self, count: int = 1) -> None:
         """Let the device decide."""
         for _ in range(count):
             self.clock.now += 1.0
-            self.site.turn()
+            self.site.step()
             self._start({*OURS, *self.runs()})
 
     def _start(self, slots: Iterable[str]) -> None:
         """Have containers run and be healthy: then a plan cannot take them away."""
         healthy = tuple(a.status(slot) for slot in sorted(slots))
-        self.agent.here = Here(busy=frozenset(slots), statuses=healthy)
+        self.agent.observed = ObservedState(busy=frozenset(slots), statuses=healthy)
 
     def runs(self) -> dict[str, int]:
         """Slot → revision of what should run, held back or not."""
-        return {str(slot): each.version for slot, each in self.agent.places.items()}
+        return {str(slot): each.version for slot, each in self.agent.assigned.items()}
 
 
 def deployed(fleet: Fleet) -> bytes:
@@ -122,7 +122,7 @@ def test_a_plan_takes_nothing_away(device):
     before = device.runs()
     word = plan(shop_shop_1=THIRD, shop_till_1=STOLEN, web_web_1=THIRD, db_db_1=THIRD)
     assert device.agent.receive(envelope.bundle([word]))
-    device.turn(60)
+    device.step(60)
     assert device.runs() == before
 
 
@@ -132,7 +132,7 @@ def test_a_plan_starts_nothing_that_was_not_signed(device):
     slots = ("shop_shop_3", "web_web_2", "old_old_1", "evil_evil_1", "shop_shop_2")
     word = plan(**dict.fromkeys(slots, VICTIM))
     assert device.agent.receive(envelope.bundle([word]))
-    device.turn(60)
+    device.step(60)
     assert device.runs() == {**before, "shop/shop.2": 1}
 
 
@@ -152,5 +152,5 @@ def test_a_device_that_takes_over_does_only_what_was_signed(seed):
             for _ in range(count):
                 word = enemy.document() if rng.random() < 0.5 else enemy.planned()
                 device.agent.receive(envelope.bundle([word]))
-                device.turn()
+                device.step()
                 look.look(device.agent, [word])

@@ -13,7 +13,7 @@ from node.desired.agent import Agent
 from node.device import journal
 from node.device.device import Device
 from node.device.identity import Identity
-from node.device.store import Store
+from node.device.store import StateStore
 from tests.adversary import world
 from tests.adversary.world import NOW, THIRD, VICTIM, Fleet
 from tests.support import builders as a
@@ -42,7 +42,7 @@ def started(folder: Path, now: float = NOW) -> Agent:
     )
     anchor = a.empty_ledger().anchor
     ledger = Ledger(fleet=a.FLEET, anchor=anchor, me=VICTIM.id)
-    store = Store(folder)
+    store = StateStore(folder)
     store.load(ledger)
     device = Device(identity=identity, store=store, ledger=ledger, clock=lambda: now)
     log = journal.load(folder / "events.jsonl")
@@ -52,12 +52,12 @@ def started(folder: Path, now: float = NOW) -> Agent:
 def enrolled(fleet: Fleet, folder: Path) -> Agent:
     """Return a device that joined, was approved, and runs what it was assigned."""
     ledger = Ledger(fleet=a.FLEET, anchor=a.empty_ledger().anchor, me=VICTIM.id)
-    store = Store(folder)
+    store = StateStore(folder)
     for data in (fleet.envelopes("trust")[0], *fleet.envelopes(*ENROLMENT)):
         verdict = trust.judge(data, ledger, NOW)
         if isinstance(verdict, Accepted):
             ledger.record(verdict)
-            store.keep([verdict], ledger)
+            store.save_documents([verdict], ledger)
     agent = started(folder)
     agent.receive(envelope.bundle(mail(fleet)))
     agent.receive(envelope.bundle([honest_assignment(1)]))

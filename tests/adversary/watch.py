@@ -167,14 +167,14 @@ class DeviceWatch:
         """Demand that everything in force on the device is the operator's will."""
         ledger = agent.ledger
         is_first = self.decided is None
-        if not self.trust.look(ledger, sent) and self.decided is agent.places:
+        if not self.trust.look(ledger, sent) and self.decided is agent.assigned:
             return  # nothing new is believed, nothing was decided
-        self.decided = agent.places
+        self.decided = agent.assigned
         word = self._word(ledger)
         for replica in agent.replicas():
             self._may_run(replica, ledger, word)
             self._may_read(agent, replica)
-        now = {place.slot: place for place in agent.places.values()}
+        now = {place.slot: place for place in agent.assigned.values()}
         for slot, place in now.items():
             before = self.running.get(slot)
             if not is_first and (before is None or before.version != place.version):

@@ -19,12 +19,12 @@ from random import Random
 from msgspec.structs import replace
 
 from edge import envelope, names, topics
-from edge.mqtt.client import Broker
-from edge.telemetry import stretches
-from node.telemetry import backlog, loop, store
-from node.telemetry.backlog import Entry
-from node.telemetry.loop import Telemetry
-from node.uplink.link import Link
+from edge.mqtt.client import MqttClient
+from edge.telemetry import aggregation
+from node.telemetry import backlog, backlog_file, loop
+from node.telemetry.backlog import BacklogEntry
+from node.telemetry.loop import MetricsReporter
+from node.uplink.hub_connection import HubConnection
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 from tests.support import builders, links
@@ -99,17 +99,17 @@ async def _orders(
         if is_full:
             measure.progress("waiting until the device tells of its past")
             await _wait_draining(telemetry)
-        held = len(telemetry.past)
+        held = len(telemetry.buffered)
         took = await _deploy(hub, chosen.orders)
-        measure.progress(f"told {held - len(telemetry.past)} stretches, of {held}")
-        if is_full and not telemetry.past:
+        measure.progress(f"told {held - len(telemetry.buffered)} stretches, of {held}")
+        if is_full and not telemetry.buffered:
             raise BenchFailed("the past was told before the last order: ask for fewer")
         for each in tasks:
             each.cancel()
     return tuple(took)
 
 
-async def _deploy(hub: Broker, orders: int) -> list[float]:
+async def _deploy(hub: MqttClient, orders: int) -> list[float]:
     """Sign one version after the other; return how long each took to be confirmed."""
     rng, took = Random(3), []
     for number in range(1, orders + 1):
@@ -137,20 +137,20 @@ def _names(heard: list[tuple[str, bytes]], version: int) -> bool:
     return held.get("deployment/web") == version
 
 
-async def _report(link: Link) -> None:
+async def _report(link: HubConnection) -> None:
     """Report whenever there is news, as the daemon does."""
     seq = 0
     while True:
-        await link.told.wait()
-        link.told.clear()
+        await link.report_due.wait()
+        link.report_due.clear()
         seq += 1
-        report = link.agent.report(
+        report = link.agent.build_report(
             counter=(1, seq), instance="bench", address=HOST, replicas=()
         )
         await link.send_report(report)
 
 
-def _telemetry(link: Link, folder: Path, *, is_full: bool) -> Telemetry:
+def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsReporter:
     values = {
         "cpu_percent": 12.5,
         "mem_used_bytes": 123_456_789.0,
@@ -159,18 +159,24 @@ def _telemetry(link: Link, folder: Path, *, is_full: bool) -> Telemetry:
         "disk_written_bytes": 1e9,
         "temp_c": 51.2,
     }
-    series = stretches.gathered({}, values)
+    series = aggregation.add_reading({}, values)
     if is_full:
         kept = [
-            Entry(name, stretches.sample(values, number * loop.KEEP_EVERY, 900.0))
+            BacklogEntry(
+                name,
+                aggregation.window_from_sample(
+                    values, number * loop.BACKLOG_WINDOW, 900.0
+                ),
+            )
             for number in range(1000)
             for name in WORKLOADS
         ]
-        store.replace(
-            folder / store.FILE, backlog.thinned(tuple(kept), loop.BACKLOG_MAX)
+        backlog_file.replace(
+            folder / backlog_file.FILE,
+            backlog.downsample(tuple(kept), loop.BACKLOG_MAX),
         )
-    return Telemetry(
-        pace=link.pace,
+    return MetricsReporter(
+        pace=link.profile,
         folder=folder,
         measure=lambda _: dict.fromkeys(WORKLOADS, series),
         send=link.send_telemetry,
@@ -180,11 +186,11 @@ def _telemetry(link: Link, folder: Path, *, is_full: bool) -> Telemetry:
     )
 
 
-async def _wait_draining(telemetry: Telemetry) -> None:
-    while not telemetry.past:  # noqa: ASYNC110 - it sets no event
+async def _wait_draining(telemetry: MetricsReporter) -> None:
+    while not telemetry.buffered:  # noqa: ASYNC110 - it sets no event
         await asyncio.sleep(0.1)
-    full = len(telemetry.past)
-    while len(telemetry.past) == full:  # noqa: ASYNC110
+    full = len(telemetry.buffered)
+    while len(telemetry.buffered) == full:  # noqa: ASYNC110
         await asyncio.sleep(0.1)
 
 

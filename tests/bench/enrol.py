@@ -15,10 +15,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from edge.ctl.commands.lab_fleet import LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import layout
+from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout
-from edge.lab.substrate import Substrate
 from node import status
 from tests.bench import diary, measure
 from tests.bench.fleet import FOLDER_PREFIX
@@ -35,7 +35,7 @@ LOOK_EVERY = 0.1
 class Recruits(LabFleet):
     """A lab that remembers when it started what, and asks the hub nothing meanwhile."""
 
-    def __init__(self, substrate: Substrate) -> None:
+    def __init__(self, substrate: LabController) -> None:
         super().__init__(substrate, measure.progress)
         self.started: dict[str, float] = {}
 
@@ -73,10 +73,10 @@ def measured(chosen: argparse.Namespace) -> Report:
         labs.subnet() as octet,
     ):
         _use(Path(folder))
-        places = layout.parse_places(chosen.devices, None)
-        home = layout.homes(os.environ)
-        lab = layout.plan(f"t{octet}", f"10.{octet}.0.0/24", places, home)
-        recruits = Recruits(Substrate(lab))
+        places = layout.parse_nodes(chosen.devices, None)
+        home = layout.labs_dir(os.environ)
+        lab = layout.plan_lab(f"t{octet}", f"10.{octet}.0.0/24", places, home)
+        recruits = Recruits(LabController(lab))
         try:
             recruits.up()
             values = recruits.took()

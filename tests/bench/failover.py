@@ -17,11 +17,11 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
-from edge.ctl.commands.lab_fleet import LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import processes
+from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from edge.lab.network import cables
-from edge.lab.substrate import Substrate
+from edge.lab.network import switch
 from tests.bench import answers, measure, swarm
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
@@ -78,7 +78,7 @@ class Site:
     def __init__(self, fleet: Fleet, tries: int) -> None:
         self.fleet = fleet
         self.tries = tries
-        self.lab = LabFleet(Substrate(fleet.layout), measure.progress)
+        self.lab = LabFleet(LabController(fleet.layout), measure.progress)
         self.nodes = [each.name for each in fleet.layout.nodes]
         self.where: dict[int, str] = {}
 
@@ -107,7 +107,7 @@ class Site:
             time.sleep(0.2)
         self.where = {port: found[0] for port, found in before.items()}
 
-    def lose(self, node: str) -> list[float]:
+    def set_loss(self, node: str) -> list[float]:
         """Take a device away; return how long each of its workloads was gone."""
         lost = [port for port, holder in self.where.items() if holder == node]
         others = [self.address(n) for n in self.nodes if n != node]
@@ -134,19 +134,19 @@ def _ours(fleet: Fleet, chosen: argparse.Namespace) -> list[float]:
     for node in site.nodes:
         # Each datagram passes two cables.
         each = 100 * (1 - (1 - chosen.loss / 100) ** 0.5)
-        site.lab.substrate.lose(node, each)
+        site.lab.substrate.set_loss(node, each)
     took: list[float] = []
     for trial in range(chosen.trials):
         site.settle()
         measure.wait_quiet()
         node = _pick(site, trial)
-        found = site.lose(node)
+        found = site.set_loss(node)
         took += found
         shown = ", ".join(f"{each:.2f}" for each in found)
         measure.progress(f"trial {trial}: {node} is gone, back after {shown} s")
         site.bring_back(node)
         if chosen.loss:
-            site.lab.substrate.lose(node, each)
+            site.lab.substrate.set_loss(node, each)
     return took
 
 
@@ -192,10 +192,10 @@ def _theirs(peer: Swarm, rounds: int) -> list[float]:
         others = [each for each in peer.addresses if each != machine.address]
         with _asking(lost, others) as asked:
             began = time.time()
-            cables.set_link(peer.lab, machine, up=False)
-            found = processes.network_at(machine.namespace_path)
+            switch.set_link(peer.lab, machine, up=False)
+            found = processes.namespace_id(machine.namespace_path)
             if found is not None:
-                processes.kill_every(processes.is_inside(found))
+                processes.kill_matching(processes.in_namespace(found))
             took += [each.result() - began for each in asked]
         shown = ", ".join(f"{each:.1f}" for each in took)
         measure.progress(f"swarm lost {machine.name}: {shown} s")

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from edge.lab import podman, state
-from edge.lab.layout import LabLayout, Machine
-from edge.lab.substrate import Substrate
+from edge.lab.controller import LabController
+from edge.lab.layout import LabLayout, LabMachine
 from tests.bench import measure, usage
 from tests.bench.measure import BenchFailed
 from tests.support import labs
@@ -146,12 +146,12 @@ class Fleet:
 
     def agent(self, node: str) -> int:
         """Return the process of a machine's edge-node."""
-        pid = Substrate(self.layout).pid_of(node, NODE_PROGRAM)
+        pid = LabController(self.layout).pid_of(node, NODE_PROGRAM)
         if pid is None:
             raise BenchFailed(f"edge-node on {node} is gone: {self.lab.logs()}")
         return pid
 
-    def monitors(self, node: Machine) -> set[int]:
+    def monitors(self, node: LabMachine) -> set[int]:
         """Return the conmon processes of a machine's containers."""
         return usage.named("conmon", str(node.store))
 
@@ -169,7 +169,7 @@ def fleet(*words: str) -> Iterator[Fleet]:
         yield Fleet(lab=lab, layout=found)
 
 
-def inspect(node: Machine, chosen: str) -> list[dict[str, Any]]:
+def inspect(node: LabMachine, chosen: str) -> list[dict[str, Any]]:
     """Return Podman's description of the containers that a filter chooses."""
     ids = measure.run(
         (*podman.command(node), "ps", "-aq", "--no-trunc", "--filter", chosen)

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from edge.lab import podman
-from edge.lab.layout import Machine
+from edge.lab.layout import LabMachine
 from tests.bench import measure
 from tests.bench.fleet import Fleet, inspect
 
@@ -51,7 +51,7 @@ def remove(made: Fleet, name: str) -> None:
         measure.run((*podman.command(node), *words))
 
 
-def _begin(node: Machine, image: str, name: str) -> "subprocess.Popen[bytes]":
+def _begin(node: LabMachine, image: str, name: str) -> "subprocess.Popen[bytes]":
     command = podman.command(node)
     script = CREATE_AND_START.format(podman=" ".join(command), name=name)
     create = (*command, "create", "--name", name, *OPTIONS, image)

@@ -25,14 +25,14 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edge.errors import Unreachable
-from edge.telemetry import messages, stretches
-from edge.telemetry.stretches import Stretch
+from edge.telemetry import aggregation, messages
+from edge.telemetry.aggregation import MetricsWindow
 from edge.tls import Validity
 from hub.dashboard import certificate
-from hub.dashboard.visitors import COOKIE
+from hub.dashboard.guest_access import COOKIE
 from hub.keys import authority
-from hub.telemetry import block, keeping
-from node.settings import PACES
+from hub.telemetry import block, storage
+from node.settings import UPLINK_PROFILES
 from tests.bench import measure, plan, usage
 from tests.bench.measure import Figure, Report, Target
 from tests.support import hubs, puppets, registries
@@ -49,7 +49,7 @@ KINDS = 20
 SAMPLES = 3  # in a message, as at `lan`
 PER_CENT = 100
 SETTLE_FOR = 30.0
-PACE = PACES["lan"]
+PACE = UPLINK_PROFILES["lan"]
 MANIFEST = """
 name = "web"
 
@@ -117,7 +117,7 @@ def _found(site: Site, devices: int) -> None:
     shown = authority.issue_server(ca, [HOST], key, window)
     (site.state / certificate.CERTIFICATE).write_bytes(shown)
     (site.state / certificate.KEY).write_bytes(key)
-    remember(site.state / keeping.FOLDER, devices, now)
+    remember(site.state / storage.FOLDER, devices, now)
     site.start()
     site.edgectl("hub", "adopt", site.url, "--fingerprint", proof)
 
@@ -125,20 +125,22 @@ def _found(site: Site, devices: int) -> None:
 def remember(folder: Path, devices: int, now: float, whose=WORKLOADS) -> None:
     """Write a day of figures as the hub keeps it."""
     folder.mkdir(exist_ok=True)
-    for hour in range(block.number(now) - HOURS + 1, block.number(now)):
+    for hour in range(block.hour_index(now) - HOURS + 1, block.hour_index(now)):
         kinds = [_hour(hour, Random(f"{hour} {kind}"), whose) for kind in range(KINDS)]
         kept = {f"n{each}": kinds[each % KINDS] for each in range(1, devices + 1)}
         (folder / str(hour)).write_bytes(msgspec.msgpack.encode(kept))
 
 
 def _hour(hour: int, rng: Random, whose: tuple[str, ...]) -> bytes:
-    rows: block.Rows = {}
-    begins_at = hour * block.BLOCK_FOR
-    for at in range(begins_at, begins_at + block.BLOCK_FOR, int(block.POINT_FOR)):
+    rows: block.OpenBlock = {}
+    begins_at = hour * block.BLOCK_SECONDS
+    for at in range(
+        begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)
+    ):
         for workload in whose:
             front = f"{workload}/" if workload else ""
             for key, span in figures_until(workload, at, rng).series.items():
-                block.add(rows, front + key, at, span)
+                block.add_point(rows, front + key, at, span)
     return block.pack(rows)
 
 
@@ -160,12 +162,12 @@ def _join(stage: Stage, name: str, join: str) -> None:
             return
 
 
-def figures_until(workload: str, at: float, rng: Random) -> Stretch:
+def figures_until(workload: str, at: float, rng: Random) -> MetricsWindow:
     """Return what was measured until a moment, in as many samples as on a LAN."""
-    series: Mapping[str, stretches.Span] = {}
+    series: Mapping[str, aggregation.SeriesSummary] = {}
     for _ in range(SAMPLES):
-        series = stretches.gathered(series, dict(_values(workload, at, rng)))
-    return Stretch(at=at, lasts=PACE.telemetry_every, series=series)
+        series = aggregation.add_reading(series, dict(_values(workload, at, rng)))
+    return MetricsWindow(at=at, lasts=PACE.telemetry_every, series=series)
 
 
 def _values(workload: str, at: float, rng: Random) -> Iterator[tuple[str, float]]:
@@ -193,9 +195,9 @@ async def _measure(puppet: Puppet, rng: Random, said: Counter[str]) -> None:
     await asyncio.sleep(rng.uniform(0.0, PACE.telemetry_every))
     while True:
         for each in WORKLOADS:
-            leaf = f"{messages.WORKLOAD}/{each}" if each else messages.SYSTEM
+            leaf = f"{messages.WORKLOAD_LEAF}/{each}" if each else messages.SYSTEM_LEAF
             told = figures_until(each, time.time(), rng)
-            await puppet.tell(leaf, messages.write(told))
+            await puppet.tell(leaf, messages.encode(told))
             said[each] += 1
         await asyncio.sleep(PACE.telemetry_every)
 

@@ -20,7 +20,7 @@ import time
 from dataclasses import dataclass
 
 from edge.lab import processes
-from edge.lab.layout import Machine
+from edge.lab.layout import LabMachine
 from tests.bench import answers, measure, swarm, usage
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
@@ -159,7 +159,7 @@ def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
     )
 
 
-def _device(fleet: Fleet) -> Machine:
+def _device(fleet: Fleet) -> LabMachine:
     """Return the device that is watched."""
     return fleet.layout.nodes[0]
 
@@ -179,7 +179,7 @@ def _resident(fleet: Fleet) -> set[int]:
 def _read(fleet: Fleet) -> Reading:
     """Read our counters, with those of Podman services that came and left."""
     node = _device(fleet)
-    board = processes.recall(fleet.layout.processes / "sockets")
+    board = processes.load_record(fleet.layout.process_dir / "sockets")
     if board is None:
         raise BenchFailed("the lab's sockets are gone")
     spent = usage.cpu(_resident(fleet)) + usage.children_cpu(board.pid)

@@ -12,7 +12,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 
 from edge.model import MIB
-from node.containers.podman_api import Call, PodmanApi
+from node.containers.podman_api import PodmanApi, PodmanCall
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -101,13 +101,13 @@ def _podman(api: PodmanApi, image: str, network: str) -> float:
     """Return the seconds of one container's whole life, made by hand."""
     spec = BARE | {"image": image, "netns": {"nsmode": network}}
     began = time.monotonic()
-    made = api.call(Call("POST", "/containers/create", body=spec)).json()["Id"]
-    api.call(Call("POST", f"/containers/{made}/start"))
+    made = api.call(PodmanCall("POST", "/containers/create", body=spec)).json()["Id"]
+    api.call(PodmanCall("POST", f"/containers/{made}/start"))
     # Left alone, Podman looks for the end only four times a second.
-    waiting = Call("POST", f"/containers/{made}/wait", query={"interval": "5ms"})
+    waiting = PodmanCall("POST", f"/containers/{made}/wait", query={"interval": "5ms"})
     if code := api.call(waiting).json():
         raise BenchFailed(f"the bare container ended with {code}")
-    api.call(Call("DELETE", f"/containers/{made}"))
+    api.call(PodmanCall("DELETE", f"/containers/{made}"))
     return time.monotonic() - began
 
 

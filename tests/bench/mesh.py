@@ -15,9 +15,9 @@ import json
 import time
 from pathlib import Path
 
-from edge.ctl.commands.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from edge.lab.substrate import Substrate
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -85,7 +85,7 @@ class Site:
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
-        self.lab = LabFleet(Substrate(fleet.layout), measure.progress)
+        self.lab = LabFleet(LabController(fleet.layout), measure.progress)
         self.nodes = [each.name for each in fleet.layout.nodes]
 
     def manifest(self) -> str:
@@ -119,7 +119,7 @@ class Site:
         before = self._told()
         for node in self.nodes:
             self.lab.faults.delay(node, *DELAY)
-            self.lab.substrate.lose(node, each)
+            self.lab.substrate.set_loss(node, each)
         # Splicing a cable cuts it for a moment: that is no part of the trial.
         self.wait_whole()
         time.sleep(5)
@@ -143,7 +143,7 @@ class Site:
     def start_cold(self) -> list[float]:
         """Start all daemons anew at once; return when each saw all the others."""
         for node in self.nodes:
-            self.lab.substrate.end(node, NODE_PROGRAM)
+            self.lab.substrate.stop_process(node, NODE_PROGRAM)
             self._status(node).unlink(missing_ok=True)
         began = time.monotonic()
         for node in self.nodes:

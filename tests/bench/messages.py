@@ -11,8 +11,8 @@ import shutil
 import time
 from pathlib import Path
 
+from edge.lab.controller import LabController
 from edge.lab.layout import HUB
-from edge.lab.substrate import Substrate
 from tests.bench import fleet as fleets
 from tests.bench import measure
 from tests.bench.fleet import Fleet
@@ -69,13 +69,18 @@ def broker(fleet: Fleet) -> str:
     settings = fleet.folder / "site.conf"
     settings.write_text(f"listener {PORT}\nallow_anonymous true\nlog_type subscribe\n")
     words = (shutil.which("mosquitto") or "/usr/sbin/mosquitto", "-c", str(settings))
-    Substrate(fleet.layout).start(HUB, "site-broker", words, {})
+    LabController(fleet.layout).start(HUB, "site-broker", words, {})
     return f"mqtt://{fleet.layout.hub.address}:{PORT}"
 
 
 def subscribers(fleet: Fleet) -> int:
     """Return how often a function subscribed at that broker."""
-    return Substrate(fleet.layout).log_of(HUB, "site-broker").read_text().count(" on n")
+    return (
+        LabController(fleet.layout)
+        .log_path(HUB, "site-broker")
+        .read_text()
+        .count(" on n")
+    )
 
 
 def _round(fleet: Fleet, url: str, burst: range, turn: int) -> None:
@@ -84,7 +89,7 @@ def _round(fleet: Fleet, url: str, burst: range, turn: int) -> None:
     _publish(url, early)
     if is_working:
         _await(fleet, early[: len(early) // 2])
-    Substrate(fleet.layout).kill("n1")
+    LabController(fleet.layout).kill("n1")
     _publish(url, burst[len(early) :])
     fleet.lab.lab("boot", "n1")
     _await(fleet, burst)

@@ -24,11 +24,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.lab.layout import Machine
-from edge.lab.substrate import Substrate
-from hub.store.opening import DATABASE
-from hub.telemetry.cost import MESSAGE
-from node.settings import PACES
+from edge.lab.controller import LabController
+from edge.lab.layout import LabMachine
+from hub.store.connect import SQLITE_FILE
+from hub.telemetry.cost import MESSAGE_OVERHEAD
+from node.settings import UPLINK_PROFILES
 from node.telemetry.budget import DAY
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
@@ -46,7 +46,7 @@ GIVEN: Mapping[str, Mapping[str, str]] = {
     "wan, telling": {
         "UPLINK": "wan",
         "TELEMETRY_EVERY": "10",
-        "TELEMETRY_BUDGET": f"{PACES['wan'].telemetry_budget:g}",
+        "TELEMETRY_BUDGET": f"{UPLINK_PROFILES['wan'].telemetry_budget:g}",
     },
     "wan": {"UPLINK": "wan", "TELEMETRY_EVERY": NEVER},
     "metered": {"UPLINK": "metered", "TELEMETRY_EVERY": NEVER},
@@ -110,14 +110,14 @@ def measured(chosen: argparse.Namespace) -> Report:
         return _result(chosen, rest, _report_size(fleet.layout.hub.state))
 
 
-def _choose(fleet: Fleet, node: Machine, given: Mapping[str, str]) -> None:
+def _choose(fleet: Fleet, node: LabMachine, given: Mapping[str, str]) -> None:
     """Start a device's daemon again, as before but for these settings."""
     pid = fleet.agent(node.name)
     words = _strings(pid, "cmdline")
     environment = dict(each.split("=", 1) for each in _strings(pid, "environ"))
     environment |= {f"EDGE_NODE_{name}": value for name, value in given.items()}
-    substrate = Substrate(fleet.layout)
-    substrate.end(node.name, NODE_PROGRAM)
+    substrate = LabController(fleet.layout)
+    substrate.stop_process(node.name, NODE_PROGRAM)
     substrate.start(node.name, NODE_PROGRAM, words, environment)
 
 
@@ -126,7 +126,7 @@ def _strings(pid: int, name: str) -> tuple[str, ...]:
     return tuple(text.rstrip("\0").split("\0"))
 
 
-def _counts(fleet: Fleet, nodes: Mapping[str, Machine]) -> dict[str, Count]:
+def _counts(fleet: Fleet, nodes: Mapping[str, LabMachine]) -> dict[str, Count]:
     features = {row["node"]: row["features"] for row in fleet.lab.rows("cost")}
     return {
         who: Count(
@@ -137,15 +137,15 @@ def _counts(fleet: Fleet, nodes: Mapping[str, Machine]) -> dict[str, Count]:
     }
 
 
-def _listed(fleet: Fleet, node: Machine) -> str:
+def _listed(fleet: Fleet, node: LabMachine) -> str:
     return fleet.lab.run(node.name, "nft list table inet month")
 
 
 def _report_size(state: Path) -> int:
     """Return the bytes of the largest report that the hub has, as it counts them."""
-    with closing(sqlite3.connect(state / DATABASE)) as database:
+    with closing(sqlite3.connect(state / SQLITE_FILE)) as database:
         ((size,),) = database.execute("select max(length(envelope)) from reports")
-    return int(size) + MESSAGE
+    return int(size) + MESSAGE_OVERHEAD
 
 
 def _result(
@@ -153,11 +153,11 @@ def _result(
 ) -> Report:
     """``seen`` is what each device says in a month beside its reports, in MB."""
     reports = {
-        uplink: report * MONTH / PACES[uplink].report_every / MEGA
+        uplink: report * MONTH / UPLINK_PROFILES[uplink].report_every / MEGA
         for uplink in ("wan", "metered")
     }
     telemetry = seen["wan, telling"] - seen["wan"]
-    budget = PACES["metered"].telemetry_budget * MONTH / DAY / MEGA
+    budget = UPLINK_PROFILES["metered"].telemetry_budget * MONTH / DAY / MEGA
     figures = {
         "wan, telemetry": telemetry,
         "wan, pings and beacons": seen["wan"],

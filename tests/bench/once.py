@@ -22,12 +22,12 @@ from msgspec.structs import replace
 from edge.model import Run
 from edge.names import Slot
 from edge.runs import schedule
-from edge.sim.device.disk import Disk
+from edge.sim.device.disk import SimDisk
 from edge.sim.device.jobs import SimRuns
 from node.containers.replica import Container, Replica
-from node.lease import lease
-from node.lease.lease import Voter
-from node.lease.leases import Leasing, Mail, Want
+from node.lease import protocol
+from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
+from node.lease.protocol import Voter
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 from tests.support.replicas import a_container, a_replica, a_workload, exited
@@ -52,8 +52,8 @@ LASTS, WORKS = (0.5, 15.0), (0.5, 6.0)
 class Device:
     """One device; a power cut leaves its disk, and its voter's terms and notes."""
 
-    leasing: Leasing
-    disk: Disk
+    leasing: LeaseManager
+    disk: SimDisk
     runs: SimRuns = field(init=False)
     term: int = 0
     """In which it wants the job, 0 while it does not."""
@@ -79,7 +79,7 @@ class Site:
         self.faults: Counter[str] = Counter()
         self.devices: dict[str, Device] = {}
         for name in self.names:
-            self._boot(Voter(me=name, longest=LEASE), Disk(self.rng))
+            self._boot(Voter(me=name, longest_lease=LEASE), SimDisk(self.rng))
         self.devices[self.names[0]].term = self.term
 
     def play(self) -> "Site":
@@ -94,20 +94,20 @@ class Site:
                     self._ask(name, device)
         return self
 
-    def _boot(self, voter: Voter, disk: Disk) -> Device:
-        voter.take_up(1, self.names, self.now)
-        leasing = Leasing(me=voter.me, voter=voter)
+    def _boot(self, voter: Voter, disk: SimDisk) -> Device:
+        voter.set_voters(1, self.names, self.now)
+        leasing = LeaseManager(me=voter.me, voter=voter)
         device = self.devices[voter.me] = Device(leasing=leasing, disk=disk)
         device.runs = SimRuns(
             folder=Path(),
             node=voter.me,
-            handed="",
+            outputs_folder="",
             wall=lambda: EPOCH + FASTER * self.now,
             floor=lambda: EPOCH,
             clock=lambda: self.now - device.boots_at,
-            tell=lambda *_, **__: None,
-            woken=lambda: None,
-            write_down=leasing.write,
+            emit_event=lambda *_, **__: None,
+            wake_reconciler=lambda: None,
+            record_note=leasing.record_note,
             disk=disk,
         )
         return device
@@ -129,35 +129,37 @@ class Site:
         self.faults["power cuts"] += 1
         old = self.devices[name]
         kept = old.leasing.voter
-        voter = Voter(me=name, longest=LEASE, terms=kept.terms, notes=kept.notes)
+        voter = Voter(me=name, longest_lease=LEASE, terms=kept.terms, notes=kept.notes)
         voter.abstain(until)
         new = self._boot(voter, old.disk)
         new.boots_at, new.term = until, old.term
 
-    def _post(self, sender: str, mail: list[Mail]) -> None:
+    def _post(self, sender: str, mail: list[AddressedLeaseMessage]) -> None:
         for to, message in mail:
             is_across = (sender in self.apart) != (to in self.apart)
             is_cut = is_across and self.now < self.heals_at
             if not is_cut and self.rng.random() >= self.loss:
                 at = self.now + self.rng.uniform(0.0, self.delay)
-                self.mail.append((at, sender, to, lease.encode(message)))
+                self.mail.append((at, sender, to, protocol.encode(message)))
 
     def _deliver(self) -> None:
         due = sorted(each for each in self.mail if each[0] <= self.now)
         self.mail = [each for each in self.mail if each[0] > self.now]
         for _, sender, to, body in due:
-            device, message = self.devices[to], lease.decode(body)
+            device, message = self.devices[to], protocol.decode(body)
             if message is not None and self.now >= device.boots_at:
                 self._post(to, device.leasing.receive(sender, message, self.now))
 
     def _ask(self, name: str, device: Device) -> None:
         """Keep a lease or get one; give way to a higher term that voters name."""
-        denial = device.leasing.denial(SLOT)
+        denial = device.leasing.conflicting_holder(SLOT)
         if denial is not None and denial[1] > device.term:
             device.term = 0
         if device.term and self.term > device.term and self.rng.random() < 0.1:
             device.term = 0  # it has heard of the newer claim
-        wanted = {SLOT: Want(term=device.term, lease=LEASE)} if device.term else {}
+        wanted = (
+            {SLOT: DesiredLease(term=device.term, lease=LEASE)} if device.term else {}
+        )
         is_running = device.container is not None and device.container.is_running
         running = frozenset({SLOT} if is_running else ())
         self._post(name, device.leasing.step(wanted, running, self.now))
@@ -174,21 +176,21 @@ class Site:
             return
         job = replace(JOB, note=note if self.has_notes else "")
         busy = frozenset({SLOT} if device.asked else ())
-        (due,) = device.runs.turn([job], [held] if held else [], busy, {})
-        if due.attempt is not None and not device.runs.stands[SLOT].is_begun:
+        (due,) = device.runs.advance([job], [held] if held else [], busy, {})
+        if due.attempt is not None and not device.runs.states[SLOT].has_started:
             self._start(device, due)
 
     def _start(self, device: Device, due: Replica) -> None:
         """Start what is due, as soon as a majority has written that down."""
         assert due.attempt is not None
         if not device.asked:
-            device.asked = device.runs.note(SLOT)
-            device.leasing.write(SLOT, device.asked)
-        elif device.leasing.has_written(SLOT, device.asked):
-            device.runs.begin(SLOT, due.version)
+            device.asked = device.runs.start_note(SLOT)
+            device.leasing.record_note(SLOT, device.asked)
+        elif device.leasing.is_note_recorded(SLOT, device.asked):
+            device.runs.mark_started(SLOT, due.version)
             device.container = replace(a_container(due), attempt=due.attempt)
             device.ends_at, device.asked = self.now + self.rng.uniform(*WORKS), ""
-            self.starts[schedule.moment(due.attempt.run.partition("@")[2])] += 1
+            self.starts[schedule.parse_run_time(due.attempt.run.partition("@")[2])] += 1
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -17,13 +17,13 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
-from hub.api.polling import REST_MAX, Poll
+from hub.api.polling import SLEEP_MAX, LongPoller
 from hub.api.routes import Endpoint
-from hub.dashboard.pages import show
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
-from hub.intake.wakeups import Changes
+from hub.intake.work_queue import ChangeNotifier
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 from tests.support import asgi, corner_shops
@@ -48,7 +48,7 @@ class Hub:
     """A fleet in memory, and its pages for everybody who asks."""
 
     shops: Shops
-    changes: Changes
+    changes: ChangeNotifier
     app: Starlette
 
     async def ask(self, path: str) -> float:
@@ -63,7 +63,7 @@ class Hub:
     async def change(self) -> None:
         """Let a workload fail or work again, and wait until pages may be made anew."""
         self._turn()
-        await asyncio.sleep(REST_MAX)
+        await asyncio.sleep(SLEEP_MAX)
 
     async def go_on_changing(self) -> None:
         """Let devices report news without an end."""
@@ -76,7 +76,7 @@ class Hub:
         was_healthy = self.shops.runs[name][0].healthy
         state = "backing-off" if was_healthy else "running"
         self.shops.run(name, slot, healthy=not was_healthy, state=state)
-        self.shops.hear(name, self.shops.now)
+        self.shops.add_report(name, self.shops.now)
         self.changes.notify()
 
 
@@ -87,15 +87,15 @@ def measured(chosen: argparse.Namespace) -> Report:
 
 
 def _hub(devices: int) -> Hub:
-    shops, changes = corner_shops.well(devices // len(STORE)), Changes()
+    shops, changes = corner_shops.well(devices // len(STORE)), ChangeNotifier()
     measure.progress(f"{len(shops.where)} devices are there")
 
-    async def fold() -> Picture:
-        return picture.fold(shops.state, Backdrop(), shops.now)
+    async def fold() -> DashboardSnapshot:
+        return snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
 
     gc.freeze()  # as `hub.daemon` does when it has read what it knows
-    poll = Poll(changes=changes)
-    dashboard = Dashboard(show, fold, poll, lambda: shops.now)
+    poll = LongPoller(changes=changes)
+    dashboard = Dashboard(render_page, fold, poll, lambda: shops.now)
     app = Starlette(routes=dashboard.routes(_for_everybody))
     return Hub(shops, changes, app)
 
@@ -149,7 +149,7 @@ async def _walls(hub: Hub, walls: int, seconds: float) -> float:
     tasks = [asyncio.create_task(each) for each in followers]
     tasks.append(asyncio.create_task(hub.go_on_changing()))
     try:
-        await asyncio.sleep(REST_MAX)
+        await asyncio.sleep(SLEEP_MAX)
         began = time.process_time()
         await asyncio.sleep(seconds)
         took = time.process_time() - began

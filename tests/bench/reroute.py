@@ -15,9 +15,9 @@ import threading
 import time
 from pathlib import Path
 
-from edge.ctl.commands.lab_fleet import LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
+from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from edge.lab.substrate import Substrate
 from tests.bench import answers, caller, measure
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
@@ -151,7 +151,7 @@ def _lose(fleet: Fleet, losses: int) -> list[float]:
     text = ONE.format(image=fleet.image)
     fleet.edgectl("deploy", fleet.lab.manifest("one", text), "--yes")
     (row,) = json.loads(fleet.edgectl("net", "one/db", "-o", "json"))
-    lab = LabFleet(Substrate(fleet.layout), measure.progress)
+    lab = LabFleet(LabController(fleet.layout), measure.progress)
     for machine in (HUB, BROKER):
         lab.substrate.cut(machine)
     addresses = {each.name: each.address for each in fleet.layout.nodes}

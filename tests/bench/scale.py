@@ -26,7 +26,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from edge.ctl.fleet.fleet import open_fleet
-from hub.telemetry import keeping
+from hub.telemetry import storage
 from tests.bench import measure, plan, usage
 from tests.bench.hub import AT_EACH_SITE, remember
 from tests.bench.measure import BenchFailed, Figure, Report, Target
@@ -184,7 +184,7 @@ def _played(devices: int, idle_for: float) -> list[Figure]:
         meter.note("database a device", size / devices, "B")
         _restart(meter, "broker killed", lambda: _kill_broker(meter))
         site.stop()
-        remember(site.state / keeping.FOLDER, devices, time.time(), ("", "web/web"))
+        remember(site.state / storage.FOLDER, devices, time.time(), ("", "web/web"))
         _restart(meter, "hub restarted", site.start)
     return [
         Figure(what=what, who=str(devices), unit=unit, values=tuple(values))

@@ -31,11 +31,11 @@ from edge.documents import (
 )
 from edge.errors import Unreachable
 from edge.model import Held, Neighbour, ReplicaStatus
-from edge.mqtt.connection import Settings, Will
+from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
 from edge.telemetry import messages
-from edge.trust.devices import device_id
+from edge.trust.device_rules import device_id
 from node.uplink.https import HubApi
 from tests.bench import hub
 from tests.bench.hub import PACE
@@ -50,7 +50,7 @@ TRIES = 5
 ENROLMENTS, HANDSHAKES = 20, 64  # at once
 HOUR = 3600.0
 ANYBODY = tls.unverified_context()
-READS = schemas.said(schemas.newest())
+READS = schemas.encode_capabilities(schemas.newest_schema())
 RNG = Random(1)
 
 
@@ -69,7 +69,7 @@ class Device:
         self._seq = 0
         self._is_due = False
 
-    def enrol(self, voucher: Voucher, join: SigningKey) -> Settings:
+    def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
         """Become a member of a fleet that it trusts already; return how to connect."""
         key = SigningKey(a.seed(f"tls {self._name}"))
         seal = OpeningKey(a.seed(f"seal {self._name}")).public
@@ -89,16 +89,16 @@ class Device:
         certificate = _certified(self._trust.hubs[0].url, data)
         broker = urlsplit(self._trust.hubs[0].broker)
         status = topics.status(self._fleet, self._name)
-        return Settings(
+        return MqttSettings(
             host=broker.hostname or "",
             port=broker.port or 0,
             client_id=self._name,
             tls=tls.device_context(self._trust.ca.encode(), certificate, key.seed),
-            will=Will(topic=status, payload=b'{"state":"offline"}'),
+            will=LastWill(topic=status, payload=b'{"state":"offline"}'),
             keepalive=PACE.keepalive,
         )
 
-    async def run(self, settings: Settings, turns: asyncio.Semaphore) -> None:
+    async def run(self, settings: MqttSettings, turns: asyncio.Semaphore) -> None:
         """Play until cancelled."""
         self._line = Line(settings, self._tally, self._greet, self._hear)
         self._later = asyncio.get_running_loop().call_later
@@ -114,7 +114,7 @@ class Device:
 
     def _hear(self, topic: str, payload: bytes) -> None:
         leaf = topic.rpartition("/")[2]
-        is_news = leaf in {"reads", "wanted"}  # as `node.uplink.link` has it
+        is_news = leaf in {"reads", "wanted"}  # as `node.uplink.hub_connection` has it
         if payload and not is_news and leaf != "soon":
             is_news = sum(map(self._take, envelope.unbundle(payload))) > 0
         if is_news and not self._is_due:
@@ -167,7 +167,7 @@ class Device:
 
     def _measure(self) -> None:
         for each in ("", *(f"{e.deployment}/{e.workload}" for e in self._replicas)):
-            leaf = f"{messages.WORKLOAD}/{each}" if each else messages.SYSTEM
+            leaf = f"{messages.WORKLOAD_LEAF}/{each}" if each else messages.SYSTEM_LEAF
             topic = messages.topic(self._fleet, self._name, leaf)
             self._line.publish(topic, _figures(each, int(time.time())))
         self._later(PACE.telemetry_every, self._measure)
@@ -248,7 +248,7 @@ def _opened(data: bytes) -> tuple[Document, Held]:
     """Read a document once for all who get it."""
     sealed = msgspec.json.decode(data, type=envelope.Envelope)
     body, kind = sealed.body, sealed.payload_type
-    shape = documents.SHAPES[f"{kind.rpartition('.v')[0]}.v{schemas.FIRST}+json"]
+    shape = documents.SHAPES[f"{kind.rpartition('.v')[0]}.v{schemas.FIRST_SCHEMA}+json"]
     found = msgspec.json.decode(body, type=shape)
     digest = envelope.digest(kind, body)
     return found, Held(stream=found.stream, version=found.counter[-1], digest=digest)
@@ -257,4 +257,4 @@ def _opened(data: bytes) -> tuple[Document, Held]:
 @lru_cache(maxsize=16)
 def _figures(workload: str, second: int) -> bytes:
     """Return what everybody measured who tells it in this second."""
-    return messages.write(hub.figures_until(workload, second, RNG))
+    return messages.encode(hub.figures_until(workload, second, RNG))

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 
-from edge.mqtt.connection import Settings
+from edge.mqtt.connection import MqttSettings
 
 # First bytes of packets: MQTT 5.0, section 2.1.
 CONNECT, CONNACK, PUBLISH, PUBACK, SUBSCRIBE, PING = 0x10, 0x20, 0x30, 0x40, 0x82, 0xC0
@@ -29,7 +29,7 @@ class Line:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: MqttSettings,
         tally: Counter[str],
         greet: Callable[[], None],
         hear: Callable[[str, bytes], None],
@@ -79,14 +79,14 @@ class Line:
         with socket.socket() as plain:
             plain.settimeout(0)
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            async with asyncio.timeout(settings.answer_within):
+            async with asyncio.timeout(settings.response_timeout):
                 await self._loop.sock_connect(plain, (settings.host, settings.port))
             self._socket = settings.tls.wrap_socket(
                 plain, server_hostname=settings.host, do_handshake_on_connect=False
             )
         self._ended.clear()
         self._answered.clear()
-        self._after(settings.answer_within, self._end)
+        self._after(settings.response_timeout, self._end)
         self._loop.add_reader(self._socket.fileno(), self._read, self._socket)
         self._send(CONNECT, _login(settings))  # the first write shakes hands
         await self._answered.wait()
@@ -168,7 +168,7 @@ class Line:
             self._hear(topic, body[properties.stop :])
 
 
-def _login(settings: Settings) -> bytes:
+def _login(settings: MqttSettings) -> bytes:
     assert settings.will is not None
     parts = (
         _sized(b"MQTT") + b"\5" + CLEAN_WITH_RETAINED_WILL,

@@ -26,7 +26,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from edge.ctl.fleet.fleet import open_fleet
-from node.desired import site as site_papers
+from node.desired import site_config as site_papers
 from tests.bench import measure, plan, usage
 from tests.bench.measure import BenchFailed, Figure, Report, Target
 from tests.bench.scale_devices import Crowd
@@ -131,7 +131,7 @@ def _wait_planned(stage: Stage) -> int:
 
 def _lacks(puppet: Puppet, stage: Stage) -> bool:
     ledger = puppet.ledger
-    return len(site_papers.members(ledger, ledger.plan)) < len(stage.puppets)
+    return len(site_papers.verified_members(ledger, ledger.plan)) < len(stage.puppets)
 
 
 def _cost(site: Site) -> Cost:

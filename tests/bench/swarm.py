@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any
 
 from edge.lab import layout, power, processes
-from edge.lab.layout import LabLayout, Machine, Place
-from edge.lab.network import cables
+from edge.lab.layout import LabLayout, LabMachine, NodeSpec
+from edge.lab.network import switch
 from tests.bench import measure
 from tests.bench.measure import BenchFailed
 
@@ -144,14 +144,14 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
     """
     if not Path(DOCKERD).exists():
         raise BenchFailed("cannot run Swarm: run `./dev bench`, it installs docker.io")
-    places = tuple(Place(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
-    lab = layout.plan(f"s{octet}", f"10.{octet}.1.0/24", places, folder)
+    places = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
+    lab = layout.plan_lab(f"s{octet}", f"10.{octet}.1.0/24", places, folder)
     _clear(lab)
-    cables.lay(lab)
+    switch.create(lab)
     daemons: list[subprocess.Popen[bytes]] = []
     try:
         for machine in lab.nodes:
-            cables.plug(lab, machine)
+            switch.attach(lab, machine)
             daemons.append(_start(lab, machine))
         made = Swarm(lab=lab, daemons=tuple(daemons))
         _join(made, image)
@@ -181,7 +181,7 @@ def first_inside(pid: int) -> int:
     return int(child)
 
 
-def _start(lab: LabLayout, machine: Machine) -> "subprocess.Popen[bytes]":
+def _start(lab: LabLayout, machine: LabMachine) -> "subprocess.Popen[bytes]":
     for folder in (machine.folder / "etc" / "up", machine.folder / "etc" / "work"):
         folder.mkdir(parents=True)
     log = (machine.folder / "log").open("wb")
@@ -200,7 +200,7 @@ def _start(lab: LabLayout, machine: Machine) -> "subprocess.Popen[bytes]":
     )
 
 
-def _daemon(lab: LabLayout, machine: Machine) -> Sequence[str]:
+def _daemon(lab: LabLayout, machine: LabMachine) -> Sequence[str]:
     return (
         *(DOCKERD, "--data-root", str(machine.folder / "data")),
         *("--exec-root", "/run/docker", "--pidfile", "/run/docker.pid"),
@@ -240,11 +240,11 @@ def _wait_ready(made: Swarm, machine: int, daemon: "subprocess.Popen[bytes]") ->
 def _clear(lab: LabLayout) -> None:
     """Remove what is there, also of a bench that was killed."""
     for machine in lab.nodes:
-        found = processes.network_at(machine.namespace_path)
+        found = processes.namespace_id(machine.namespace_path)
         if found is not None:
-            processes.kill_every(processes.is_inside(found))
-            cables.unplug(lab, machine)
-    cables.remove(lab)
+            processes.kill_matching(processes.in_namespace(found))
+            switch.detach(lab, machine)
+    switch.remove(lab)
     power.unmount(lab.folder)
     _remove_cgroups(lab)
 
@@ -270,7 +270,7 @@ def _unified(name: str) -> Path:
     return Path("/sys/fs/cgroup", name)
 
 
-def _socket(machine: Machine) -> Path:
+def _socket(machine: LabMachine) -> Path:
     return machine.folder / "docker.sock"
 
 

@@ -14,11 +14,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from edge.ctl.commands.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
 from edge.errors import LabError
 from edge.lab import state
+from edge.lab.controller import LabController
 from edge.lab.layout import BROKER, HUB
-from edge.lab.substrate import Substrate
 from tests.support.hands import faketime
 from tests.support.labs import Lab
 
@@ -53,7 +53,7 @@ class Storm:
         """Find the lab's parts."""
         found = state.load(self.lab.name, self.lab.folder / "labs")
         assert found is not None
-        self.fleet = LabFleet(Substrate(found), self.log.append)
+        self.fleet = LabFleet(LabController(found), self.log.append)
         self.rng = Random(self.seed)
 
     @property
@@ -162,11 +162,11 @@ def mute(storm: Storm, node: str) -> Fault:
 def loss(storm: Storm, node: str) -> Fault:
     """Lose a fifth of everybody's packets."""
     for each in storm.nodes:
-        storm.fleet.substrate.lose(each, 20)
+        storm.fleet.substrate.set_loss(each, 20)
 
     def end() -> None:
         for each in storm.nodes:
-            storm.fleet.substrate.lose(each, 0)
+            storm.fleet.substrate.set_loss(each, 0)
 
     return Fault(name="loss", node=node, end=end)
 

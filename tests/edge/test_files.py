@@ -42,7 +42,7 @@ def test_what_a_reboot_may_forget_is_replaced_whole_too(tmp_path):
     path = f"{tmp_path}/a.lease"
     for content in (b"a long line", b"short"):
         files.write_volatile(path, content)
-        assert files.glance(path) == content.decode()
+        assert files.read_small(path) == content.decode()
     assert [each.name for each in tmp_path.iterdir()] == ["a.lease"]
     with pytest.raises(StoreError, match="cannot write"):
         files.write_volatile(f"{tmp_path}/gone/a.lease", b"")
@@ -50,20 +50,22 @@ def test_what_a_reboot_may_forget_is_replaced_whole_too(tmp_path):
 
 def test_a_glance_at_what_is_not_there_shows_nothing(tmp_path):
     """A process may have ended; what is there is shown whole."""
-    (tmp_path / "long").write_text("a" * 3 * files.KERNELS_AT_ONCE)
-    assert files.glance(f"{tmp_path}/long") == "a" * 3 * files.KERNELS_AT_ONCE
-    assert files.glance(f"{tmp_path}/gone") == ""
-    assert files.glance(str(tmp_path)) == ""
-    assert "State:" in files.glance("/proc/self/status")
+    (tmp_path / "long").write_text("a" * 3 * files.READ_CHUNK_BYTES)
+    assert files.read_small(f"{tmp_path}/long") == "a" * 3 * files.READ_CHUNK_BYTES
+    assert files.read_small(f"{tmp_path}/gone") == ""
+    assert files.read_small(str(tmp_path)) == ""
+    assert "State:" in files.read_small("/proc/self/status")
 
 
 def test_folders_on_the_way_are_made_private(tmp_path):
     """Only this user looks into them."""
     files.write(tmp_path / "a" / "b" / "file", b"x")
-    assert stat.S_IMODE((tmp_path / "a" / "b").stat().st_mode) == files.PRIVATE_FOLDER
+    assert (
+        stat.S_IMODE((tmp_path / "a" / "b").stat().st_mode) == files.PRIVATE_FOLDER_MODE
+    )
 
 
-@pytest.mark.parametrize("mode", [files.PRIVATE, 0o644, 0o400])
+@pytest.mark.parametrize("mode", [files.PRIVATE_MODE, 0o644, 0o400])
 def test_a_file_has_its_mode_from_the_first_moment(tmp_path, mode):
     """And is private unless asked for otherwise; the umask has no say."""
     path = tmp_path / "file"
@@ -176,17 +178,17 @@ def test_sweeping_removes_what_an_interrupted_write_left(tmp_path):
     kept = [tmp_path / name for name in ("file", ".hidden", "x.part")]
     for each in kept:
         each.write_bytes(b"x")
-    (tmp_path / f".file.abcdefgh{files.TEMPORARY}").write_bytes(b"half")
-    files.sweep(tmp_path)
-    files.sweep(tmp_path / "nowhere")
+    (tmp_path / f".file.abcdefgh{files.TEMPORARY_SUFFIX}").write_bytes(b"half")
+    files.remove_temporary(tmp_path)
+    files.remove_temporary(tmp_path / "nowhere")
     assert sorted(tmp_path.iterdir()) == sorted(kept)
 
 
 def test_what_cannot_be_swept_is_a_store_error(tmp_path):
     """A folder under a temporary file's name."""
-    (tmp_path / f".file.x{files.TEMPORARY}").mkdir()
+    (tmp_path / f".file.x{files.TEMPORARY_SUFFIX}").mkdir()
     with pytest.raises(StoreError, match="cannot clean"):
-        files.sweep(tmp_path)
+        files.remove_temporary(tmp_path)
 
 
 def test_a_folder_that_is_there_stays_as_it_is(tmp_path):
@@ -203,7 +205,7 @@ def test_a_new_file_is_private_and_whole(tmp_path):
     """Whatever the umask says."""
     files.create(tmp_path / "new", b"x")
     assert (tmp_path / "new").read_bytes() == b"x"
-    assert stat.S_IMODE((tmp_path / "new").stat().st_mode) == files.PRIVATE
+    assert stat.S_IMODE((tmp_path / "new").stat().st_mode) == files.PRIVATE_MODE
     assert [each.name for each in tmp_path.iterdir()] == ["new"]
 
 
@@ -233,10 +235,10 @@ def test_a_new_file_on_a_disk_without_links(tmp_path):
 
     for name, content in (("a", b"1"), ("b", b"2")):
         (tmp_path / name).write_bytes(content)
-    files.move_new(tmp_path / "a", tmp_path / "new", refuse)
+    files.rename_no_replace(tmp_path / "a", tmp_path / "new", refuse)
     assert (tmp_path / "new").read_bytes() == b"1"
     with pytest.raises(FileExistsError):
-        files.move_new(tmp_path / "b", tmp_path / "new", refuse)
+        files.rename_no_replace(tmp_path / "b", tmp_path / "new", refuse)
     assert (tmp_path / "new").read_bytes() == b"1"
 
 
@@ -244,13 +246,13 @@ def test_a_new_file_on_a_disk_without_links(tmp_path):
 def test_a_folder_that_the_program_reads_is_taken(tmp_path, said):
     """Without a number it is the first; a worn-out block says nothing."""
     if said is not None:
-        (tmp_path / files.FORMAT).write_bytes(said)
+        (tmp_path / files.FORMAT_FILE).write_bytes(said)
     assert files.check_format(tmp_path, 2, "edge-node") is None
 
 
 def test_a_newer_releases_folder_is_refused_with_both_numbers(tmp_path):
     """And with what to do."""
-    (tmp_path / files.FORMAT).write_bytes(b"12\n")
+    (tmp_path / files.FORMAT_FILE).write_bytes(b"12\n")
     told = rf"{tmp_path}: it has format 12, this edge-node reads 2; .*newer release"
     with pytest.raises(StoreError, match=told):
         files.check_format(tmp_path, 2, "edge-node")

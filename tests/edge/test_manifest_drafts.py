@@ -32,7 +32,7 @@ def test_resolving_fills_in_the_image_and_nothing_else() -> None:
     found = manifest.resolve(SHOP, {"h:1/app:1": APP, "h:1/web:2": WEB})
     assert [workload.image for workload in found] == [APP, APP, WEB]
     template = SHOP.workloads[0].template
-    assert msgspec.structs.replace(found[0], image=drafts.UNRESOLVED) == template
+    assert msgspec.structs.replace(found[0], image=drafts.UNRESOLVED_IMAGE) == template
 
 
 def test_an_image_nobody_resolved_is_an_error() -> None:

@@ -2,12 +2,11 @@
 
 import pytest
 
-from edge import manifest
-from edge.ctl.apply import written
-from edge.ctl.deploy import difference
+from edge import manifest, revision_diff
+from edge.ctl.apply import export
 from edge.documents import schemas
 from edge.errors import ManifestError
-from edge.manifest import guests
+from edge.manifest import virtual_machines
 from edge.model import MIB, Workload
 from tests.support import builders as a
 from tests.support.drafts import version
@@ -34,7 +33,7 @@ def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
     """And no older device is given it."""
     found = read(TILL)
     assert (found.reserved, found.stop_after) == ((1024 + 96) * MIB, 60)
-    assert schemas.needed(found) == (9, "disk")
+    assert schemas.required_schema(found) == (9, "disk")
     probed = read(TILL + 'health = { http = "http://:80/" }').health
     assert probed
     assert probed.start_period == 300
@@ -43,7 +42,10 @@ def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
 @pytest.mark.parametrize(
     ("line", "advice"),
     [
-        *((f'{key} = "x"', advice) for key, advice in guests.REFUSED.items()),
+        *(
+            (f'{key} = "x"', advice)
+            for key, advice in virtual_machines.UNSUPPORTED_KEYS.items()
+        ),
         ('volumes = ["data:/data"]', "data:20GiB"),
         ('volumes = ["/srv:1GiB"]', "data:20GiB"),
         ('volumes = ["data"]', "data:20GiB"),
@@ -87,13 +89,16 @@ def test_a_guest_needs_memory_and_qemu_a_guest():
 def test_what_is_shown_is_signed_the_same(more):
     """Ten seconds too, which a container would not spell out."""
     found = read(TILL + more)
-    assert read(written.manifest(version(1, found)).text) == found
+    assert read(export.export_manifest(version(1, found)).text) == found
 
 
 def test_differences_have_the_words_of_the_manifest():
     """It has no `image`."""
     other = read(TILL.replace(":4", ":5") + 'qemu = "q.example/q:1"')
-    assert [e.path for e in difference.fields(read(TILL), other)] == ["disk", "qemu"]
+    assert [e.path for e in revision_diff.diff_fields(read(TILL), other)] == [
+        "disk",
+        "qemu",
+    ]
 
 
 KEPT = TILL + 'volumes = ["data:1GiB"]\n'

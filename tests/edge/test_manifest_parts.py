@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from edge.manifest import parts
+from edge.manifest import converters
 from edge.model import Port, Serve, Tmpfs, Volume
 
 
@@ -29,7 +29,7 @@ def refusal(convert: Callable[[object], object], value: object) -> str:
 )
 def test_a_port_is_read(text: object, port: Port) -> None:
     """Device first, container second, as everywhere."""
-    assert parts.port(text) == port
+    assert converters.parse_port(text) == port
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_a_port_is_read(text: object, port: Port) -> None:
 )
 def test_a_bad_port_is_refused(value: object) -> None:
     """The answer shows the spellings there are."""
-    assert '"8080:80/udp"' in refusal(parts.port, value)
+    assert '"8080:80/udp"' in refusal(converters.parse_port, value)
 
 
 @pytest.mark.parametrize(
@@ -51,9 +51,9 @@ def test_a_bad_port_is_refused(value: object) -> None:
 )
 def test_a_range_is_all_its_ports(text: str, first: object, last: object) -> None:
     """As if each was written: placement and devices count them like any other."""
-    found = parts.published(text)
-    assert (len(found), found[0]) == (11, parts.port(first))
-    assert found[-1] == parts.port(last)
+    found = converters.parse_port_range(text)
+    assert (len(found), found[0]) == (11, converters.parse_port(first))
+    assert found[-1] == converters.parse_port(last)
 
 
 @pytest.mark.parametrize(
@@ -68,14 +68,14 @@ def test_a_range_is_all_its_ports(text: str, first: object, last: object) -> Non
 )
 def test_a_bad_range_is_refused(text: str, advice: str) -> None:
     """Which port would be whose, nobody could say."""
-    assert advice in refusal(parts.published, text)
+    assert advice in refusal(converters.parse_port_range, text)
 
 
 def test_a_folder_in_memory_is_read() -> None:
     """With the options that Docker has for it."""
-    assert parts.tmpfs("/run") == Tmpfs(target="/run")
+    assert converters.parse_tmpfs("/run") == Tmpfs(target="/run")
     cache = Tmpfs(target="/c", size=2**26, mode=0o1770, exec=True)
-    assert parts.tmpfs("/c:size=64MiB,mode=1770,exec") == cache
+    assert converters.parse_tmpfs("/c:size=64MiB,mode=1770,exec") == cache
 
 
 @pytest.mark.parametrize(
@@ -84,26 +84,29 @@ def test_a_folder_in_memory_is_read() -> None:
 )
 def test_a_bad_folder_in_memory_is_refused(value: str) -> None:
     """An option that is not known would be missed later."""
-    refusal(parts.tmpfs, value)
+    refusal(converters.parse_tmpfs, value)
 
 
 def test_groups_are_names_or_numbers() -> None:
     """Both are text afterwards."""
-    assert (parts.group("video"), parts.group(44)) == ("video", "44")
+    assert (converters.parse_group("video"), converters.parse_group(44)) == (
+        "video",
+        "44",
+    )
     for wrong in ("video:x", "", True, -1):
-        assert "write" in refusal(parts.group, wrong)
+        assert "write" in refusal(converters.parse_group, wrong)
 
 
 @pytest.mark.parametrize("value", ["", "-a", "a_b", "a..b", "a" * 65])
 def test_a_bad_host_name_is_refused(value: str) -> None:
     """The kernel would take it, and no other machine could."""
-    refusal(parts.hostname, value)
+    refusal(converters.parse_hostname, value)
 
 
 @pytest.mark.parametrize("value", [0, 65536, "0:80", "80:65536", "99999"])
 def test_a_port_out_of_range_is_refused(value: object) -> None:
     """Port 0 means "any" to a kernel and nothing to a fleet."""
-    assert "from 1 to 65535" in refusal(parts.port, value)
+    assert "from 1 to 65535" in refusal(converters.parse_port, value)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +123,7 @@ def test_a_port_out_of_range_is_refused(value: object) -> None:
 )
 def test_a_volume_is_read(text: str, volume: Volume) -> None:
     """A name, or a path of the device, and where it is inside."""
-    assert parts.volume(text) == volume
+    assert converters.parse_volume(text) == volume
 
 
 @pytest.mark.parametrize(
@@ -130,43 +133,43 @@ def test_a_volume_is_read(text: str, volume: Volume) -> None:
 )  # fmt: skip
 def test_a_bad_volume_is_refused(value: object) -> None:
     """Neither a path that moves nor one that steers a terminal."""
-    assert refusal(parts.volume, value)
+    assert refusal(converters.parse_volume, value)
 
 
 @pytest.mark.parametrize("text", ["role=sensor", "fact.arch=arm64", "a/b=", "x=1.2"])
 def test_a_label_is_read(text: str) -> None:
     """What a device says of itself may be asked for too."""
-    assert "=".join(parts.label(text)) == text
+    assert "=".join(converters.parse_label(text)) == text
 
 
 @pytest.mark.parametrize("text", ["role", "=x", "Role=x", "role=a b", "role=a=b", "*"])
 def test_a_bad_label_is_refused(text: str) -> None:
     """The answer shows one."""
-    assert '"role=sensor"' in refusal(parts.label, text)
+    assert '"role=sensor"' in refusal(converters.parse_label, text)
 
 
 @pytest.mark.parametrize("text", ["*", "role=sensor"])
 def test_every_takes_a_label_or_a_star(text: str) -> None:
     """A star means all devices."""
-    assert parts.every(text) == text
+    assert converters.parse_every(text) == text
 
 
 @pytest.mark.parametrize("text", ["Web", "-web", "web_1", "", "w" * 64])
 def test_a_bad_name_is_refused(text: str) -> None:
     """The rule is said in words."""
-    assert "lower-case letters" in refusal(parts.name, text)
+    assert "lower-case letters" in refusal(converters.parse_name, text)
 
 
 @pytest.mark.parametrize("text", ["1000", "app", "app:app", "0:0", "www-data"])
 def test_a_user_is_read(text: str) -> None:
     """By name or number, with or without a group."""
-    assert parts.user(text) == text
+    assert converters.parse_user(text) == text
 
 
 @pytest.mark.parametrize("value", [1000, "a b", ":app", "a:b:c", ""])
 def test_a_bad_user_is_refused(value: object) -> None:
     """A number stands in quotes."""
-    assert refusal(parts.user, value)
+    assert refusal(converters.parse_user, value)
 
 
 @pytest.mark.parametrize(("value", "advice"), [(80, '"80"'), (True, '"true"')])
@@ -174,14 +177,14 @@ def test_a_bare_value_in_the_environment_gets_advice(
     value: object, advice: str
 ) -> None:
     """The answer can be copied."""
-    assert f"write {advice}" in refusal(parts.setting, value)
-    assert f"write {advice}" in refusal(parts.argument, value)
+    assert f"write {advice}" in refusal(converters.parse_env_value, value)
+    assert f"write {advice}" in refusal(converters.parse_argument, value)
 
 
 @pytest.mark.parametrize("text", ["A=B", "1A", "", "A B"])
 def test_a_bad_variable_is_refused(text: str) -> None:
     """An = in a name would end it."""
-    assert "use letters, digits and _" in refusal(parts.variable, text)
+    assert "use letters, digits and _" in refusal(converters.parse_env_name, text)
 
 
 @pytest.mark.parametrize(
@@ -197,7 +200,7 @@ def test_a_bad_variable_is_refused(text: str) -> None:
 )
 def test_a_device_is_read(text: str, means: str) -> None:
     """Anything under /dev, by any name, with another one inside."""
-    assert parts.device(text) == (means or text)
+    assert converters.parse_device(text) == (means or text)
 
 
 @pytest.mark.parametrize(
@@ -213,7 +216,7 @@ def test_a_device_is_read(text: str, means: str) -> None:
 )
 def test_what_is_no_device_is_refused(text: str) -> None:
     """A path elsewhere is a volume, and shown as one."""
-    assert refusal(parts.device, text)
+    assert refusal(converters.parse_device, text)
 
 
 @pytest.mark.parametrize(
@@ -221,7 +224,7 @@ def test_what_is_no_device_is_refused(text: str) -> None:
 )
 def test_an_http_probe_is_read(text: str) -> None:
     """An empty host is the container."""
-    assert parts.http(text) == text
+    assert converters.parse_http_probe(text) == text
 
 
 @pytest.mark.parametrize(
@@ -237,19 +240,19 @@ def test_an_http_probe_is_read(text: str) -> None:
 )
 def test_a_bad_http_probe_is_refused(text: str) -> None:
     """Probes speak plain HTTP, to a host or a port, with nobody's password."""
-    assert refusal(parts.http, text)
+    assert refusal(converters.parse_http_probe, text)
 
 
 @pytest.mark.parametrize("text", [":80", "10.0.0.1:80", "[::1]:80", "db.local:5432"])
 def test_a_tcp_probe_is_read(text: str) -> None:
     """A port, and a host when it is another."""
-    assert parts.tcp(text) == text
+    assert converters.parse_tcp_probe(text) == text
 
 
 @pytest.mark.parametrize("text", ["80", ":0", ":70000", "host", "tcp://:80"])
 def test_a_bad_tcp_probe_is_refused(text: str) -> None:
     """A port from 1 to 65535."""
-    assert refusal(parts.tcp, text)
+    assert refusal(converters.parse_tcp_probe, text)
 
 
 @pytest.mark.parametrize(
@@ -263,19 +266,19 @@ def test_a_bad_tcp_probe_is_refused(text: str) -> None:
 )
 def test_a_port_inside_is_read(text: object, port: Serve) -> None:
     """There is one side only: each container has all its ports to itself."""
-    assert parts.served(text) == port
+    assert converters.parse_served_port(text) == port
 
 
 @pytest.mark.parametrize("value", ["", "8080:80", "80-90", "53/sctp", True, 8.5, "٨"])
 def test_a_bad_port_inside_is_refused(value: object) -> None:
     """The answer shows the spellings there are."""
-    assert '5432 or "53/udp"' in refusal(parts.served, value)
+    assert '5432 or "53/udp"' in refusal(converters.parse_served_port, value)
 
 
 @pytest.mark.parametrize("value", [0, 65536, "0/udp", "99999"])
 def test_a_port_inside_has_its_range(value: object) -> None:
     """Of 16 bits."""
-    assert "from 1 to 65535" in refusal(parts.served, value)
+    assert "from 1 to 65535" in refusal(converters.parse_served_port, value)
 
 
 @pytest.mark.parametrize(
@@ -292,5 +295,5 @@ def test_a_port_inside_has_its_range(value: object) -> None:
 )
 def test_a_workload_of_another_deployment_has_two_names(value, advice) -> None:
     """Each of them is a part of a host name."""
-    assert parts.partner("shop/db") == "shop/db"
-    assert advice in refusal(parts.partner, value)
+    assert converters.parse_workload_ref("shop/db") == "shop/db"
+    assert advice in refusal(converters.parse_workload_ref, value)

@@ -4,8 +4,8 @@ import tomli
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.manifest import positions
-from edge.manifest.positions import Path
+from edge.manifest import line_numbers
+from edge.manifest.line_numbers import KeyPath
 
 WITH_EVERYTHING = '''\
 # name = "not this one"
@@ -38,7 +38,7 @@ three = 1979-05-27 07:32:00
 
 def line(*path: str | int) -> int:
     """Return the line of a path in the text above."""
-    return positions.lines(WITH_EVERYTHING).get(path, 0)
+    return line_numbers.find_key_lines(WITH_EVERYTHING).get(path, 0)
 
 
 def test_a_table_stands_where_its_header_is() -> None:
@@ -87,17 +87,20 @@ def test_the_second_table_of_a_list_is_not_the_first() -> None:
 def test_carriage_returns_do_not_count() -> None:
     """A file from Windows has the same lines."""
     text = 'a = 1\r\n[t]\r\nb = """x\r\ny"""\r\nc = 2\r\n'
-    assert positions.lines(text)["t", "c"] == 5
+    assert line_numbers.find_key_lines(text)["t", "c"] == 5
 
 
 def test_a_scanner_that_lost_its_way_keeps_what_it_knew() -> None:
     """A missing line is better than a wrong one."""
-    assert positions.lines("a = 1\nb = 2\n= =\nc = 3") == {("a",): 1, ("b",): 2}
+    assert line_numbers.find_key_lines("a = 1\nb = 2\n= =\nc = 3") == {
+        ("a",): 1,
+        ("b",): 2,
+    }
 
 
 def test_brackets_without_end_are_survived() -> None:
     """Text as deep as tomli allows and deeper."""
-    assert positions.lines("a = " + "[" * 5000)[("a",)] == 1
+    assert line_numbers.find_key_lines("a = " + "[" * 5000)[("a",)] == 1
 
 
 KEYS = st.text("abc-_", min_size=1, max_size=3)
@@ -158,7 +161,7 @@ def documents(draw: st.DrawFn) -> str:
     return text
 
 
-def paths(value: object, at: Path = ()) -> set[Path]:
+def paths(value: object, at: KeyPath = ()) -> set[KeyPath]:
     """Return every path in a value."""
     steps: list[tuple[str | int, object]] = []
     if isinstance(value, dict):
@@ -171,13 +174,13 @@ def paths(value: object, at: Path = ()) -> set[Path]:
 @given(documents())
 def test_every_key_tomli_sees_has_a_line_and_no_other(text: str) -> None:
     """The scanner and the parser agree on what is a key."""
-    assert set(positions.lines(text)) == paths(tomli.loads(text)) - {()}
+    assert set(line_numbers.find_key_lines(text)) == paths(tomli.loads(text)) - {()}
 
 
 @given(documents())
 def test_a_key_is_in_its_line(text: str) -> None:
     """The line that is named holds the key."""
     rows = text.split("\n")
-    for path, number in positions.lines(text).items():
+    for path, number in line_numbers.find_key_lines(text).items():
         if isinstance(path[-1], str):
             assert path[-1] in rows[number - 1]

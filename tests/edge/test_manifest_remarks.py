@@ -62,7 +62,7 @@ def test_every_field_of_security_counts() -> None:
 
 @pytest.mark.parametrize("failover", ["strict", "available"])
 def test_what_moves_with_all_it_has_needs_no_note(failover: str) -> None:
-    """What a mode means depends on the site: `edge.ctl.failover.prospects` says it."""
+    """What a mode means depends on the site: `edge.ctl.failover.prediction` says it."""
     assert manifest.notes(builders.workload(failover=failover)) == ()
 
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from edge.manifest import scalars
 
-MEMORY = scalars.size(0)
-PAUSE = scalars.duration(0, 86400)
+MEMORY = scalars.size_parser(0)
+PAUSE = scalars.duration_parser(0, 86400)
 
 
 def refusal(convert: Callable[[object], object], value: object) -> str:
@@ -47,7 +47,7 @@ def test_a_size_with_another_unit_is_refused(value: object) -> None:
 
 def test_a_size_below_the_least_asks_for_a_unit() -> None:
     """``memory = 32`` is 32 bytes, which nobody means."""
-    assert "is a unit missing?" in refusal(scalars.size(1024), 32)
+    assert "is a unit missing?" in refusal(scalars.size_parser(1024), 32)
 
 
 @pytest.mark.parametrize(
@@ -76,44 +76,48 @@ def test_another_duration_is_refused(value: object) -> None:
 
 def test_a_duration_out_of_range_names_the_range() -> None:
     """The reader learns both ends."""
-    assert "from 0.1 to 5 seconds" in refusal(scalars.duration(0.1, 5), "6s")
+    assert "from 0.1 to 5 seconds" in refusal(scalars.duration_parser(0.1, 5), "6s")
 
 
 @pytest.mark.parametrize("value", [0, "0", 1.0, None, "true"])
 def test_a_switch_is_true_or_false(value: object) -> None:
     """Nothing else is a yes."""
-    assert "true or false" in refusal(scalars.flag, value)
+    assert "true or false" in refusal(scalars.parse_bool, value)
 
 
 def test_true_is_no_number() -> None:
     """Python counts True as 1; a manifest does not."""
-    assert "whole number" in refusal(scalars.whole(0, 9), value=True)
+    assert "whole number" in refusal(scalars.int_parser(0, 9), value=True)
 
 
 @pytest.mark.parametrize("value", [-1, 10])
 def test_a_number_out_of_range_is_refused(value: int) -> None:
     """Both ends hold."""
-    assert "from 0 to 9" in refusal(scalars.whole(0, 9), value)
+    assert "from 0 to 9" in refusal(scalars.int_parser(0, 9), value)
 
 
 def test_text_has_no_nul() -> None:
     """A program's arguments end at the first NUL: the rest would be lost."""
-    assert "NUL" in refusal(scalars.text, "a\0b")
+    assert "NUL" in refusal(scalars.parse_text, "a\0b")
 
 
 def test_text_has_a_longest() -> None:
     """What is longer than a document may carry is refused here."""
-    assert "the limit is 3" in refusal(lambda value: scalars.text(value, 3), "abcd")
+    assert "the limit is 3" in refusal(
+        lambda value: scalars.parse_text(value, 3), "abcd"
+    )
 
 
 def test_a_near_word_is_offered() -> None:
     """A typing error names the word that was meant."""
-    assert 'did you mean "bridge"?' in refusal(scalars.choice(["bridge"]), "brigde")
+    assert 'did you mean "bridge"?' in refusal(
+        scalars.choice_parser(["bridge"]), "brigde"
+    )
 
 
 def test_a_far_word_gets_the_whole_list() -> None:
     """Nothing near: all options."""
-    assert '"a", "b"' in refusal(scalars.choice(["a", "b"]), "zzz")
+    assert '"a", "b"' in refusal(scalars.choice_parser(["a", "b"]), "zzz")
 
 
 @pytest.mark.parametrize(
@@ -131,17 +135,17 @@ def test_a_far_word_gets_the_whole_list() -> None:
 )
 def test_a_value_is_shown_as_toml(value: object, text: str) -> None:
     """Short, in the file's own spelling, and harmless to a terminal."""
-    assert scalars.shown(value) == text
+    assert scalars.quote_value(value) == text
 
 
 def test_a_long_value_is_cut() -> None:
     """An error stays one line."""
-    assert len(scalars.shown("x" * 1000)) == scalars.SHOWN_MAX + 1
+    assert len(scalars.quote_value("x" * 1000)) == scalars.MAX_QUOTED_CHARS + 1
 
 
 @given(st.integers(0, 2**40), st.sampled_from(["KiB", "MiB", "KB", "MB"]))
 def test_a_whole_size_is_exact(count: int, unit: str) -> None:
     """No size goes through a float."""
     one = MEMORY(f"1{unit}")
-    if count * one <= scalars.WHOLE_MAX:
+    if count * one <= scalars.MAX_SAFE_INT:
         assert MEMORY(f"{count}{unit}") == count * one

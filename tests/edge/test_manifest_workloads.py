@@ -213,7 +213,7 @@ def test_a_number_in_the_environment_gets_advice() -> None:
     )
 
 
-@pytest.mark.parametrize("name", sorted(workloads.GIVEN))
+@pytest.mark.parametrize("name", sorted(workloads.RESERVED_ENV))
 def test_what_its_device_sets_is_not_the_users(name: str) -> None:
     """Two values would be one too many, and the other one silently lost."""
     error = refusal(f'env = {{ {name} = "1" }}')
@@ -277,7 +277,7 @@ def test_a_preferred_fact_is_no_selection() -> None:
 
 
 @pytest.mark.parametrize(
-    "key", [key for key, word in workloads.KEYS.items() if not word]
+    "key", [key for key, word in workloads.WORKLOAD_KEYS.items() if not word]
 )
 def test_every_known_key_is_read(key: str) -> None:
     """A field of the model that nobody reads would be ignored in silence."""
@@ -290,15 +290,17 @@ def test_every_known_key_is_read(key: str) -> None:
 
 def test_the_known_keys_are_the_models_fields() -> None:
     """Except the name, which is in the header, and the labels, which are in texts."""
-    known = {key for key, advice in workloads.KEYS.items() if not advice}
+    known = {key for key, advice in workloads.WORKLOAD_KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
     assert known == fields - {"name", "values", "scale"} | {"qemu"}
 
 
-@pytest.mark.parametrize("key", [key for key, word in workloads.KEYS.items() if word])
+@pytest.mark.parametrize(
+    "key", [key for key, word in workloads.WORKLOAD_KEYS.items() if word]
+)
 def test_a_word_of_another_tool_is_answered(key: str) -> None:
     """With ours."""
-    assert workloads.KEYS[key] in refusal(f"{key} = 1").problem
+    assert workloads.WORKLOAD_KEYS[key] in refusal(f"{key} = 1").problem
 
 
 def test_what_only_a_document_refuses_has_a_place() -> None:
@@ -337,8 +339,8 @@ def test_a_range_that_cannot_work_says_what_to_write(words: str, advice: str) ->
 
 def test_a_function_is_given_to_no_device_that_would_open_its_port() -> None:
     """Nor can a manifest ask for that."""
-    assert schemas.needed(workload("run = { http = 8095 }"))[0] == 10
-    assert schemas.needed(workload("run = { called = true }"))[0] == 8
+    assert schemas.required_schema(workload("run = { http = 8095 }"))[0] == 10
+    assert schemas.required_schema(workload("run = { called = true }"))[0] == 8
     assert "`ports`" in str(refusal("run = { http = 8095, http_private = false }"))
 
 

@@ -82,8 +82,8 @@ def test_slots_are_named_by_number_or_by_node():
 
 @pytest.mark.parametrize("slot", ["web/app.2", "web/app@n1", "web/app.99999"])
 def test_a_slot_is_taken_apart_as_it_was_made(slot):
-    """`SLOT` and the decoder's `SlotName` take what the two makers make."""
-    assert names.SLOT.fullmatch(slot)
+    """`SLOT_PATTERN` and the decoder's `SlotName` take what the two makers make."""
+    assert names.SLOT_PATTERN.fullmatch(slot)
     assert fits(SlotName, slot)
 
 
@@ -92,7 +92,7 @@ def test_a_slot_is_taken_apart_as_it_was_made(slot):
 )
 def test_other_spellings_are_no_slot(slot):
     """Zero, leading zeros and both endings at once would be second names."""
-    assert not names.SLOT.fullmatch(slot)
+    assert not names.SLOT_PATTERN.fullmatch(slot)
     assert not fits(SlotName, slot)
 
 

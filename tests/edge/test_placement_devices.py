@@ -2,10 +2,10 @@
 
 import pytest
 
-from edge.placement import devices
+from edge.placement import device_files
 
 HAS = ("/dev/ttyS0", "/dev/net/tun", "/dev/apex_0", "/dev/serial/by-id/usb-stick-0001")
-TOLD = devices.marks(HAS)
+TOLD = device_files.hash_names(HAS)
 
 
 @pytest.mark.parametrize(
@@ -21,43 +21,51 @@ TOLD = devices.marks(HAS)
 )
 def test_a_device_is_asked_for_as_everywhere(word, asked):
     """Names in by-path have colons of their own."""
-    read = devices.read(word)
+    read = device_files.parse_mapping(word)
     assert (read.source, read.inside, read.access) == asked
-    assert devices.read(devices.written(read)) == read
+    assert device_files.parse_mapping(device_files.format_mapping(read)) == read
 
 
 @pytest.mark.parametrize("name", [*HAS, "/dev/null", "/dev/kvm"])
 def test_what_is_there_is_never_said_to_be_missing(name):
     """Whether it is listed, told by a mark, or everywhere."""
-    assert devices.reason(f"{name}:/dev/x", ("/dev/kvm",), TOLD) is None
+    assert device_files.reason(f"{name}:/dev/x", ("/dev/kvm",), TOLD) is None
 
 
 @pytest.mark.parametrize("name", ["/dev/ttyUSB0", "/dev/fuse", "/dev/net"])
 def test_what_is_not_there_is_missing(name):
     """The name on the machine is named, not the one inside."""
-    assert devices.reason(f"{name}:/dev/x", (), TOLD) == f"has no {name}"
+    assert device_files.reason(f"{name}:/dev/x", (), TOLD) == f"has no {name}"
 
 
 def test_a_device_of_the_first_release_knows_only_some_names():
     """It tells no marks: what it does not list may be there."""
-    assert devices.reason("/dev/video0", ("/dev/video0",), "") is None
-    assert devices.reason("/dev/ttyUSB0", ("/dev/video0",), "") == "has no /dev/ttyUSB0"
-    why = devices.reason("/dev/net/tun", ("/dev/video0",), "")
+    assert device_files.reason("/dev/video0", ("/dev/video0",), "") is None
+    assert (
+        device_files.reason("/dev/ttyUSB0", ("/dev/video0",), "")
+        == "has no /dev/ttyUSB0"
+    )
+    why = device_files.reason("/dev/net/tun", ("/dev/video0",), "")
     assert why == "does not report whether it has /dev/net/tun: upgrade its edge-node"
 
 
 def test_the_marks_of_a_small_machine_are_short():
     """They are in each report, also over a line that is paid by the byte."""
-    assert len(devices.marks(f"/dev/input/event{n}" for n in range(100))) <= 300
+    assert (
+        len(device_files.hash_names(f"/dev/input/event{n}" for n in range(100))) <= 300
+    )
 
 
 def test_a_machine_with_very_many_devices_is_believed_to_have_all():
     """It refuses by itself what it has not."""
-    many = devices.marks(f"/dev/sg{n}" for n in range(5000))
-    assert devices.reason("/dev/sg4999", (), many) is None
+    many = device_files.hash_names(f"/dev/sg{n}" for n in range(5000))
+    assert device_files.reason("/dev/sg4999", (), many) is None
 
 
 def test_the_names_that_a_machine_can_give_are_listed_once():
     """Two containers may have one device under two names."""
     words = ("/dev/ttyS0:/dev/a", "/dev/ttyS0", "/dev/kvm", "/dev/fuse")
-    assert devices.given(words, ("/dev/kvm",), TOLD) == ("/dev/kvm", "/dev/ttyS0")
+    assert device_files.available_paths(words, ("/dev/kvm",), TOLD) == (
+        "/dev/kvm",
+        "/dev/ttyS0",
+    )

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import placement
-from edge.documents.schemas import SINCE, Feature
+from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 from edge.model import MIB, Log, Port, Resources, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Ask, Load, NodeView, platforms
@@ -109,7 +109,9 @@ def test_an_older_program_runs_only_what_was_made_for_its_very_processor() -> No
 
 def test_an_older_program_needs_the_id_of_an_image() -> None:
     """Newer ones read it in the manifest that was signed."""
-    image = builders.image(platforms=(platforms.unread("arm64", builders.MANIFEST),))
+    image = builders.image(
+        platforms=(platforms.unresolved_platform("arm64", builders.MANIFEST),)
+    )
     workload = builders.workload(image=image)
     assert not reason(workload, node(architecture="arm64", schema=4))
     why = reason(workload, node(architecture="arm64", schema=3))
@@ -245,7 +247,7 @@ def test_a_device_whose_program_is_too_old_says_for_what(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """And which program to upgrade; one that has not said yet is given the chance."""
-    monkeypatch.setitem(SINCE, Feature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     asked = builders.workload(stop_after=3.0)
     assert reason(asked, node(schema=1)) == (
         "its edge-node is too old for `stop_after`: upgrade it"

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from hub.alerts import conditions
-from hub.alerts.situation import Situation
+from hub.alerts import rules
+from hub.alerts.inputs import AlertInput
 from tests.support.builders import NOW
 from tests.support.stateful import Fleet, backup, database
 
@@ -12,7 +12,7 @@ DB = "notes/db.1"
 
 
 def alerts(fleet):
-    found = conditions.look(Situation(view=fleet.state.view(NOW), now=NOW))
+    found = rules.evaluate(AlertInput(view=fleet.state.view(NOW), now=NOW))
     return [each for each in found if each.kind == "data-left-behind"]
 
 
@@ -36,7 +36,7 @@ def test_removing_the_volume_ends_the_alert():
     fleet.deploy(database(failover="available"))
     fleet.take_over(DB, "n2")
     fleet.stored["n1"].clear()
-    fleet.settle()
+    fleet.expire()
     assert alerts(fleet) == []
 
 
@@ -83,4 +83,4 @@ def test_a_deleted_deployment_leaves_nothing_behind():
 def forget_users(fleet):
     for stored in fleet.stored.values():
         stored.update({key: replace(each, slot="") for key, each in stored.items()})
-    fleet.settle()
+    fleet.expire()

@@ -5,14 +5,14 @@ import pytest
 from edge import placement
 from edge.model import Volume
 from edge.placement import locality
-from edge.placement.volumes import LEAVE_DATA
+from edge.placement.volumes import LEAVE_DATA_LABEL
 from hub.api import rows
 from tests.support import builders
 from tests.support.builders import NOW
 from tests.support.stateful import Fleet, backup, database
 
 DB = "notes/db.1"
-LEAVING = {"scheduling": "drained", "labels": {LEAVE_DATA: "true"}}
+LEAVING = {"scheduling": "drained", "labels": {LEAVE_DATA_LABEL: "true"}}
 KINDS = {
     "named volume": ({}, {}),
     "image volume": ({"image_volumes": ("db",)}, {"volumes": ()}),
@@ -236,7 +236,7 @@ def test_services_that_share_a_volume_start_on_one_device():
 def test_a_requested_move_returns_a_replica_once(rollout):
     fleet = started(database(failover="available"))
     fleet.take_over(DB, "n3")
-    (row,) = rows.replicas(fleet.state.view(NOW), "notes")
+    (row,) = rows.replica_rows(fleet.state.view(NOW), "notes")
     assert row.data_left_on == "n1"
     moved = locality.with_move(database(failover="available"), DB, "n1", 2)
     fleet.deploy(moved, rollout=rollout)

@@ -27,5 +27,5 @@ def image(*names):
 )
 def test_a_machine_runs_what_podman_takes(machine, there, taken):
     """Its own first, then what was made for its elders; never upwards."""
-    found = platforms.chosen(image(*there), machine)
+    found = platforms.select_platform(image(*there), machine)
     assert (found and found.architecture) == taken

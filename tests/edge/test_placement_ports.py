@@ -25,8 +25,8 @@ def port(address: str = "", **changes: Any) -> Port:
 )
 def test_the_same_number_clashes_where_addresses_meet(one: Port, other: Port) -> None:
     """In both orders; what is inside the container does not matter."""
-    assert ports.clash(one, other)
-    assert ports.clash(other, one)
+    assert ports.conflicts(one, other)
+    assert ports.conflicts(other, one)
 
 
 @pytest.mark.parametrize(
@@ -39,9 +39,9 @@ def test_the_same_number_clashes_where_addresses_meet(one: Port, other: Port) ->
 )
 def test_other_ports_do_not_clash(one: Port, other: Port) -> None:
     """Another number, another protocol, another address."""
-    assert not ports.clash(one, other)
+    assert not ports.conflicts(one, other)
 
 
 def test_a_port_is_spelled_as_people_write_it() -> None:
     """The device's side."""
-    assert ports.spelled(port(protocol="udp")) == "80/udp"
+    assert ports.format_port(port(protocol="udp")) == "80/udp"

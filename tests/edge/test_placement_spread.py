@@ -5,7 +5,7 @@ from typing import Any
 from edge.model import MIB, Resources, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Ask, Load, NodeView
-from edge.placement.spread import spread
+from edge.placement.spread import spread_replicas
 from tests.support import builders
 
 
@@ -37,7 +37,7 @@ def placed(
     slots = [Slot(f"web/web.{index}") for index in range(1, count + 1)]
     ask = Ask(deployment="web", workload=workload or builders.workload())
     names = [NodeName(name) for name in here.split()]
-    return " ".join(spread(ask, slots, by_name, loads, names).values())
+    return " ".join(spread_replicas(ask, slots, by_name, loads, names).values())
 
 
 def test_the_site_with_the_fewest_comes_first() -> None:

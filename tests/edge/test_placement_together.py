@@ -2,7 +2,7 @@
 
 from edge import placement
 from edge.names import Slot
-from edge.placement import together
+from edge.placement import colocation
 from tests.support import builders as a
 
 DB, WEB = a.workload("db"), a.workload("web", replicas=2)
@@ -12,9 +12,9 @@ SHOP = a.deployment("shop", workloads=(WEB, DB, OFF), together=True)
 
 def test_all_that_runs_somewhere_is_in_the_company():
     """One that is set aside needs no room there."""
-    assert together.company(SHOP, WEB) == (DB, WEB)
+    assert colocation.colocated_workloads(SHOP, WEB) == (DB, WEB)
     apart = a.deployment("shop", workloads=(WEB, DB))
-    assert together.company(apart, WEB) == (WEB,)
+    assert colocation.colocated_workloads(apart, WEB) == (WEB,)
 
 
 def test_a_question_takes_the_others_along():
@@ -22,7 +22,10 @@ def test_a_question_takes_the_others_along():
     for copy, other in ((1, 2), (2, 1)):
         ask = placement.ask(SHOP, WEB, copy=copy)
         assert [(e.workload, e.copy) for e in ask.beside] == [(DB, 1), (WEB, other)]
-        slots = {slot for slot, _ in together.slots(ask, Slot(f"shop/web.{copy}"))}
+        slots = {
+            slot
+            for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/web.{copy}"))
+        }
         assert slots == {"shop/db.1", "shop/web.1", "shop/web.2"}
 
 
@@ -33,6 +36,8 @@ def test_each_site_has_all_of_it():
         ask = placement.ask(
             a.deployment("shop", workloads=both, together=True), both[0]
         )
-        found = [slot for slot, _ in together.slots(ask, Slot(f"shop/db{place}"))]
+        found = [
+            slot for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/db{place}"))
+        ]
         assert found == [f"shop/db{place}", f"shop/web{place}"]
-        assert {together.place(slot) for slot in found} == {place}
+        assert {colocation.group_key(slot) for slot in found} == {place}

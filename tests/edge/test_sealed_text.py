@@ -24,7 +24,9 @@ def sealed(text: str = "no such table") -> SealedText:
 def test_each_reader_reads_it_and_nothing_of_it_shows(text):
     """Whatever a program prints."""
     found = sealed(text)
-    assert {sealed_text.read(found, key.public, key) for key in (ANNA, BERT)} == {text}
+    assert {sealed_text.unseal(found, key.public, key) for key in (ANNA, BERT)} == {
+        text
+    }
     if len(text) > 3:
         assert text.encode() not in msgspec.json.encode(found)
 
@@ -33,10 +35,10 @@ def test_a_stranger_cannot_read_it():
     """Not with the key of a reader written over another's either."""
     found = sealed()
     with pytest.raises(TrustError, match="other operators"):
-        sealed_text.read(found, EVE.public, EVE)
+        sealed_text.unseal(found, EVE.public, EVE)
     swapped = msgspec.structs.replace(found, keys={EVE.public: found.keys[ANNA.public]})
     with pytest.raises(TrustError, match="not sealed to this key"):
-        sealed_text.read(swapped, EVE.public, EVE)
+        sealed_text.unseal(swapped, EVE.public, EVE)
 
 
 def test_what_was_changed_on_the_way_is_refused():
@@ -46,7 +48,9 @@ def test_what_was_changed_on_the_way_is_refused():
     other = sealing.to_text(content[:-1] + bytes([content[-1] ^ 1]))
     for box in (other, "", "=!"):
         with pytest.raises(TrustError):
-            sealed_text.read(msgspec.structs.replace(found, box=box), ANNA.public, ANNA)
+            sealed_text.unseal(
+                msgspec.structs.replace(found, box=box), ANNA.public, ANNA
+            )
 
 
 def test_nothing_is_sealed_to_nobody():

@@ -1,13 +1,15 @@
 import pytest
 
-from edge.settings import Reader, changed
+from edge.settings import SettingsReader, update_text
 
 
 def strays(*names: str) -> tuple[str, ...]:
     """What is said of variables, where ``name`` and ``mesh_port`` are settings."""
     found = dict.fromkeys(names, "1")
-    source = Reader("EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value)
-    return source.strays(found)
+    source = SettingsReader(
+        "EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value
+    )
+    return source.unknown_variables(found)
 
 
 def test_settings_and_what_is_not_ours_are_left_alone() -> None:
@@ -41,6 +43,6 @@ def test_where_nothing_is_near_all_are_listed() -> None:
 def test_a_file_is_changed_and_nothing_else_in_it() -> None:
     """A person's comments and other settings are theirs."""
     text = '# mine\nname = "old"\nnamed = 1\n'
-    after = changed(text, {"name": 'a"b', "hub": "https://hub:8443"})
+    after = update_text(text, {"name": 'a"b', "hub": "https://hub:8443"})
     assert after == '# mine\nnamed = 1\nname = "a\\"b"\nhub = "https://hub:8443"\n'
-    assert changed(after, {}) == after
+    assert update_text(after, {}) == after

@@ -17,7 +17,7 @@ import pytest
 
 from edge.image.content import wheels
 from edge.image.package import build
-from edge.image.package.debian import NODE
+from edge.image.package.debian import NODE_PACKAGE
 from edge.install import apparmor, packages
 from edge.lab.registry import images
 from tests import test_units
@@ -27,7 +27,13 @@ from tests.support.labs import ROOT, Lab, lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
-PREINSTALLED = ("apparmor", "crun", "python3", "python3-venv", *packages.DEVICE)
+PREINSTALLED = (
+    "apparmor",
+    "crun",
+    "python3",
+    "python3-venv",
+    *packages.DEVICE_PACKAGES,
+)
 TIMEOUT = 600.0  # seconds; the guest is emulated
 APP = """\
 name = "app"
@@ -54,7 +60,7 @@ failover = "none"
 secrets = { variable = "$PASSWORD", file = "/app/.env" }
 """
 SIGNAL_CHILD = "sleep 600 & kill $!"
-DENY = f"{Path(apparmor.RULES.path).parent}/deny"
+DENY = f"{Path(apparmor.RULES_FILE.path).parent}/deny"
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,10 +96,10 @@ class Device:
         pid = self.run(f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
         label = self.run(f"cat /proc/{pid}/attr/apparmor/current")
         print(f"\nAppArmor label: {label}")
-        assert label.startswith(apparmor.PODMAN_PREFIX)
+        assert label.startswith(apparmor.PODMAN_PROFILE_PREFIX)
         assert ("//&crun" in label) == self.is_stacked
         assert f"{label.split('//')[0].split()[0]} (enforce)" in self.run(
-            f"cat {apparmor.PROFILES}"
+            f"cat {apparmor.LOADED_PROFILES_FILE}"
         )
         assert re.search(r"NoNewPrivs:\s+1", self.run(f"cat /proc/{pid}/status"))
 
@@ -104,7 +110,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if given := os.environ.get("TUTTI_PACKAGE"):
         return Path(given)
     wheel = wheels.build(ROOT, tmp_path_factory.mktemp("dist"))
-    return build.make(NODE, "amd64", wheel)
+    return build.build_deb(NODE_PACKAGE, "amd64", wheel)
 
 
 @pytest.fixture(scope="module", params=debian.SUITES)
@@ -168,7 +174,7 @@ def test_image_volumes_and_secrets_work_in_the_sandbox(
     (tmp_path / "data").mkdir()
     shutil.copy("/usr/bin/busybox", tmp_path / "app/busybox")
     command = ("/app/busybox", "sleep", "7200")
-    settings = images.Settings(command=command, volumes=("/data",))
+    settings = images.LabImageConfig(command=command, volumes=("/data",))
     images.build(device.lab.layout, tmp_path, "bare:1", settings)
     for name in ("variable", "file"):
         secret = ("secret", "set", f"bare/{name}", "--from-file", "-", "--yes")
@@ -186,7 +192,7 @@ def test_image_volumes_and_secrets_work_in_the_sandbox(
 
 def test_the_running_daemon_cannot_write_to_run(device: Device) -> None:
     """A unit file in /run/systemd/system would run outside of the sandbox."""
-    for unit in NODE.units:
+    for unit in NODE_PACKAGE.units:
         inside = f"nsenter --mount -t $(systemctl show -p MainPID --value {unit})"
         for path in ("/run/systemd/system/probe", "/run/probe"):
             assert "Read-only" in device.run(f"{inside} touch {path}", code=1)
@@ -235,13 +241,13 @@ def test_install_fails_while_signals_are_denied(device: Device) -> None:
     finally:
         device.run(f"rm {DENY}")
     print(output)
-    assert apparmor.RULES.path in output.splitlines()[-1]
+    assert apparmor.RULES_FILE.path in output.splitlines()[-1]
     assert device.run("podman ps -a --format '{{.Names}}'") == "early"
 
 
 def test_install_applies_the_rules_without_the_package(device: Device) -> None:
     """As after pip: `edge-node install` writes the file and reloads the profile."""
-    device.run(f"rm {apparmor.RULES.path}")
+    device.run(f"rm {apparmor.RULES_FILE.path}")
     device.shell("early", SIGNAL_CHILD, code=1)
     print(device.run("edge-node install"))
     device.shell("early", SIGNAL_CHILD)
@@ -250,9 +256,9 @@ def test_install_applies_the_rules_without_the_package(device: Device) -> None:
 
 def test_uninstall_and_purge_remove_the_rules(device: Device) -> None:
     """Containers that keep running stay confined, and can still stop cleanly."""
-    device.run(f"edge-node uninstall && test ! -e {apparmor.RULES.path}")
+    device.run(f"edge-node uninstall && test ! -e {apparmor.RULES_FILE.path}")
     device.run("dpkg -i --force-confmiss tutti-node.deb")
-    device.run(f"dpkg --remove tutti-node && test -e {apparmor.RULES.path}")
-    device.run(f"dpkg --purge tutti-node && test ! -e {apparmor.RULES.path}")
+    device.run(f"dpkg --remove tutti-node && test -e {apparmor.RULES_FILE.path}")
+    device.run(f"dpkg --purge tutti-node && test ! -e {apparmor.RULES_FILE.path}")
     device.shell("early", SIGNAL_CHILD)
     device.assert_confined("early")

@@ -22,7 +22,7 @@ MEMORY_MAX = 160 * MEGABYTE
 ENROLLED = "hub     https://"
 """How the console names the device's own hub, from then on; a state may pass unseen."""
 IDLE_FOR = 600.0
-"""Seconds; a third of `BEACON_EVERY`, so one beacon at most is among them."""
+"""Seconds; a third of `BEACON_INTERVAL`, so one beacon at most is among them."""
 WRITTEN_MAX = MEGABYTE / 4
 """Bytes of one beacon and little else: an hour has two, and may write a megabyte."""
 WEB = """\

@@ -10,7 +10,7 @@ from edge import documents, envelope, sealing, trust
 from edge.documents import Secret
 from edge.errors import TrustError, WireError
 from edge.trust import Accepted, Ledger, Refused
-from edge.trust.verdict import Reason
+from edge.trust.verdict import RejectReason
 
 FOLDER = Path(__file__).parent / "v1"
 FLEET = "shop"
@@ -23,7 +23,7 @@ N1_OPENS = bytes.fromhex(
 ACCEPTED = sorted(FOLDER.glob("[0-9]*.json"))
 REFUSED = sorted(FOLDER.glob("refused-*.json"))
 UNOPENED = sorted(FOLDER.glob("unopened-*.json"))
-REASONS = typing.get_args(Reason)
+REASONS = typing.get_args(RejectReason)
 # Decided elsewhere than in `judge`: when a secret is opened, and on the device.
 ELSEWHERE = {
     "not-sealed-to-us",

@@ -11,8 +11,8 @@ from msgspec import Struct, structs
 
 from edge import documents
 from edge.documents import schemas
-from edge.documents.schemas import SINCE, Feature
-from edge.documents.told import UNKNOWN
+from edge.documents.lenient import UNKNOWN
+from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 
 LINES = Path(__file__).with_name("numbers.txt").read_text().splitlines()
 KEPT = {name: int(number) for number, name in (e.split(" ", 1) for e in LINES)}
@@ -40,7 +40,7 @@ def words(kind: object) -> Iterator[object]:
 
 def numbered(shape: type[Struct], floor: int) -> Iterator[tuple[str, int]]:
     """Each field and word in and below a shape, with its number or that of a parent."""
-    marks = {each: n for each, n in SINCE.items() if each.shape is shape}
+    marks = {each: n for each, n in FEATURE_SCHEMAS.items() if each.shape is shape}
     whole = {e.field: n for e, n in marks.items() if not any(new_in(e))}
     fields = structs.fields(shape)
     floor = max([floor, *(whole.get(each.name, 0) for each in fields if each.required)])
@@ -56,7 +56,7 @@ def numbered(shape: type[Struct], floor: int) -> Iterator[tuple[str, int]]:
             yield from numbered(each, number)
 
 
-def new_in(mark: Feature) -> tuple[object, ...]:
+def new_in(mark: SchemaFeature) -> tuple[object, ...]:
     """What is new in an older field; nothing true where all of it is."""
     return (*mark.values, mark.length, mark.text)
 
@@ -64,7 +64,7 @@ def new_in(mark: Feature) -> tuple[object, ...]:
 def today() -> dict[str, int]:
     """Field → the lowest number of a document that it can be in."""
     shapes = documents.SHAPES.values()
-    found = (pair for each in shapes for pair in numbered(each, schemas.FIRST))
+    found = (pair for each in shapes for pair in numbered(each, schemas.FIRST_SCHEMA))
     return dict(sorted(found, key=lambda pair: -pair[1]))
 
 

@@ -8,22 +8,26 @@ from edge.errors import ConfigError
 from edge.names import FleetName
 from hub import cli
 from hub.broker import export, mosquitto_config
-from hub.broker.products.grants import Installation
+from hub.broker.products.grants import ExternalBroker
 from tests.support import desks
 
-AT = Installation(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
+AT = ExternalBroker(
+    fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",)
+)
 
 
-@pytest.mark.parametrize("product", export.PRODUCTS)
+@pytest.mark.parametrize("product", export.RENDERERS)
 def test_every_product_is_told_what_the_hubs_own_broker_is(product):
     """A new topic is forgotten for none of them."""
-    told = "".join(export.texts(product, AT).values()).replace("${username}", "%u")
-    own = mosquitto_config.acl(AT.fleet, AT.viewers).splitlines()
+    told = "".join(export.render_config(product, AT).values()).replace(
+        "${username}", "%u"
+    )
+    own = mosquitto_config.render_acl(AT.fleet, AT.viewers).splitlines()
     words = [line.split()[-1].lower() for line in own if line]
     assert [e for e in (*words, "8899", "/etc/b/") if e not in told.lower()] == []
 
 
-@pytest.mark.parametrize("product", export.PRODUCTS)
+@pytest.mark.parametrize("product", export.RENDERERS)
 @pytest.mark.parametrize("hosts", [[], ["a", "b"]])
 def test_the_command_takes_every_product_with_hosts_or_without(product, hosts):
     """Also behind a flag."""
@@ -34,15 +38,15 @@ def test_the_command_takes_every_product_with_hosts_or_without(product, hosts):
 def test_a_folder_that_would_need_quoting_is_refused():
     """Unless no file names it."""
     odd = replace(AT, folder='/a "b')
-    assert set(export.texts("", odd)) == {"acl"}
+    assert set(export.render_config("", odd)) == {"acl"}
     with pytest.raises(ConfigError, match="choose one of letters"):
-        export.texts("emqx", odd)
+        export.render_config("emqx", odd)
 
 
 def test_settings_that_are_there_stay_and_rules_do_not(tmp_path):
     """Somebody may have added to them."""
     for content in (b"first", b"second"):
-        said = export.write(tmp_path, {"mosquitto.conf": content, "acl": content})
+        said = export.write_files(tmp_path, {"mosquitto.conf": content, "acl": content})
     assert (tmp_path / "mosquitto.conf").read_bytes() == b"first"
     assert (tmp_path / "acl").read_bytes() == b"second"
     assert "left mosquitto.conf" in said

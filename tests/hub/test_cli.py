@@ -53,7 +53,7 @@ def test_a_running_hub_is_told_from_one_that_is_not(
 ) -> None:
     """By the lock it holds."""
     run("init", "--state", str(tmp_path), *LISTEN)
-    with daemon.locked(tmp_path):
+    with daemon.lock_state_folder(tmp_path):
         capsys.readouterr()
         run("status", "--state", str(tmp_path), "-o", "json")
     assert json.loads(capsys.readouterr().out)["running"]
@@ -74,7 +74,7 @@ def test_a_second_init_is_refused(
     """And leaves the first alone."""
     run("init", "--state", str(tmp_path), *LISTEN)
     key = (tmp_path / "hub.key").read_text()
-    assert run("init", "--state", str(tmp_path), *LISTEN) == cli.FAILURE
+    assert run("init", "--state", str(tmp_path), *LISTEN) == cli.EXIT_FAILURE
     assert "there is one already" in capsys.readouterr().err
     assert (tmp_path / "hub.key").read_text() == key
 
@@ -84,7 +84,7 @@ def test_where_there_is_no_hub_it_says_so(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], verb: str
 ) -> None:
     """With the next command, for the folder that was typed."""
-    assert run(verb, "--state", str(tmp_path)) == cli.NOT_FOUND
+    assert run(verb, "--state", str(tmp_path)) == cli.EXIT_NOT_FOUND
     assert f"run `edge-hub init --state {tmp_path}`" in capsys.readouterr().err
 
 
@@ -100,7 +100,7 @@ def test_a_bad_word_makes_no_hub(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], words: tuple[str, ...]
 ) -> None:
     """Nothing half-done."""
-    assert run("init", "--state", str(tmp_path), *words) == cli.FAILURE
+    assert run("init", "--state", str(tmp_path), *words) == cli.EXIT_FAILURE
     assert "cannot" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
@@ -124,7 +124,7 @@ def test_a_misspelt_variable_is_an_error_for_a_person(
     """And nothing is made with settings that nobody chose."""
     monkeypatch.setenv("EDGE_HUB_LISTENS", ":9443")
     for command in ("init", "status"):
-        assert run(command, "--state", str(tmp_path)) == cli.FAILURE
+        assert run(command, "--state", str(tmp_path)) == cli.EXIT_FAILURE
         assert "did you mean EDGE_HUB_LISTEN?" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
@@ -134,7 +134,7 @@ def test_a_stray_variable_keeps_no_hub_down(
 ) -> None:
     """What an older release ignored is named, and `run` comes as far as before."""
     monkeypatch.setenv("EDGE_HUB_NOPE", "1")
-    assert run("run", "--state", str(tmp_path)) == cli.NOT_FOUND
+    assert run("run", "--state", str(tmp_path)) == cli.EXIT_NOT_FOUND
     stray, end = capsys.readouterr().err.splitlines()
     assert "EDGE_HUB_NOPE" in stray
     assert "cannot find a hub" in end

@@ -5,13 +5,13 @@ import pytest
 
 from edge.errors import ConfigError
 from hub import daemon
-from hub.store.state import State
+from hub.store.state import HubState
 from tests.support.builders import DAY, HUB, NOW, empty_ledger
 
 
-def state(floor: float) -> State:
+def state(floor: float) -> HubState:
     """A hub whose fleet reached that time."""
-    return State(hub=HUB.public, ledger=empty_ledger(floor=floor))
+    return HubState(hub=HUB.public, ledger=empty_ledger(floor=floor))
 
 
 def test_a_hub_does_not_start_in_the_past() -> None:
@@ -29,12 +29,12 @@ def test_an_operators_clock_may_be_a_little_ahead() -> None:
 def test_one_folder_has_one_hub(tmp_path: Path) -> None:
     """Two would sign different things with the same numbers."""
     with (
-        daemon.locked(tmp_path),
+        daemon.lock_state_folder(tmp_path),
         pytest.raises(ConfigError, match="running already"),
-        daemon.locked(tmp_path),
+        daemon.lock_state_folder(tmp_path),
     ):
         pass
-    with daemon.locked(tmp_path):
+    with daemon.lock_state_folder(tmp_path):
         pass
 
 
@@ -42,7 +42,7 @@ def test_a_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
     """With the next command."""
     with (
         pytest.raises(ConfigError, match="edge-hub init"),
-        daemon.locked(tmp_path / "nowhere"),
+        daemon.lock_state_folder(tmp_path / "nowhere"),
     ):
         pass
 
@@ -51,7 +51,7 @@ def test_a_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
 class Waiting:
     """What the loop asks of a desk."""
 
-    state: State
+    state: HubState
     now: float = NOW
 
     def clock(self) -> float:
@@ -67,5 +67,5 @@ def test_a_rollout_says_when_it_is_looked_at_again(
 ) -> None:
     """Never in a hurry, and never later than everything else."""
     made = state(NOW)
-    made.decides_at = decides_at
-    assert daemon.patience(Waiting(made)) == seconds
+    made.next_decision_at = decides_at
+    assert daemon.next_decision_delay(Waiting(made)) == seconds

@@ -10,7 +10,7 @@ ANSWER = "192.168.1.5     STREAM hub.lan\n192.168.1.5     DGRAM\n"
 
 def test_a_name_that_leads_here_is_ours() -> None:
     """As a home router gives one to whoever asked it for an address."""
-    assert hostname.judge(ANSWER, OWN) == "hub.lan"
+    assert hostname.parse_getent(ANSWER, OWN) == "hub.lan"
 
 
 @pytest.mark.parametrize(
@@ -27,4 +27,4 @@ def test_a_name_that_leads_here_is_ours() -> None:
 )
 def test_a_name_that_leads_elsewhere_or_only_here_is_none(printed: str) -> None:
     """Another machine's, an old one's, one that is known on this machine alone."""
-    assert hostname.judge(printed, OWN) == ""
+    assert hostname.parse_getent(printed, OWN) == ""

@@ -172,7 +172,7 @@ def test_a_registry_that_goes_away_delays_a_deploy(fleet):
         words = ("deploy", web(fleet, "fresh:1"), "--yes", "--timeout", "1s")
         fleet.edgectl(*words, code=7)
         os.kill(record["pid"], signal.SIGTERM)
-        wait(lambda: not server.answers(layout), "the registry to be gone")
+        wait(lambda: not server.is_ready(layout), "the registry to be gone")
     finally:
         for pid in daemons:
             os.kill(pid, signal.SIGCONT)
@@ -185,7 +185,7 @@ def test_a_registry_that_goes_away_delays_a_deploy(fleet):
         assert all(fleet.fetch(node).startswith("web 2") for node in NODES)
     finally:
         server.start(layout)
-        server.wait(layout)
+        server.wait_until_ready(layout)
     wait(lambda: works(fleet, 3), "the deploy to complete")
     assert {fleet.fetch(node) for node in NODES} == {"fresh"}
 

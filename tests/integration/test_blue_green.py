@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from edge.ctl.output.exits import Exit
+from edge.ctl.output.exits import ExitCode
 from tests.integration.test_trials import bad, kinds, lives, runs
 from tests.support import sites
 from tests.support.labs import Lab, wait
@@ -190,7 +190,7 @@ def test_a_port_of_the_set_that_serves_is_refused_before_anything_is_signed(devi
     """Version 9 was never promoted: it is version 7 that the next one runs beside."""
     text = WEB.replace("web:1", "web:2") + '[rollout]\nstrategy = "blue-green"\n'
     path = device.manifest("clash", text)
-    said = device.edgectl("plan", path, code=Exit.FAILURE).stderr
+    said = device.edgectl("plan", path, code=ExitCode.FAILURE).stderr
     assert f"{path}:6: workload.web.ports: cannot run beside revision 7" in said
     other = device.manifest("beside", text.replace("8080:80", "8081:80"))
     shown = device.edgectl("plan", other).stdout
@@ -212,7 +212,7 @@ def test_a_switch_is_taken_back_while_the_old_set_is_kept(device):
     wait(lambda: lives(device, "web") == before, "the old one to be left alone")
     assert serves(device, BLUE)
     end = device.edgectl("rollout", "watch", "web", "--timeout", "60s", code=None)
-    assert end.returncode == Exit.ROLLOUT_FAILED
+    assert end.returncode == ExitCode.ROLLOUT_FAILED
     assert "the operator aborted it" in end.stderr
 
 

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from edge import tls
 from edge.errors import TrustError, WireError
 from edge.mqtt.client import (
-    Broker,
     Connected,
-    Delivery,
     Disconnected,
-    Message,
-    Settings,
-    Will,
+    LastWill,
+    MqttClient,
+    MqttMessage,
+    MqttSettings,
+    PublishResult,
 )
 from tests.support.broker_site import (
     HOST,
@@ -56,10 +56,10 @@ def restart(mosquitto) -> None:
 async def test_a_client_waits_for_a_broker_that_is_not_there_yet(site):
     """One event says so, not one for each attempt."""
     person = site.device("n1")
-    async with Broker(site.settings(person), rng=Random(1)) as client:
+    async with MqttClient(site.settings(person), rng=Random(1)) as client:
         await until(client, Disconnected)
         await eventually(lambda: client.counters["failed"] > 2)
-        assert await client.publish(STATUS, b"") is Delivery.OFFLINE
+        assert await client.publish(STATUS, b"") is PublishResult.OFFLINE
         async with running(site.mosquitto()), asyncio.timeout(PATIENCE):
             assert isinstance(await anext(client), Connected)
             assert client.is_connected
@@ -90,7 +90,7 @@ async def test_a_publish_that_the_broker_took_down_with_it_is_not_accepted(site)
         await asyncio.wait({sending}, timeout=0.2)
         assert not sending.done()
         os.kill(mosquitto.pid, signal.SIGKILL)
-        assert await sending is Delivery.OFFLINE
+        assert await sending is PublishResult.OFFLINE
 
 
 async def test_a_slow_consumer_loses_nothing(site):
@@ -150,7 +150,7 @@ async def test_a_message_over_the_limit_never_arrives(site):
         assert await hub.publish(DESIRED, b"x" * 20_000)
         assert await hub.publish(DESIRED, b"small")
         assert await messages(n1, 1) == [(DESIRED, b"small")]
-        assert await n1.publish(STATUS, b"x" * 20_000) is Delivery.REFUSED
+        assert await n1.publish(STATUS, b"x" * 20_000) is PublishResult.REFUSED
         assert n1.is_connected
 
 
@@ -192,15 +192,16 @@ async def test_a_connection_is_announced_before_what_it_brings(site):
             pass
         assert await hub.publish(DESIRED, b"waiting")
         for _ in range(5):
-            async with Broker(kept, rng=Random(1)) as n1, asyncio.timeout(PATIENCE):
+            async with MqttClient(kept, rng=Random(1)) as n1, asyncio.timeout(PATIENCE):
                 assert await anext(n1) == Connected(session_present=True)
-                assert isinstance(await anext(n1), Message)
+                assert isinstance(await anext(n1), MqttMessage)
 
 
 async def test_who_leaves_is_offline(site):
     """The will is published at a goodbye as at a crash."""
     gone = replace(
-        site.settings(site.device("n1")), will=Will(topic=STATUS, payload=b"offline")
+        site.settings(site.device("n1")),
+        will=LastWill(topic=STATUS, payload=b"offline"),
     )
     async with (
         running(site.mosquitto()),
@@ -214,7 +215,7 @@ async def test_who_leaves_is_offline(site):
 async def test_a_renewed_certificate_is_used_without_a_restart(site):
     """Old one revoked, new one in use, no will on the way, same subscriptions."""
     old, new = site.device("n1"), site.device("n1")
-    will = Will(topic=STATUS, payload=b"offline")
+    will = LastWill(topic=STATUS, payload=b"offline")
     async with (
         running(site.mosquitto()) as mosquitto,
         online(site.settings(site.hub()), STATUS) as hub,
@@ -242,7 +243,7 @@ async def test_a_reload_ends_the_pause(site):
     )
     async with (
         running(site.mosquitto()),
-        Broker(wrong, rng=Random(1)) as n1,
+        MqttClient(wrong, rng=Random(1)) as n1,
     ):
         await until(n1, Disconnected)
         await n1.reload(replace(wrong, port=site.port))
@@ -253,11 +254,11 @@ async def test_a_certificate_out_of_its_time_is_refused_by_the_clients_floor(sit
     """The clock says 1970, a signed document proved that 2096 has passed."""
     late = replace(
         site.settings(site.device("n1")),
-        judge=lambda peer: tls.check_validity(
+        check_certificate=lambda peer: tls.check_validity(
             peer, 0.0, time.time() + 70 * 365 * 86400
         ),
     )
-    async with running(site.mosquitto()), Broker(late, rng=Random(1)) as n1:
+    async with running(site.mosquitto()), MqttClient(late, rng=Random(1)) as n1:
         end = await until(n1, Disconnected)
         assert isinstance(end, Disconnected)
         assert end.is_refusal
@@ -277,12 +278,12 @@ async def test_whoever_is_refused_asks_less_and_less(site):
 
     settings = replace(
         site.settings(site.device("n1")),
-        judge=refuse,
+        check_certificate=refuse,
         retry_first=0.02,
         retry_last=0.0,
         retry_refused=60,
     )
-    async with running(site.mosquitto()), Broker(settings, rng=Random(1)):
+    async with running(site.mosquitto()), MqttClient(settings, rng=Random(1)):
         await eventually(lambda: len(asked_at) == 7)
     pauses = [later - before for before, later in pairwise(asked_at)]
     shortest = [0.02 / 2 * 2**number for number in range(6)]
@@ -294,10 +295,10 @@ async def test_nothing_waits_while_a_client_connects(site):
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
         settings = replace(
-            site.settings(site.device("n1")), port=port, answer_within=PATIENCE
+            site.settings(site.device("n1")), port=port, response_timeout=PATIENCE
         )
         began = time.monotonic()
-        async with Broker(settings, rng=Random(1)):
+        async with MqttClient(settings, rng=Random(1)):
             for _ in range(20):
                 await asyncio.sleep(0.01)
             assert time.monotonic() - began < PATIENCE / 2
@@ -307,11 +308,11 @@ async def test_leaving_while_connecting_is_quick(site):
     """A daemon that stops does not wait for a dead hub."""
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        settings = Settings(
-            host=HOST, port=port, client_id="n1", answer_within=PATIENCE
+        settings = MqttSettings(
+            host=HOST, port=port, client_id="n1", response_timeout=PATIENCE
         )
         began = time.monotonic()
-        async with Broker(settings, rng=Random(1)) as n1:
+        async with MqttClient(settings, rng=Random(1)) as n1:
             await asyncio.sleep(0.05)
         assert time.monotonic() - began < PATIENCE / 2
         assert [event async for event in n1] == []
@@ -343,8 +344,8 @@ async def test_a_flood_ends_the_connection_at_a_bound(size, taken):
 
     server = await asyncio.start_server(flood, HOST, 0)
     port = server.sockets[0].getsockname()[1]
-    settings = Settings(host=HOST, port=port, client_id="n1", packet_max=110_000)
-    async with server, Broker(settings, rng=Random(1)) as client:
+    settings = MqttSettings(host=HOST, port=port, client_id="n1", packet_max=110_000)
+    async with server, MqttClient(settings, rng=Random(1)) as client:
         await eventually(lambda: client.counters["overflow"] == 1)
         assert len(await messages(client, taken)) == taken
         end = await until(client, Disconnected)

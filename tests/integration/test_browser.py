@@ -100,7 +100,9 @@ def test_a_device_is_let_in_by_the_command_of_the_page(fleet, visitor):
     page.get_by_label("Compare").fill(device)
     expect(page.get_by_text("Fingerprint matches")).to_be_visible()
     typed(fleet, page, "edgectl node approve")
-    expect(page.get_by_role("heading", level=1)).to_have_text("No devices awaiting approval.")
+    expect(page.get_by_role("heading", level=1)).to_have_text(
+        "No devices awaiting approval."
+    )
 
 
 def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):

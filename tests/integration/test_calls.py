@@ -12,21 +12,21 @@ import pytest
 
 from edge.ctl.remote.archive import unpack
 from edge.errors import EdgeError
-from edge.remote import terminal
+from edge.remote import exec_stream
 from edge.remote.bodies import (
-    CopyIn,
-    CopyOut,
-    CopyVolume,
-    Execute,
-    Landing,
-    OfVolume,
-    Size,
+    CopyInRequest,
+    CopyOutRequest,
+    CopyTarget,
+    CopyVolumeRequest,
+    ExecRequest,
+    TerminalSize,
+    VolumeRequest,
 )
 from node.containers import podman_api
-from node.remote import copying, executing
+from node.remote import copy_handler, exec_handler
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
-from node.remote.volumes import carriers, content, stock
+from node.remote.volumes import helper_containers, volume_admin, volume_copy
 
 SLOT = "web/web.1"
 BIG = bytes(range(256)) * 2000
@@ -72,7 +72,7 @@ def ask(box, container):
             name="test",
             body=msgspec.json.encode(body).decode(),
             operators="me",
-            place=SimpleNamespace(
+            context=SimpleNamespace(
                 podman=box.url,
                 carriers=set(),
                 host=SimpleNamespace(fleet="f"),
@@ -80,7 +80,7 @@ def ask(box, container):
                     places={}, replica={}.get, replicas=tuple, older=tuple, revisions={}
                 ),
             ),
-            found=SimpleNamespace(
+            target_container=SimpleNamespace(
                 id=container, slot=SLOT, deployment="web", version=1, is_running=True
             ),
         )
@@ -104,25 +104,25 @@ def archived(name, content):
 async def test_a_command_has_its_streams_and_its_end(ask):
     """Every byte of them, apart from each other."""
     script = "cat; echo wrong >&2; exit 7"
-    body = Execute(slot=SLOT, command=("sh", "-c", script), has_input=True)
-    typed = [terminal.INPUT + BIG[at : at + 8192] for at in range(0, len(BIG), 8192)]
-    found = await ask(executing.serve, body, *typed)
-    assert found.of(terminal.OUTPUT) == BIG
-    assert found.of(terminal.ERRORS) == b"wrong\n"
-    assert found.said[-1] == terminal.ended(7)
+    body = ExecRequest(slot=SLOT, command=("sh", "-c", script), has_input=True)
+    typed = [exec_stream.STDIN + BIG[at : at + 8192] for at in range(0, len(BIG), 8192)]
+    found = await ask(exec_handler.serve, body, *typed)
+    assert found.recipients_of(exec_stream.STDOUT) == BIG
+    assert found.recipients_of(exec_stream.STDERR) == b"wrong\n"
+    assert found.said[-1] == exec_stream.encode_exit_code(7)
 
 
 async def test_a_command_without_input_ends(ask):
     """Nobody types, and nobody has to."""
-    found = await ask(executing.serve, Execute(slot=SLOT, command=("id", "-u")))
-    assert found.said == [terminal.OUTPUT + b"0\n", terminal.ended(0)]
+    found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("id", "-u")))
+    assert found.said == [exec_stream.STDOUT + b"0\n", exec_stream.encode_exit_code(0)]
 
 
 async def test_a_program_that_is_not_there_is_named(ask):
     """And ends the call as a shell would."""
-    found = await ask(executing.serve, Execute(slot=SLOT, command=("nonsense",)))
-    assert b"nonsense" in found.of(terminal.ERRORS)
-    assert found.said[-1] == terminal.ended(127)
+    found = await ask(exec_handler.serve, ExecRequest(slot=SLOT, command=("nonsense",)))
+    assert b"nonsense" in found.recipients_of(exec_stream.STDERR)
+    assert found.said[-1] == exec_stream.encode_exit_code(127)
 
 
 WIDER = 'until [ "$(stty size)" = "40 120" ]; do sleep 0.05; done'
@@ -130,31 +130,31 @@ WIDER = 'until [ "$(stty size)" = "40 120" ]; do sleep 0.05; done'
 
 async def test_a_terminal_has_its_size(ask):
     """From the beginning, and when the window changes."""
-    body = Execute(
+    body = ExecRequest(
         slot=SLOT,
         command=("sh", "-c", f"stty size; {WIDER}; stty size; echo $TERM"),
-        terminal=Size(columns=99, rows=33),
+        terminal=TerminalSize(columns=99, rows=33),
         kind="vt100",
         has_input=True,
     )
-    wider = terminal.resized(Size(columns=120, rows=40))
+    wider = exec_stream.encode_resize(TerminalSize(columns=120, rows=40))
     drawn = (wider,) * 3  # as a window that is drawn larger says it again and again
-    found = await ask(executing.serve, body, *drawn)
-    said = found.of(terminal.OUTPUT)
+    found = await ask(exec_handler.serve, body, *drawn)
+    said = found.recipients_of(exec_stream.STDOUT)
     assert b"40 120\r\n" in said
     assert b"vt100" in said
 
 
 async def test_a_size_waits_for_a_command_that_podman_has_not_begun(box, container):
     """A busy Podman begins late, and refuses sizes until then."""
-    body = Execute(
+    body = ExecRequest(
         slot=SLOT,
         command=("sh", "-c", WIDER),
-        terminal=Size(columns=99, rows=33),
+        terminal=TerminalSize(columns=99, rows=33),
         has_input=True,
     )
-    session = await exec_session.make(box.url, container, body)
-    resizing = asyncio.create_task(session.resize(Size(columns=120, rows=40)))
+    session = await exec_session.create_session(box.url, container, body)
+    resizing = asyncio.create_task(session.resize(TerminalSize(columns=120, rows=40)))
     reader = await session.start()
     async for _ in session.output(reader):
         pass
@@ -165,10 +165,12 @@ async def test_a_size_waits_for_a_command_that_podman_has_not_begun(box, contain
 
 async def test_files_go_in_and_out(ask, box):
     """With odd names, and without anything left behind."""
-    body = CopyIn(slot=SLOT, path="/tmp")
-    found = await ask(copying.take, body, *archived(NAME, BIG))
-    assert msgspec.json.decode(found.said[0], type=Landing).is_folder
-    back = await ask(copying.send, CopyOut(slot=SLOT, path=f"/tmp/{NAME}"))
+    body = CopyInRequest(slot=SLOT, path="/tmp")
+    found = await ask(copy_handler.copy_in, body, *archived(NAME, BIG))
+    assert msgspec.json.decode(found.said[0], type=CopyTarget).is_folder
+    back = await ask(
+        copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}")
+    )
     with tarfile.open(fileobj=io.BytesIO(b"".join(back.said))) as archive:
         assert archive.extractfile(archive.getmembers()[0]).read() == BIG
     assert len(box.podman("exec", "calls", "ls", "-A", "/tmp").splitlines()) == 1
@@ -179,21 +181,21 @@ async def test_half_an_archive_changes_nothing(ask, box):
     before = box.podman("exec", "calls", "ls", "-AlR", "/tmp")
     parts = archived("half", BIG)[:3]
     with pytest.raises(EdgeError):
-        await ask(copying.take, CopyIn(slot=SLOT, path="/tmp"), *parts)
+        await ask(copy_handler.copy_in, CopyInRequest(slot=SLOT, path="/tmp"), *parts)
     assert box.podman("exec", "calls", "ls", "-AlR", "/tmp") == before
 
 
 async def test_a_path_that_is_not_there_is_named(ask):
     """Both ways."""
     with pytest.raises(EdgeError, match="/none"):
-        await ask(copying.send, CopyOut(slot=SLOT, path="/none"))
+        await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path="/none"))
     with pytest.raises(EdgeError, match="/none"):
-        await ask(copying.take, CopyIn(slot=SLOT, path="/none/x"))
+        await ask(copy_handler.copy_in, CopyInRequest(slot=SLOT, path="/none/x"))
 
 
 def in_volume(path):
     """Return a path in the volume of a deployment that is gone."""
-    return CopyVolume(deployment="old", volume="data", path=path)
+    return CopyVolumeRequest(deployment="old", volume="data", path=path)
 
 
 @pytest.fixture(scope="module")
@@ -210,13 +212,13 @@ def volume(box):
 async def test_a_volume_is_filled_for_its_owner_and_saved(ask, volume, tmp_path):
     """Without an image or a container; no path leads out of it."""
     (volume / "in").mkdir(0o700)
-    await ask(content.take, in_volume("/../in"), *archived(NAME, BIG))
+    await ask(volume_copy.copy_in, in_volume("/../in"), *archived(NAME, BIG))
     file = volume / "in" / NAME
     assert (file.stat().st_uid, file.stat().st_gid) == (70, 71)
     assert file.parent.stat().st_mode & 0o777 == 0o700
     (volume / "same").hardlink_to(file)
     (volume / "link").symlink_to("same")
-    back = iter((await ask(content.send, in_volume("/"))).said)
+    back = iter((await ask(volume_copy.copy_out, in_volume("/"))).said)
     assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
     for name in (f"in/{NAME}", "same", "link"):
         assert (tmp_path / name).read_bytes() == BIG
@@ -225,7 +227,7 @@ async def test_a_volume_is_filled_for_its_owner_and_saved(ask, volume, tmp_path)
 async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
     """The daemon sees its containers meanwhile, and nothing of the copy stays."""
     (volume / "kept").write_text("before")
-    listing = podman_api.CONTAINERS._replace(within=20)
+    listing = podman_api.LIST_CONTAINERS._replace(within=20)
 
     class Stalling(Stream):
         async def take(self):
@@ -237,7 +239,7 @@ async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
 
     line = Stalling(*archived("kept", BIG * 4)[:-3])
     with pytest.raises(EdgeError, match="the line broke"):
-        await ask(lambda call, _: content.take(call, line), in_volume("/"))
+        await ask(lambda call, _: volume_copy.copy_in(call, line), in_volume("/"))
     assert (volume / "kept").read_text() == "before"
     assert not [*volume.parents[1].glob("[0-9a-f]*/_data/kept")]
 
@@ -245,13 +247,13 @@ async def test_a_line_that_stalls_and_breaks_harms_nothing(ask, box, volume):
 async def test_only_what_a_cut_copy_left_gives_way_to_removal(ask, box, volume):
     """Somebody's own container keeps the volume; a copy does not make it anew."""
     rest = ("--network=none", "-v", "tutti-old_data:/v", "localhost/calls:1", "true")
-    box.podman("create", f"--label={carriers.LABEL}=f", *rest)
+    box.podman("create", f"--label={helper_containers.LABEL}=f", *rest)
     box.podman("create", "--name=theirs", *rest)
-    meant = OfVolume(deployment="old", volume="data")
+    meant = VolumeRequest(deployment="old", volume="data")
     with pytest.raises(EdgeError, match="being used"):
-        await ask(stock.remove, meant)
+        await ask(volume_admin.remove_volume, meant)
     box.podman("rm", "theirs")
-    await ask(stock.remove, meant)
+    await ask(volume_admin.remove_volume, meant)
     with pytest.raises(EdgeError, match="cannot find volume old/data"):
-        await ask(content.take, in_volume("/"))
+        await ask(volume_copy.copy_in, in_volume("/"))
     assert not volume.exists()

@@ -75,10 +75,12 @@ def push_images(lab: Lab) -> None:
     for port in IMAGES.values():
         (root / f"www/{port}").mkdir(exist_ok=True)
         (root / f"www/{port}/index.html").write_text(str(port))
-    layers = (images.layer(root, lab.folder / "layer"),)
+    layers = (images.build_layer(root, lab.folder / "layer"),)
     for name, port in IMAGES.items():
         command = ("httpd", "-f", "-p", str(port), "-h", f"/www/{port}")
-        settings = images.Settings(command=command, port=port, stop_signal="SIGKILL")
+        settings = images.LabImageConfig(
+            command=command, port=port, stop_signal="SIGKILL"
+        )
         images.push(lab.layout, layers, name, settings)
 
 

@@ -27,7 +27,7 @@ async def test_a_crash_is_repaired_by_podman(device, web):
     await until(lambda: not Path(f"/proc/{container.pid}").exists())
     await until(lambda: device.box.answers(8080))
     assert not device.box.is_serving
-    assert (await device.one(wanted)).life != container.life
+    assert (await device.one(wanted)).process_key != container.process_key
 
 
 async def crash(device: Device, wanted: Replica) -> Container:
@@ -40,9 +40,9 @@ async def crash(device: Device, wanted: Replica) -> Container:
     down = 0
     for _ in range(200):
         now = await device.one(wanted)
-        if now.life != container.life and now.is_running:
+        if now.process_key != container.process_key and now.is_running:
             return now
-        down = 0 if now.repair_pending or now.is_running else down + 1
+        down = 0 if now.restart_pending or now.is_running else down + 1
         if down > GIVEN_UP_AFTER:
             return now
         time.sleep(0.05)
@@ -54,10 +54,10 @@ async def test_a_start_by_the_daemon_gives_podman_its_repairs_back(device, web):
     """Podman gives up after its tries; the daemon's start resets its count."""
     wanted = replica(web, command=SLEEP)
     await device.settle(wanted)
-    for _ in range(container_spec.QUICK_REPAIRS):
+    for _ in range(container_spec.PODMAN_RESTART_TRIES):
         assert (await crash(device, wanted)).is_running
     given_up = await crash(device, wanted)
-    assert (given_up.is_running, given_up.repair_pending) == (False, False)
+    assert (given_up.is_running, given_up.restart_pending) == (False, False)
     await device.runtime.start(given_up.id)
     assert (await crash(device, wanted)).is_running
 
@@ -69,7 +69,7 @@ async def test_a_strict_replica_is_never_repaired_by_podman(device, web):
     down = await crash(device, wanted)
     time.sleep(1)
     assert not (await device.one(wanted)).is_running
-    assert not down.repair_pending
+    assert not down.restart_pending
 
 
 async def test_a_stop_is_final(device, web):
@@ -115,11 +115,11 @@ async def test_an_unhealthy_replica_is_restarted(device, web):
     health = Health(tcp=":80", every=1.0)
     wanted = replica(web, health=health, command=SLEEP)
     await device.runtime.create(wanted)
-    await device.runtime.start(container_spec.name(wanted))
+    await device.runtime.start(container_spec.container_name(wanted))
     sick = await device.one(wanted)
     await device.plan(wanted)
-    plan = await device.plan(wanted, verdicts={sick.life: "unhealthy"})
+    plan = await device.plan(wanted, verdicts={sick.process_key: "unhealthy"})
     for action in plan.actions:
         await perform.perform(action, device.runtime, device.vault, lambda _: {})
     assert isinstance(plan.actions[0], Stop)
-    assert (await device.one(wanted)).life != sick.life
+    assert (await device.one(wanted)).process_key != sick.process_key

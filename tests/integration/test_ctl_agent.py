@@ -25,7 +25,7 @@ def home(monkeypatch, tmp_path):
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     yield tmp_path
     agent.lock()
-    wait_for(lambda: not agent.path().exists())
+    wait_for(lambda: not agent.socket_path().exists())
 
 
 def wait_for(fact):
@@ -38,16 +38,16 @@ def wait_for(fact):
 
 def test_without_an_agent_nobody_answers(home):
     """The key file is used instead."""
-    assert agent.shown() == ()
-    assert agent.find(KEY) is None
+    assert agent.list_keys() == ()
+    assert agent.find_key(KEY) is None
     assert agent.lock() is False
     assert list(home.iterdir()) == []
 
 
 def test_the_agent_signs_what_a_ledger_accepts(home):
     """As if the key were here."""
-    agent.hold("operator", SEEDS, 60.0)
-    found = agent.find(KEY)
+    agent.add_key("operator", SEEDS, 60.0)
+    found = agent.find_key(KEY)
     assert found is not None
     ledger = a.ledger_of([a.signed(a.trusted())])
     document = a.signed(a.deployment(), found.signer)
@@ -59,8 +59,8 @@ def test_the_agent_signs_what_a_ledger_accepts(home):
 
 def test_it_signs_nothing_else(home):
     """A program of the same user cannot log in elsewhere with it."""
-    agent.hold("operator", SEEDS, 60.0)
-    found = agent.find(KEY)
+    agent.add_key("operator", SEEDS, 60.0)
+    found = agent.find_key(KEY)
     assert found is not None
     with pytest.raises(ConfigError, match="not a Tutti document"):
         found.signer.sign(b"ssh")
@@ -69,56 +69,56 @@ def test_it_signs_nothing_else(home):
 
 def test_a_second_key_joins_the_first(home):
     """One agent for all contexts of a home."""
-    agent.hold("operator", SEEDS, 60.0)
-    agent.hold("anna", a.seed("sign anna") + a.seed("open anna"), 60.0)
-    assert sorted(each.name for each in agent.shown()) == ["anna", "operator"]
+    agent.add_key("operator", SEEDS, 60.0)
+    agent.add_key("anna", a.seed("sign anna") + a.seed("open anna"), 60.0)
+    assert sorted(each.name for each in agent.list_keys()) == ["anna", "operator"]
     assert home
 
 
 def test_it_leaves_when_the_time_is_up(home):
     """With its socket."""
-    agent.hold("operator", SEEDS, 0.5)
-    assert agent.shown()
-    wait_for(lambda: not agent.path().exists())
-    assert agent.find(KEY) is None
+    agent.add_key("operator", SEEDS, 0.5)
+    assert agent.list_keys()
+    wait_for(lambda: not agent.socket_path().exists())
+    assert agent.find_key(KEY) is None
     assert home
 
 
 def test_locking_drops_the_key_at_once(home):
     """And a later unlock starts anew."""
-    agent.hold("operator", SEEDS, 60.0)
+    agent.add_key("operator", SEEDS, 60.0)
     assert agent.lock() is True
-    assert agent.find(KEY) is None
-    agent.hold("operator", SEEDS, 60.0)
-    assert agent.find(KEY) is not None
+    assert agent.find_key(KEY) is None
+    agent.add_key("operator", SEEDS, 60.0)
+    assert agent.find_key(KEY) is not None
     assert home
 
 
 def test_the_socket_is_for_this_user_alone(home):
     """0600 in a folder that is 0700."""
-    agent.hold("operator", SEEDS, 60.0)
-    assert stat.S_IMODE(agent.path().stat().st_mode) == 0o600
+    agent.add_key("operator", SEEDS, 60.0)
+    assert stat.S_IMODE(agent.socket_path().stat().st_mode) == 0o600
     assert stat.S_IMODE(home.stat().st_mode) == 0o700
 
 
 def test_a_silent_or_odd_peer_does_not_stop_it(home):
     """Nonsense, nothing, and half a line."""
-    agent.hold("operator", SEEDS, 60.0)
+    agent.add_key("operator", SEEDS, 60.0)
     for data in (b"", b"nonsense\n", b"\xff" * 1000):
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
-            peer.connect(str(agent.path()))
+            peer.connect(str(agent.socket_path()))
             peer.sendall(data)
-    assert agent.find(KEY) is not None
+    assert agent.find_key(KEY) is not None
     assert home
 
 
 def test_nobody_looks_into_it(home):
     """Not dumpable: its memory belongs to root, and it leaves no core file."""
-    agent.hold("operator", SEEDS, 60.0)
+    agent.add_key("operator", SEEDS, 60.0)
     (limits,) = [
         (path.parent / "limits").read_text()
         for path in Path("/proc").glob("[0-9]*/cmdline")
-        if str(agent.path()).encode() in path.read_bytes()
+        if str(agent.socket_path()).encode() in path.read_bytes()
     ]
     core = next(line for line in limits.splitlines() if "core file" in line)
     assert core.split()[4:6] == ["0", "0"]
@@ -129,26 +129,26 @@ def test_a_stale_socket_is_replaced(home):
     """The machine lost power while the agent ran."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as stale:
         stale.bind(str(home / agent.SOCKET))
-    agent.hold("operator", SEEDS, 60.0)
-    assert agent.find(KEY) is not None
+    agent.add_key("operator", SEEDS, 60.0)
+    assert agent.find_key(KEY) is not None
 
 
 def test_a_long_path_is_refused_with_advice(monkeypatch, tmp_path):
     """A socket's path has 107 bytes."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / ("x" * 100)))
     with pytest.raises(ConfigError, match="set EDGE_HOME to a shorter one"):
-        agent.hold("operator", SEEDS, 60.0)
+        agent.add_key("operator", SEEDS, 60.0)
 
 
 def test_a_locked_key_is_unlocked_for_the_agent(home):
     """`edgectl key unlock`, from the file to the signature."""
     phrase = home / "phrase"
     phrase.write_text(PASSPHRASE)
-    os.environ[keys.ENVIRONMENT] = str(phrase)
+    os.environ[keys.PASSPHRASE_VARIABLE] = str(phrase)
     try:
-        keys.write(home / "operator.key", keys.make("operator", "anna", PASSPHRASE))
-        found, seeds = keys.unlock(home / "operator.key")
+        keys.write(home / "operator.key", keys.generate("operator", "anna", PASSPHRASE))
+        found, seeds = keys.unlock_operator(home / "operator.key")
     finally:
-        del os.environ[keys.ENVIRONMENT]
-    agent.hold(found.name, seeds, 60.0)
-    assert agent.find(found.public) is not None
+        del os.environ[keys.PASSPHRASE_VARIABLE]
+    agent.add_key(found.name, seeds, 60.0)
+    assert agent.find_key(found.public) is not None

@@ -3,9 +3,9 @@
 import pytest
 
 from edge import manifest
-from edge.ctl.registry.asking import Desk
-from edge.ctl.registry.indexes import USUAL
-from edge.ctl.registry.lookup import NoEntry
+from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
+from edge.ctl.registry.lookup import RegistryAccessError
+from edge.ctl.registry.resolver import ImageResolver
 from edge.errors import ManifestError, TemporaryError
 from edge.model import PlatformImage
 from tests.support import registries as real
@@ -22,16 +22,16 @@ def hub(tmp_path_factory):
 def desk(tmp_path):
     """A machine without logins."""
     said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    return Desk(tmp_path / "manifests", environment=said)
+    return ImageResolver(tmp_path / "manifests", environment=said)
 
 
 @pytest.fixture
 def resolve(desk):
     """Returns the image of a name at a registry, or raises what is wrong with it."""
 
-    def resolve(registry, name, wanted=USUAL):
+    def resolve(registry, name, wanted=DEFAULT_ARCHITECTURES):
         names = {name: manifest.reference(f"{registry}/{name}")}
-        found = desk.images(names, lambda: wanted).answer()[name]
+        found = desk.images(names, lambda: wanted).result()[name]
         if isinstance(found, ManifestError):
             raise found
         return found
@@ -57,7 +57,7 @@ def test_an_image_of_one_architecture(hub, resolve):
 def test_an_index_has_one_image_for_each_architecture(hub, resolve):
     """With its ID for each that the fleet has; variants of arm are told apart."""
     pushed = hub.index("multi", "1", "amd64", "arm64", "arm/v6", "arm/v7", "s390x")
-    image = resolve(hub.name, "multi:1", USUAL | {"arm/v6"})
+    image = resolve(hub.name, "multi:1", DEFAULT_ARCHITECTURES | {"arm/v6"})
     assert image.digest == pushed[""].digest
     assert {each.architecture: each.image_id for each in image.platforms} == {
         name: pushed[name].image_id for name in ("amd64", "arm/v6", "arm/v7", "arm64")
@@ -98,7 +98,7 @@ def test_a_registry_elsewhere_is_asked_over_tls(hub, resolve):
     """Unless an operator says that it may be asked without."""
     port = hub.name.partition(":")[2]
     hub.image("web", "1")
-    with pytest.raises(NoEntry, match="--plain-http"):
+    with pytest.raises(RegistryAccessError, match="--plain-http"):
         resolve(f"127.1:{port}", "web:1")
 
 
@@ -106,7 +106,7 @@ def test_several_are_looked_up_at_once(hub, desk):
     """What cannot be found is an answer of its own."""
     hub.image("web", "1")
     names = [f"{hub.name}/web:1", f"{hub.name}/nope:1"]
-    found = desk.images({name: manifest.reference(name) for name in names}).answer()
+    found = desk.images({name: manifest.reference(name) for name in names}).result()
     assert not isinstance(found[names[0]], ManifestError)
     assert isinstance(found[names[1]], ManifestError)
 

@@ -66,7 +66,7 @@ class Database:
         return postgres_image.sql(self.lab, self.name, self.password, *statements)
 
     def fill(self) -> None:
-        """Create a table with `ROWS`."""
+        """Create a table with `PAGE_SIZE`."""
         inserts = (f"INSERT INTO stock VALUES ('{each}')" for each in ROWS)  # noqa: S608
         self.sql("CREATE TABLE stock (item text)", *inserts)
 

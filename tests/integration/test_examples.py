@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.commands.lab_fleet import NODE_PROGRAM, LabFleet
-from edge.lab.substrate import Substrate
+from edge.ctl.lab.lab_fleet import NODE_PROGRAM, LabFleet
+from edge.lab.controller import LabController
 from edge.runs import schedule
 from tests.integration.test_functions import fill
 from tests.support import labs, sites
@@ -207,12 +207,12 @@ def test_notes_are_copied_at_two_without_hub_and_broker(
     """Nobody asks: the daemon starts anew, with a database of zones that says so."""
     now = int(time.time())
     write_zone(tmp_path / "Europe/Berlin", (TWO - now) % DAY)
-    fleet = LabFleet(Substrate(lab.layout), print)
+    fleet = LabFleet(LabController(lab.layout), print)
     words, environment = fleet.program(outage.notes)
     environment["PYTHONTZPATH"] = str(tmp_path)
-    fleet.substrate.end(outage.notes, NODE_PROGRAM, within=labs.PATIENCE)
+    fleet.substrate.stop_process(outage.notes, NODE_PROGRAM, within=labs.PATIENCE)
     fleet.substrate.start(outage.notes, NODE_PROGRAM, words, environment)
-    run = f"notes/backup@{schedule.written(now)}"
+    run = f"notes/backup@{schedule.format_run_time(now)}"
     wait(lambda: done(lab, outage.notes, run), "the copy of that night")
 
 

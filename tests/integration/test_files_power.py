@@ -167,9 +167,9 @@ def test_what_a_cut_leaves_behind_is_swept(machine, tmp_path):
         while not found:
             stand_still(process)
             with machine.booted() as disk:
-                found = list(disk.glob(f".*{files.TEMPORARY}"))
-                files.sweep(disk)
-                assert list(disk.glob(f".*{files.TEMPORARY}")) == []
+                found = list(disk.glob(f".*{files.TEMPORARY_SUFFIX}"))
+                files.remove_temporary(disk)
+                assert list(disk.glob(f".*{files.TEMPORARY_SUFFIX}")) == []
                 assert files.read(disk / "file", at_most=AT_MOST) is not None
             process.send_signal(signal.SIGCONT)
 

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from edge import __version__, secret_files
-from edge.ctl.integrations.prometheus import CONFIG
+from edge.ctl.integrations.prometheus import CONFIG_FILE
 from tests.support import labs, odd_registry, registries
 from tests.support.labs import Lab, wait
 from tests.support.needles import content, is_inside
@@ -104,7 +104,7 @@ def test_devices_enrol_by_themselves(fleet):
     assert list(rows[0]) == keys
     told = json.loads(fleet.edgectl("describe", "node", "n1", "-o", "json").stdout)
     assert told["node"]["version"] == __version__
-    assert secret_files.FEATURE in told["node"]["features"]
+    assert secret_files.SECRET_FILES_FEATURE in told["node"]["features"]
 
 
 def test_a_machine_that_is_not_there_is_not_found(fleet):
@@ -383,7 +383,7 @@ def test_prometheus_reads_the_fleet_until_it_is_switched_off(fleet):
     """By the hub's address and certificate, with its token."""
     files = fleet.folder / "prometheus"
     fleet.edgectl("integrations", "enable", "prometheus", "--folder", str(files))
-    (target,) = re.findall(r'targets: \["(.*)"\]', (files / CONFIG).read_text())
+    (target,) = re.findall(r'targets: \["(.*)"\]', (files / CONFIG_FILE).read_text())
     token = (files / "tutti.token").read_text()
     ask = (
         f"curl -s -w '%{{http_code}}' --cacert {files}/ca.crt "

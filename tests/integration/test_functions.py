@@ -155,7 +155,7 @@ def test_a_function_hears_no_broker_that_it_may_not_call(lab: Lab) -> None:
         wait(lambda: reason in str(lab.rows("ps", deployment)), reason)
 
     # edgectl takes this short form of the address for a host name.
-    address = f"241.{int(IPv4Address(addresses.address('site', 'broker'))) & 0xFFFFFF}"
+    address = f"241.{int(IPv4Address(addresses.service_address('site', 'broker'))) & 0xFFFFFF}"
     spy = LABELS.replace('"labels"', '"spy"').replace("//broker/", f"//{address}/")
     lab.edgectl("deploy", lab.manifest("spy", spy), "--timeout", "10s", code=None)
     wait_for("spy", "may not connect")

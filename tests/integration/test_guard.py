@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from edge.names import Slot
-from node.lease.guard import Leases
+from node.lease.guard import LeaseGuard
 from tests.support.labs import ROOT
 from tests.support.podman_box import PodmanBox
 
@@ -78,17 +78,17 @@ class Container:
         return not self.processes
 
 
-def send_away(leases: Leases) -> None:
+def send_away(leases: LeaseGuard) -> None:
     """Let a guard leave: its folder is gone. It may write one last time meanwhile."""
     gone = leases.folder.rename(leases.folder.with_name("gone"))
     shutil.rmtree(gone, ignore_errors=True)
 
 
 @pytest.fixture
-def leases(tmp_path: Path) -> Iterator[Leases]:
+def leases(tmp_path: Path) -> Iterator[LeaseGuard]:
     """A folder of leases with its guard, who leaves with it."""
-    made = Leases(tmp_path)
-    made.ensure(now())
+    made = LeaseGuard(tmp_path)
+    made.ensure_running(now())
     until(lambda: made.is_guarded(now()))
     yield made
     send_away(made)
@@ -101,7 +101,7 @@ def container(box, web) -> Iterator[Container]:
     box.podman("rm", "--all", "--force", "--time=0")
 
 
-def guard(leases: Leases, deadline: float, pidfile: Path, container: str) -> None:
+def guard(leases: LeaseGuard, deadline: float, pidfile: Path, container: str) -> None:
     """Write a lease and have the guard look at it, as the daemon does."""
     leases.write(SLOT, deadline, pidfile, container)
     written_at = now()
@@ -178,7 +178,7 @@ def test_the_guard_works_without_its_daemon(container, tmp_path, number):
     )
     assert daemon.stdout is not None
     assert daemon.stdout.readline() == b"started\n"
-    leases = Leases(tmp_path)
+    leases = LeaseGuard(tmp_path)
     deadline = now() + SOON
     guard(leases, deadline, container.pidfile, container.id)
     daemon.send_signal(number)
@@ -192,7 +192,7 @@ def test_the_guard_works_without_its_daemon(container, tmp_path, number):
 
 async def test_podman_says_where_the_pid_file_is(device, container):
     """The daemon asks between create and start."""
-    assert await device.runtime.identify(container.id) == (
+    assert await device.runtime.id_and_pid_file(container.id) == (
         container.id,
         container.pidfile,
     )

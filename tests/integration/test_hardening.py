@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from edge.model import MIB, Port, Resources, Security, Tmpfs, Ulimit, Volume
-from node.containers.logs import log_config
-from node.reconcile.storage_limits import StorageLimits
+from node.containers import log_config
+from node.reconcile.storage_limits import StorageLimiter
 from tests.support.podman_device import SLEEP, replica, until, workload_pid
 
 
@@ -66,18 +66,20 @@ async def test_what_writes_more_than_it_may_is_made_anew(device, web):
     first = await device.running(wanted)
     (log,) = device.box.folder.glob("root/overlay/*/diff/var/log")
     await until(lambda: log.stat().st_size >= 3 * MIB)
-    limits = StorageLimits(
+    limits = StorageLimiter(
         runtime=device.runtime,
         free=lambda: 0,
         clock=time.monotonic,
         on_excess=lambda: None,
     )
     limits.watch({first.id: 4 * MIB})
-    await limits.look()
-    assert not limits.excess
+    await limits.check()
+    assert not limits.violations
     limits.watch({first.id: 2 * MIB})
-    await limits.look()
-    for action in (await device.plan(wanted, excess=limits.excess)).actions:
+    await limits.check()
+    for action in (
+        await device.plan(wanted, storage_violations=limits.violations)
+    ).actions:
         await device.runtime.perform(action)
     assert not log.exists()
     assert (await device.running(wanted)).id != first.id
@@ -171,7 +173,7 @@ async def test_logs_are_bounded(device, web):
         "inspect", "--format={{.HostConfig.LogConfig.Path}}", container.id
     )
     time.sleep(1)
-    assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.USUAL.size
+    assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG.size
 
 
 async def test_a_container_has_what_its_manifest_gives_it(device, web):

@@ -22,18 +22,18 @@ import pytest
 
 from edge import envelope
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.output.exits import Ended
-from edge.ctl.remote.stream import Stream, Wire
+from edge.ctl.output.exits import CommandExit
+from edge.ctl.remote.stream import CallStream, FrameTransport
 from edge.errors import RequestError
 from edge.model import Volume
-from edge.remote import frames, greeting
-from edge.remote.greeting import FreshKey
-from edge.remote.line import Line
+from edge.remote import frames, handshake
+from edge.remote.channel import CallChannel
+from edge.remote.handshake import EphemeralKey
 from edge.services import addresses
-from node.desired.inbox import Intake
+from node.desired.verification import DocumentVerifier
 from node.device.device import open_device
 from node.logs import messages
-from node.logs.messages import LogPiece
+from node.logs.messages import LogChunk
 from node.settings import Settings
 from tests.support import labs, reach
 from tests.support.labs import Lab, wait
@@ -107,7 +107,7 @@ def looking(machine: Lab, source: str) -> str:
 
 def test_who_listens_would_find_a_word_in_a_log():
     """What is sent unsealed is packed; so the search below has to unpack."""
-    piece = LogPiece(source="x", packed=messages.packed(f"1 {SPOKEN}\n".encode()))
+    piece = LogChunk(source="x", packed=messages.compress(f"1 {SPOKEN}\n".encode()))
     assert is_inside(SPOKEN.encode(), b"a frame:" + messages.encode(piece))
     assert is_inside(SPOKEN.encode(), base64.b64encode(messages.encode(piece)))
     assert not is_inside(b"something else", messages.encode(piece))
@@ -143,12 +143,15 @@ def test_a_command_that_got_lost_is_missed(fleet, monkeypatch):
     """Who waited for its end would wait for ever."""
     monkeypatch.setenv("EDGE_HOME", fleet.environment["EDGE_HOME"])
     with open_fleet() as opened:
-        out, back = opened.another_hub(), opened.another_hub()
-        wire = Wire("n1", os.urandom(frames.ID_BYTES), out, back)
-        fresh = FreshKey(os.urandom(greeting.KEY_BYTES))
-        wire.say(frames.GREETING, greeting.greet(fresh))
-        unheard = Line(key=fresh.agree(fresh.public), is_device=False)
-        with Stream(unheard, wire) as stream, pytest.raises(Ended, match="lost"):
+        out, back = opened.new_hub_client(), opened.new_hub_client()
+        wire = FrameTransport("n1", os.urandom(frames.ID_BYTES), out, back)
+        fresh = EphemeralKey(os.urandom(handshake.KEY_BYTES))
+        wire.send(frames.GREETING, handshake.encode_greeting(fresh))
+        unheard = CallChannel(key=fresh.shared_key(fresh.public), is_device=False)
+        with (
+            CallStream(unheard, wire) as stream,
+            pytest.raises(CommandExit, match="lost"),
+        ):
             stream.take(labs.PATIENCE)
 
 
@@ -329,7 +332,7 @@ def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(
     shutil.copytree(fleet.machine("n1") / "state", copy)
     device = open_device(Settings(state=copy), None, os.urandom, time.time)
     assert device.ledger.deployments["peek"].version == signed.version
-    received = Intake(ledger=device.ledger).receive(
+    received = DocumentVerifier(ledger=device.ledger).receive(
         envelope.bundle([data]), time.time()
     )
     assert [each.reason for each in received.refused] == ["out-of-scope"]
@@ -350,7 +353,7 @@ image = "REGISTRY/web:1"
 ports = ["8080:80"]
 publish = "site"
 """
-SERVICE = addresses.address("private", "web")
+SERVICE = addresses.service_address("private", "web")
 PROBING = """
 name = "probing"
 

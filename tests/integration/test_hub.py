@@ -21,12 +21,12 @@ from edge.documents import (
     Deployment,
     Secret,
 )
-from edge.mqtt.client import Broker
-from edge.mqtt.connection import Settings
-from edge.mqtt.events import Connected, Disconnected, Message
+from edge.mqtt.client import MqttClient
+from edge.mqtt.connection import MqttSettings
+from edge.mqtt.events import Connected, Disconnected, MqttMessage
 from edge.names import NodeName
 from hub.broker import mosquitto_config
-from hub.fleet.rates import Crowd
+from hub.fleet.rate_limits import ConnectionLimits
 from tests.support import builders, real_hub
 from tests.support.builders import DAY, OPERATOR, STRANGER, Device, signed
 from tests.support.hubs import ROOT
@@ -114,7 +114,7 @@ async def test_devices_hear_of_a_deploy_before_it_is_signed(hub):
         hub.until("n1 reports", lambda: nodes(hub) == {"n1": "ready"})
         path = "/v1/documents?prefix=deployment/"
         assert hub.ask("GET", path, Tutti_Deploying="yes")[0] == 200
-        while (await device.until(Message)).topic != topics.soon(FLEET):
+        while (await device.until(MqttMessage)).topic != topics.soon(FLEET):
             continue
 
 
@@ -165,7 +165,7 @@ async def test_a_revocation_is_in_force_after_a_crash(hub):
     (hub.state / "crl.pem").unlink(missing_ok=True)
     hub.site.start()
     settings = hub.connection(N1, certificate)
-    async with Broker(settings, rng=Random(1)) as broker:
+    async with MqttClient(settings, rng=Random(1)) as broker:
         async with asyncio.timeout(PATIENCE):
             async for event in broker:
                 if isinstance(event, Disconnected) and event.is_refusal:
@@ -261,14 +261,17 @@ async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
     )
     _, (result,) = hub.post(documents.sign(request, OPERATOR))
     first = hub.enrol(N1)
-    settings = Settings(
+    settings = MqttSettings(
         host="127.0.0.1",
         port=hub.site.broker_port,
         client_id="view.wall",
         tls=tls.device_context(hub.ca, result["certificate"].encode(), wall.tls.seed),
     )
     seen: set[str] = set()
-    async with probe(hub, N1, first) as device, Broker(settings, rng=Random(1)) as view:
+    async with (
+        probe(hub, N1, first) as device,
+        MqttClient(settings, rng=Random(1)) as view,
+    ):
         await view.subscribe(f"{topics.root(FLEET)}/#")
         async with asyncio.timeout(PATIENCE):
             while not any("telemetry" in topic for topic in seen):
@@ -281,13 +284,13 @@ async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
     assert told == {topic}
 
 
-async def arriving(broker: Broker) -> set[str]:
+async def arriving(broker: MqttClient) -> set[str]:
     """Topics of what comes within a moment."""
     seen: set[str] = set()
     try:
         async with asyncio.timeout(0.5):
             async for event in broker:
-                if isinstance(event, Message):
+                if isinstance(event, MqttMessage):
                     seen.add(event.topic)
     except TimeoutError:
         pass
@@ -306,12 +309,12 @@ def apart(tmp_path) -> Iterator[RealHub]:
 def another_broker(hub: RealHub) -> Iterator[subprocess.Popen[bytes]]:
     """A Mosquitto somebody else runs, with the files the hub wrote for it."""
     folder = hub.site.folder / "elsewhere"
-    (folder / mosquitto_config.STATE).mkdir(parents=True)
+    (folder / mosquitto_config.STATE_FOLDER).mkdir(parents=True)
     assert run(hub, "broker", str(folder), "127.0.0.1", "localhost")[0] == 0
     told = mosquitto_config.BrokerSettings(
         folder=str(folder), port=hub.site.broker_port, keeps_root=True
     )
-    (folder / "mosquitto.conf").write_text(mosquitto_config.config(told))
+    (folder / "mosquitto.conf").write_text(mosquitto_config.render_config(told))
     with subprocess.Popen(
         ["mosquitto", "-c", str(folder / "mosquitto.conf")], stderr=subprocess.DEVNULL
     ) as process:
@@ -367,7 +370,7 @@ def test_a_hub_started_by_hand_has_room_for_connections(fresh):
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
     now, _ = resource.prlimit(fresh.site.process.pid, resource.RLIMIT_NOFILE)
-    assert now > 2 * Crowd().address_max
+    assert now > 2 * ConnectionLimits().address_max
 
 
 @pytest.mark.long

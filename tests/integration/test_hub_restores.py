@@ -19,7 +19,7 @@ from edge.trust import Accepted, judge
 from hub.keys import identity
 from node.device import device as devices
 from node.device.identity import Identity
-from node.device.store import Store
+from node.device.store import StateStore
 from node.uplink import enrol
 from tests.support import builders, hubs, real_hub, recipes
 from tests.support.builders import DAY, Device, signed
@@ -123,11 +123,11 @@ def test_a_device_comes_back_to_a_hub_that_was_begun_anew(hub, tmp_path):
     hub.accept(closing)
     member = builders.member(N1, voucher="old")
     certificate = hub.enrol(N1, voucher="old")
-    device = on_disk(tmp_path / "n1", hub.trust, signed(closing), signed(member))
+    device = on_disk(tmp_path / "n1", hub.fetch_trust, signed(closing), signed(member))
     device.certificate.write_bytes(certificate)
     time.sleep(1)
     with real_hub.real_hub(tmp_path / "anew") as anew:
-        assert anew.offer(anew.code, hub.trust)[0] == 200
+        assert anew.offer(anew.code, hub.fetch_trust)[0] == 200
         learned: list[bytes] = []
         enrol.renew(device, anew.site.url, learned)
         assert learned == [anew.trust]
@@ -143,12 +143,15 @@ def test_a_device_comes_back_to_a_hub_that_was_begun_anew(hub, tmp_path):
 
 def on_disk(folder: Path, *envelopes: bytes) -> devices.Device:
     """N1 as it stands on its disk, with what it believes."""
-    ledger, store = builders.empty_ledger(me=N1.id, counts_uses=False), Store(folder)
+    ledger, store = (
+        builders.empty_ledger(me=N1.id, counts_uses=False),
+        StateStore(folder),
+    )
     for data in envelopes:
         verdict = judge(data, ledger, time.time())
         assert isinstance(verdict, Accepted), verdict
         ledger.record(verdict)
-        store.keep([verdict], ledger)
+        store.save_documents([verdict], ledger)
     keys = Identity(
         sign=N1.sign, seal=N1.seal, public=N1.keys, tls=N1.tls.seed, mesh=N1.mesh
     )

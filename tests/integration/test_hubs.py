@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from random import Random
 
-from hub.store.engines.postgres import Postgres
+from hub.store.engines.postgres import PostgresEngine
 from tests.support import hubs, real_hub, two_hubs
 from tests.support.real_hub import RealHub
 
@@ -49,9 +49,9 @@ def test_a_hub_hands_nobody_on_to_its_last_life(tmp_path, postgresql):
         hub.adopt()
         hub.site.stop()
         assert real_hub.run(hub, "move-database", url)[0] == 0
-        with closing(Postgres(url, tmp_path / "pgpass")) as last_life:
-            last_life.sit_down(f"127.0.0.1:{hub.site.port}")
-            assert last_life.lock()
+        with closing(PostgresEngine(url, tmp_path / "pgpass")) as last_life:
+            last_life.register_hub(f"127.0.0.1:{hub.site.port}")
+            assert last_life.try_lock()
             hub.site.start()
             log = hub.site.folder / "hub.log"
             hub.until("it follows", lambda: "following" in log.read_text())

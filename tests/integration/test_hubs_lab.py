@@ -16,7 +16,7 @@ import pytest
 from playwright.sync_api import expect
 
 from edge.lab import programs
-from edge.lab.engines import ejabberd, postgresql
+from edge.lab.servers import ejabberd, postgresql
 from tests.support import browser, postgres
 from tests.support.hubs_lab import HUBS, NODES, HubsLab, hubs_lab
 from tests.support.labs import wait
@@ -168,7 +168,7 @@ def test_the_follower_goes_on_for_a_lost_leader(fleet: HubsLab, fault, cure) -> 
     old = fleet.pid(leader)
     fleet.lab.lab(fault, leader)
     fleet.deploy()
-    log = fleet.machines.log_of(follower, "edge-hub")
+    log = fleet.machines.log_path(follower, "edge-hub")
     connections = log.read_text().count("connected to the broker")
     fleet.lab.lab(cure, leader)
     wait(lambda: fleet.pid(leader) != old, "the end of the old leader")
@@ -214,16 +214,16 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
         f"[pgbouncer]\nlisten_addr = {db.address}\nlisten_port = {POOLER_PORT}\n"
         "auth_type = any\nunix_socket_dir =\n"
     )
-    words = (programs.find("pgbouncer"), str(db.run / "pooler.ini"))
-    fleet.machines.start("db", "pooler", (*postgresql.NOT_ROOT, *words), {})
+    words = (programs.find_program("pgbouncer"), str(db.run / "pooler.ini"))
+    fleet.machines.start("db", "pooler", (*postgresql.UNSHARE_PREFIX, *words), {})
     url = postgresql.url(db.state, db.address, POOLER_PORT)
     wait(lambda: postgres.answers(url), "the pooler")
-    fleet.machines.end(hubs[1], "edge-hub")
+    fleet.machines.stop_process(hubs[1], "edge-hub")
     said = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
     assert "pooler is in between" in said
     assert "use PostgreSQL's own port" in said
     fleet.deploy()
-    fleet.machines.end("db", "pooler")
+    fleet.machines.stop_process("db", "pooler")
     assert (fleet.both(), fleet.pid(hubs[0])) == (hubs, leading)
 
 
@@ -361,7 +361,9 @@ def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
     with without_database(fleet):
         shutil.rmtree(data)
         copy.rename(data)
-    wait(lambda: "signing resumed" in fleet.lab.edgectl("events").stdout, "all", every=2)
+    wait(
+        lambda: "signing resumed" in fleet.lab.edgectl("events").stdout, "all", every=2
+    )
     assert (revisions(fleet), fleet.containers("web")) == (newest, containers)
     fleet.deploy()
 

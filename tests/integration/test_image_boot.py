@@ -12,11 +12,11 @@ import pytest
 
 from edge.image import disk
 from edge.image.content import tools
-from edge.image.layout import assemble, fat, gpt, loader
-from edge.image.layout.card import Card
-from edge.image.layout.fat import Volume
-from edge.image.machine import Hardware
-from edge.image.run import Guest
+from edge.image.layout import assemble, fat, gpt, systemd_boot
+from edge.image.layout.card import CardContents
+from edge.image.layout.fat import FatVolume
+from edge.image.qemu_command import VmHardware
+from edge.image.qemu_guest import QemuGuest
 from tests.support import images
 
 LOADER = Path("/usr/lib/systemd/boot/efi/systemd-bootx64.efi")
@@ -31,41 +31,47 @@ def image(tmp_path: Path) -> Path:
     """An image with the real boot loader, and a kernel that is none."""
     made = tmp_path / "shop.img"
     parts = replace(images.parts(tmp_path / "parts"), loader=LOADER)
-    assemble.assemble(parts, Card(join=images.join_text()), made, images.silent)
+    assemble.assemble(parts, CardContents(join=images.join_text()), made, images.silent)
     return made
 
 
 @pytest.fixture
-def guest(tmp_path: Path, image: Path) -> Iterator[Guest]:
+def guest(tmp_path: Path, image: Path) -> Iterator[QemuGuest]:
     """A device that was never switched on."""
-    hardware = Hardware(architecture="amd64", serial="S1", mac="52:54:00:00:00:01")
-    made = Guest(image, tmp_path / "n1", hardware)
+    hardware = VmHardware(architecture="amd64", serial="S1", mac="52:54:00:00:00:01")
+    made = QemuGuest(image, tmp_path / "n1", hardware)
     yield made
     made.kill()
 
 
-def esp(image: Path) -> Volume:
+def esp(image: Path) -> FatVolume:
     """The boot partition of an image."""
-    return fat.at(image, disk.read_table(image)[gpt.ESP], images.EPOCH)
+    return fat.partition_volume(
+        image, disk.read_partition_table(image)[gpt.ESP_NAME], images.EPOCH
+    )
 
 
-def boot(guest: Guest) -> list[str]:
+def boot(guest: QemuGuest) -> list[str]:
     """Switch a device on, take its power, and return its disk's boot entries."""
     guest.start()
     guest.wait_for(FAILED, WITHIN)
     guest.kill()
     plain = guest.folder / "plain"
-    tools.call("qemu-img", "convert", "-O", "raw", guest.folder / "disk.qcow2", plain)
-    return sorted(fat.names(esp(plain), ENTRIES))
+    tools.run_command(
+        "qemu-img", "convert", "-O", "raw", guest.folder / "disk.qcow2", plain
+    )
+    return sorted(fat.list_folder(esp(plain), ENTRIES))
 
 
 def second_slot(version: int) -> bytes:
     """What an update will write for slot B."""
-    text = loader.entry("Tutti", "ro").replace("/a/", "/b/")
+    text = systemd_boot.render_entry("Tutti", "ro").replace("/a/", "/b/")
     return text.replace("version 1", f"version {version}").encode()
 
 
-def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(guest: Guest) -> None:
+def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(
+    guest: QemuGuest,
+) -> None:
     """On the disk, before the kernel starts: a device that hangs has used one up.
 
     With nothing else to start, a used-up entry is started all the same.
@@ -77,20 +83,27 @@ def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(guest: Guest) -> 
 
 
 def test_a_new_version_in_the_other_slot_is_tried_first(
-    guest: Guest, image: Path
+    guest: QemuGuest, image: Path
 ) -> None:
     """The loader of today's images is the one that tomorrow's updates rely on."""
     volume = esp(image)
-    fat.put(volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"})
-    fat.remove(volume, loader.ENTRY_NAME)
-    fat.put(volume, {f"{ENTRIES}/tutti-a.conf": loader.entry("Tutti", "ro").encode()})
+    fat.write_files(
+        volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"}
+    )
+    fat.remove(volume, systemd_boot.ENTRY_PATH)
+    fat.write_files(
+        volume,
+        {f"{ENTRIES}/tutti-a.conf": systemd_boot.render_entry("Tutti", "ro").encode()},
+    )
     assert boot(guest) == ["tutti-a.conf", "tutti-b+2-1.conf"]
 
 
 def test_a_new_version_that_never_came_up_is_left_for_the_old_one(
-    guest: Guest, image: Path
+    guest: QemuGuest, image: Path
 ) -> None:
     """Nobody has to drive there."""
     volume = esp(image)
-    fat.put(volume, {f"{ENTRIES}/tutti-b+0-3.conf": second_slot(2), "b/vmlinuz": b"B"})
+    fat.write_files(
+        volume, {f"{ENTRIES}/tutti-b+0-3.conf": second_slot(2), "b/vmlinuz": b"B"}
+    )
     assert boot(guest) == ["tutti-a+2-1.conf", "tutti-b+0-3.conf"]

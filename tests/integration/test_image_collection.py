@@ -10,16 +10,16 @@ from edge.errors import RuntimeFailure
 from edge.model import MIB, Image, PlatformImage
 from node.containers.actions import Pull
 from node.device import facts
-from node.device.disk_space import Room
-from node.images.collection import Collection, Stock
-from node.images.needed import UNUSED_FOR
+from node.device.disk_space import FreeSpace
+from node.images.garbage_collection import ImageCollector, PulledImages
+from node.images.retention import UNUSED_TTL
 from node.reconcile import perform
 from tests.node.desired.test_agent import agent, folder
 from tests.support.podman_device import SLEEP, Device, replica, words
 
 __all__ = ["folder"]
 Push = Callable[[str], Image]
-ROOM = Room(disk_free=8192 * MIB, memory_total=1, memory_available=1)
+ROOM = FreeSpace(disk_free=8192 * MIB, memory_total=1, memory_available=1)
 
 
 @pytest.fixture(scope="module")
@@ -60,10 +60,10 @@ async def test_an_image_that_only_we_know_goes(device, push):
     image = push("alone")
     image_id = await pulled(device, image)
     assert (await device.look(replica(image))).images == {image_id}
-    assert await device.runtime.discard(image_id, {image.reference})
+    assert await device.runtime.remove_image(image_id, {image.reference})
     assert not await device.runtime.has_image(image_id)
     assert (await device.look(replica(image))).images == frozenset()
-    assert await device.runtime.discard(image_id, {image.reference})
+    assert await device.runtime.remove_image(image_id, {image.reference})
 
 
 @pytest.mark.long
@@ -71,7 +71,7 @@ async def test_an_image_is_fetched_again_after_it_went(device, push):
     """A version that comes back runs."""
     image = push("again")
     image_id = await pulled(device, image)
-    assert await device.runtime.discard(image_id, {image.reference})
+    assert await device.runtime.remove_image(image_id, {image.reference})
     assert (await device.running(replica(image))).image_id == image_id
 
 
@@ -87,9 +87,9 @@ async def test_an_image_that_came_by_two_of_our_names_goes(device, push):
         image, reference=other, digest=digest_file.read_text().strip()
     )
     box.podman("pull", "-q", copy.pinned)
-    assert not await device.runtime.discard(image_id, {image.reference})
+    assert not await device.runtime.remove_image(image_id, {image.reference})
     assert await device.runtime.has_image(image_id)
-    assert await device.runtime.discard(image_id, {image.reference, other})
+    assert await device.runtime.remove_image(image_id, {image.reference, other})
     assert not await device.runtime.has_image(image_id)
 
 
@@ -99,7 +99,7 @@ async def test_an_image_that_somebody_named_stays(device, push):
     image_id = await pulled(device, image)
     device.box.podman("tag", image_id, "localhost/mine:1")
     for repositories in ({image.reference}, {image.reference, "localhost/mine"}):
-        assert not await device.runtime.discard(image_id, repositories)
+        assert not await device.runtime.remove_image(image_id, repositories)
     assert await device.runtime.has_image(image_id)
     assert "localhost/mine" in device.box.podman("images")
 
@@ -112,10 +112,10 @@ async def test_an_image_that_a_container_uses_stays(device, push):
     seen = await device.look()
     assert (seen.foreign, image_id in seen.used) == (1, True)
     with pytest.raises(RuntimeFailure, match="in use"):
-        await device.runtime.discard(image_id, {image.reference})
+        await device.runtime.remove_image(image_id, {image.reference})
     assert await device.runtime.has_image(image_id)
     device.box.podman("rm", "theirs")
-    assert await device.runtime.discard(image_id, {image.reference})
+    assert await device.runtime.remove_image(image_id, {image.reference})
 
 
 @pytest.mark.long
@@ -127,7 +127,7 @@ async def test_what_was_built_on_ours_works_on(device, push):
     box.podman("create", "--name=builder", image_id, *SLEEP)
     box.podman("commit", "-q", "builder", "localhost/child:1")
     box.podman("rm", "builder")
-    await device.runtime.discard(image_id, {image.reference})
+    await device.runtime.remove_image(image_id, {image.reference})
     assert "hello" in box.podman(
         "run", "--rm", "localhost/child:1", "cat", "/www/index.html"
     )
@@ -143,29 +143,29 @@ async def test_what_the_daemon_fetched_goes_an_hour_after_its_last_need(
     first = collection(device, folder)
     for each in (image, brought):
         pull = Pull(image=each, platform=each.platforms[0], reason="x")
-        await first.expect(pull)
+        await first.record_pull(pull)
         await perform.perform(pull, device.runtime, device.vault, lambda _: {})
     container = await device.running(replica(image))
     second = collection(device, folder)
-    for now in (0.0, 2 * UNUSED_FOR):
+    for now in (0.0, 2 * UNUSED_TTL):
         used = (await device.look()).used
-        assert second.ripe((), used, ROOM, now).image == ""
+        assert second.next_removal((), used, ROOM, now).image == ""
     await device.runtime.remove(container.id)
     used = (await device.look()).used
-    assert second.ripe((), used, ROOM, 3 * UNUSED_FOR).image == ""
-    ripe = second.ripe((), used, ROOM, 4 * UNUSED_FOR)
-    await second.remove(ripe, 4 * UNUSED_FOR)
+    assert second.next_removal((), used, ROOM, 3 * UNUSED_TTL).image == ""
+    ripe = second.next_removal((), used, ROOM, 4 * UNUSED_TTL)
+    await second.remove(ripe, 4 * UNUSED_TTL)
     assert not await device.runtime.has_image(image.platforms[0].image_id)
     assert await device.runtime.has_image(brought.platforms[0].image_id)
-    assert collection(device, folder).stock.images == {}
+    assert collection(device, folder).pulled.images == {}
 
 
-def collection(device: Device, folder: Path) -> Collection:
+def collection(device: Device, folder: Path) -> ImageCollector:
     """Return what a start of the daemon knows of its images."""
-    made = Collection(
+    made = ImageCollector(
         agent=agent(folder),
         runtime=device.runtime,
-        stock=Stock(folder),
+        pulled=PulledImages(folder),
         architecture=facts.architecture(),
     )
     made.load()

@@ -14,7 +14,7 @@ import pytest
 from edge import joinfile
 from edge.image import disk
 from edge.image.content import tools
-from edge.image.layout import gpt, packing
+from edge.image.layout import compression, gpt
 from tests.support import images
 from tests.support.labs import python_environment
 
@@ -23,12 +23,12 @@ pytestmark = pytest.mark.long
 GIB = 1024**3
 
 
-def attached(path: Path, size: int, sector: int = gpt.SECTOR) -> str:
+def attached(path: Path, size: int, sector: int = gpt.SECTOR_BYTES) -> str:
     """Make a file a block device; the caller detaches it."""
     with path.open("xb") as file:
         file.truncate(size)
     words = ("--find", "--show", f"--sector-size={sector}")
-    return tools.call("losetup", *words, path).decode().strip()
+    return tools.run_command("losetup", *words, path).decode().strip()
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def device(tmp_path: Path) -> Iterator[str]:
     """An empty disk of 2 GiB."""
     name = attached(tmp_path / "disk", 2 * GIB)
     yield name
-    tools.call("losetup", "--detach", name)
+    tools.run_command("losetup", "--detach", name)
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +50,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def packed(made: Path) -> Path:
     """The same, packed."""
     path = made.with_name("shop.img.zst")
-    packing.pack(made, path, images.silent)
+    compression.compress(made, path, images.silent)
     return path
 
 
@@ -83,7 +83,7 @@ def test_an_image_gets_on_a_disk_after_two_questions(
     raw = made.read_bytes()
     with Path(device).open("rb") as file:
         assert file.read(len(raw)) == raw
-    found = gpt.parse(tools.call("sfdisk", "--json", device))
+    found = gpt.parse(tools.run_command("sfdisk", "--json", device))
     assert [each.name for each in found.partitions][1] == "TUTTI"
     again = edgectl(tmp_path, "flash", str(image), device, given="n\n")
     assert again.returncode == 130
@@ -113,14 +113,14 @@ def test_a_script_names_the_device_twice(
 
 def test_a_mounted_disk_is_refused(tmp_path: Path, device: str, image: Path) -> None:
     """By what lsblk says, before anything is asked."""
-    tools.call("mkfs.ext4", "-q", device)
+    tools.run_command("mkfs.ext4", "-q", device)
     place = tmp_path / "mnt"
     place.mkdir()
-    tools.call("mount", device, place)
+    tools.run_command("mount", device, place)
     try:
         done = edgectl(tmp_path, "flash", str(image), device, "--yes-erase", device)
     finally:
-        tools.call("umount", place)
+        tools.run_command("umount", place)
     assert done.returncode == 1
     shown = edgectl(tmp_path, "flash", str(image), device, given="n\n")
     assert "contains ext4" in shown.stderr
@@ -133,7 +133,7 @@ def test_a_disk_that_is_too_small_is_refused(tmp_path: Path, image: Path) -> Non
     try:
         done = edgectl(tmp_path, "flash", str(image), small, "--yes-erase", small)
     finally:
-        tools.call("losetup", "--detach", small)
+        tools.run_command("losetup", "--detach", small)
     assert done.returncode == 1
     assert "it is too small" in done.stderr
 
@@ -144,7 +144,7 @@ def test_a_disk_with_larger_sectors_is_refused(tmp_path: Path, image: Path) -> N
     try:
         done = edgectl(tmp_path, "flash", str(image), large, "--yes-erase", large)
     finally:
-        tools.call("losetup", "--detach", large)
+        tools.run_command("losetup", "--detach", large)
     assert done.returncode == 1
     assert "its sectors have 4096 bytes" in done.stderr
 
@@ -166,8 +166,8 @@ def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> No
         ["sha256sum", "--check", f"{image.name}.sha256"], cwd=tmp_path, check=True
     )
     raw = tmp_path / "again.img"
-    packing.unpack(image, raw, images.silent)
-    join = joinfile.parse(disk.read_card(raw, disk.read_table(raw)).join)
+    compression.decompress(image, raw, images.silent)
+    join = joinfile.parse(disk.read_card(raw, disk.read_partition_table(raw)).join)
     assert join.fleet == "other"
     assert join.hubs == ("https://10.0.0.7:8443",)
 

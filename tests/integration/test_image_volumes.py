@@ -11,11 +11,11 @@ from edge.errors import RuntimeFailure
 from edge.model import Image, Run, Tmpfs, Volume, Workload
 from node.containers import container_spec, processes
 from node.containers.actions import Create
-from node.containers.podman_api import Call, PodmanApi
-from node.containers.replica import Attempt, Container, Replica
+from node.containers.podman_api import PodmanApi, PodmanCall
+from node.containers.replica import Container, JobAttempt, Replica
 from node.containers.volume_store import VolumeStore
 from node.reconcile import perform, planner
-from node.reconcile.planner import Observed
+from node.reconcile.planner import PlannerInput
 from tests.support.podman_device import (
     SLEEP,
     VALUES,
@@ -59,14 +59,14 @@ def first(replica: Replica) -> Replica:
 
 def write(device: Device, replica: Replica, text: str) -> None:
     """Write into the data folder of a replica's container."""
-    name = container_spec.name(replica)
+    name = container_spec.container_name(replica)
     device.box.podman("exec", name, "sh", "-c", f"echo {text} > {DATA}/table")
 
 
 def read(device: Device, replica: Replica) -> str:
     """Return what is in the data folder of a replica's container."""
     command = f"cat {DATA}/table; true"
-    name = container_spec.name(replica)
+    name = container_spec.container_name(replica)
     return device.box.podman("exec", name, "sh", "-c", command).strip()
 
 
@@ -91,7 +91,7 @@ async def contents(device: Device) -> list[str]:
 def create_as_before(device: Device, replica: Replica) -> str:
     """Create a container as release ce474095 did: Podman adds an anonymous volume."""
     spec = container_spec.render(replica, device.host)
-    PodmanApi(device.box.url).call(Call("POST", "/containers/create", body=spec))
+    PodmanApi(device.box.url).call(PodmanCall("POST", "/containers/create", body=spec))
     return spec["name"]
 
 
@@ -104,8 +104,8 @@ async def start_as_before(device: Device, replica: Replica, text: str) -> None:
 def remove_as_before(device: Device, replica: Replica) -> None:
     """Remove a container as release ce474095 did: with its anonymous volumes."""
     query = {"force": "true", "timeout": "0", "volumes": "true"}
-    path = f"/containers/{container_spec.name(replica)}"
-    PodmanApi(device.box.url).call(Call("DELETE", path, query))
+    path = f"/containers/{container_spec.container_name(replica)}"
+    PodmanApi(device.box.url).call(PodmanCall("DELETE", path, query))
 
 
 async def test_data_survives_an_update_and_a_removal(device, image):
@@ -185,7 +185,7 @@ async def test_blue_and_green_keep_their_own_data_through_a_rotation(device, ima
     secrets = {"token": "$TOKEN"}
     made = replace(db(image, secrets=secrets), secrets="one")
     await started(device, made, "blue")
-    blue = replace(made, version=2, is_elder=True)
+    blue = replace(made, version=2, is_blue=True)
     green = replace(db(image, 3, secrets=secrets), secrets="one")
     await device.settle(blue, green)
     assert read(device, green) == ""
@@ -219,7 +219,9 @@ async def test_a_standby_device_gets_no_volume(device, image):
     """It only fetches the image; a container that an older release prepared goes."""
     create_as_before(device, db(image))
     for _ in range(2):
-        seen = Observed(sighting=await device.look(db(image)), standbys=(db(image),))
+        seen = PlannerInput(
+            snapshot=await device.look(db(image)), standbys=(db(image),)
+        )
         plan = planner.plan((), seen, {}, device.host, 0.0)
         for action in plan.actions:
             assert not isinstance(action, Create)
@@ -233,9 +235,9 @@ async def test_runs_of_a_job_start_empty_and_leave_nothing(device, image):
     """Each run would otherwise leave a volume, or see the files of the one before."""
     for run in ("db/db@1", "db/db@2"):
         job = db(image, run=Run())
-        job = replace(job, attempt=Attempt(run=run, number=1))
+        job = replace(job, attempt=JobAttempt(run=run, number=1))
         await device.runtime.create(job)
-        await device.runtime.start(container_spec.name(job))
+        await device.runtime.start(container_spec.container_name(job))
         assert read(device, job) == ""
         write(device, job, "scratch")
         await device.runtime.remove((await device.one(job)).id)
@@ -274,7 +276,7 @@ async def test_an_anonymous_volume_is_adopted_without_a_restart(device, image):
 async def test_an_anonymous_volume_outlives_its_container_until_removed(device, image):
     """The container is removed before the daemon has ever observed it."""
     await start_as_before(device, db(image), "rows")
-    await device.runtime.remove(container_spec.name(db(image)))
+    await device.runtime.remove(container_spec.container_name(db(image)))
     (kept,) = await device.runtime.volumes()
     by_name = (Volume(source=kept.volume, target=DATA),)
     renamed = db(image, 2, slot="db/other.1", volumes=by_name)

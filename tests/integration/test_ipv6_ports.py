@@ -65,7 +65,7 @@ def test_a_lan_with_ipv6_alone_reaches_a_published_port(box, device, web, lan):
 
     async def publish() -> str:
         container = await device.running(wanted)
-        assert networks(box, container) == ipv6.NAME
+        assert networks(box, container) == ipv6.NETWORK_NAME
         return await Prober(device.runtime).probe(container, probed)
 
     async def publish_without_nat() -> str:

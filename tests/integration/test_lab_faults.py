@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.commands.lab_fleet import LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.errors import LabError
 from edge.lab import layout, processes, state
+from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout
-from edge.lab.network import cables
-from edge.lab.substrate import Substrate
+from edge.lab.network import switch
 from tests.support.lab_sockets import socket_in
 from tests.support.labs import python_environment
 
@@ -32,7 +32,7 @@ PROGRAM = "edge-node"  # the program `freeze` looks for; here something that cou
 class Line:
     """A datagram socket on each machine, and what gets from one to the other."""
 
-    def __init__(self, substrate: Substrate, names: tuple[str, ...]) -> None:
+    def __init__(self, substrate: LabController, names: tuple[str, ...]) -> None:
         self.stack = ExitStack()
         self.ends: dict[str, socket.socket] = {}
         for name in names:
@@ -70,12 +70,12 @@ class Line:
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LabLayout]:
     """Three machines for the whole file."""
     home = tmp_path_factory.mktemp("labs")
-    made = layout.plan(NAME, SUBNET, layout.parse_places(3, None), home)
-    Substrate(made).up()
+    made = layout.plan_lab(NAME, SUBNET, layout.parse_nodes(3, None), home)
+    LabController(made).up()
     try:
         yield made
     finally:
-        Substrate(state.recover(NAME, home)).down()
+        LabController(state.recover(NAME, home)).down()
     assert [x for x in Path("/proc").glob("[0-9]*") if mentions_relay(x)] == []
 
 
@@ -89,11 +89,11 @@ def mentions_relay(process: Path) -> bool:
 @pytest.fixture
 def fleet(lab: LabLayout) -> Iterator[LabFleet]:
     """The lab's programs; every fault is ended behind the test."""
-    made = LabFleet(Substrate(lab), lambda _: None)
+    made = LabFleet(LabController(lab), lambda _: None)
     yield made
     made.heal(None)
-    made.substrate.end("n1", PROGRAM)
-    assert not any(made.troubles().values())
+    made.substrate.stop_process("n1", PROGRAM)
+    assert not any(made.active_faults().values())
 
 
 @pytest.fixture
@@ -115,7 +115,7 @@ def test_a_one_way_line_passes_one_way(fleet, line, way, passing):
     assert line.took(passing, other) is not None
     assert line.took(other, passing) is None
     assert line.passes("n2", "n3")
-    assert fleet.troubles()["n1"]
+    assert fleet.active_faults()["n1"]
     fleet.heal("n1")
     assert line.passes(other, passing)
 
@@ -126,7 +126,7 @@ def test_a_partition_divides_its_groups_and_nobody_else(fleet, line):
     assert line.passes("n1", "n2")
     assert not line.passes("n1", "n3")
     assert not line.passes("n3", "n2")
-    assert fleet.troubles()["n3"] == ("partitioned with no other machine",)
+    assert fleet.active_faults()["n3"] == ("partitioned with no other machine",)
     fleet.faults.partition((("n1",), ("n2",)))
     assert line.passes("n3", "n1")
     assert not line.passes("n1", "n2")
@@ -143,7 +143,7 @@ def test_a_machine_stands_in_one_group(fleet):
 def test_a_delayed_line_is_late_by_its_span_each_way(fleet, line):
     """Every frame by a time of its own; others are as quick as before."""
     fleet.faults.delay("n1", 0.05, 0.15)
-    assert fleet.troubles()["n1"] == ("50 to 150 ms delay",)
+    assert fleet.active_faults()["n1"] == ("50 to 150 ms delay",)
     wait_for_relay(line)
     for one, other in (("n1", "n2"), ("n2", "n1")):
         times = [line.took(one, other) for _ in range(20)]
@@ -201,7 +201,7 @@ def served(fleet: LabFleet, name: str) -> Iterator[int]:
             time.sleep(0.05)
         yield 3_000_000
     finally:
-        fleet.substrate.end(name, "server")
+        fleet.substrate.stop_process(name, "server")
 
 
 def test_cable_and_loss_work_on_a_delayed_line(fleet, line, lab):
@@ -213,11 +213,11 @@ def test_cable_and_loss_work_on_a_delayed_line(fleet, line, lab):
     assert b"NO-CARRIER" in subprocess.run(show, capture_output=True, check=True).stdout
     fleet.substrate.heal("n1")
     assert line.passes("n1", "n2")
-    fleet.substrate.lose("n1", 100)
+    fleet.substrate.set_loss("n1", 100)
     assert not line.passes("n1", "n2")
     fleet.faults.delay("n1", 0, 0)
     assert not line.passes("n1", "n2")
-    fleet.substrate.lose("n1", 0)
+    fleet.substrate.set_loss("n1", 0)
     assert line.passes("n1", "n2")
 
 
@@ -225,18 +225,18 @@ def test_a_delay_goes_with_the_power(fleet, lab):
     """And leaves no cable behind."""
     fleet.faults.delay("n3", 0.01, 0.01)
     fleet.substrate.kill("n3")
-    assert {x for x in cables.links(lab) if x.startswith("n3")} == set()
+    assert {x for x in switch.link_states(lab) if x.startswith("n3")} == set()
     fleet.substrate.boot("n3")
-    assert fleet.troubles()["n3"] == ()
+    assert fleet.active_faults()["n3"] == ()
 
 
 def test_a_frozen_program_stands_still_until_it_is_thawed(fleet, lab):
     """A hang: the process is there and does nothing."""
     counting = "while :; do date +%N; sleep 0.02; done"
     fleet.substrate.start("n1", PROGRAM, ("sh", "-c", counting), {})
-    log = fleet.substrate.log_of("n1", PROGRAM)
+    log = fleet.substrate.log_path("n1", PROGRAM)
     fleet.freeze("n1")
-    assert fleet.troubles()["n1"] == ("edge-node is frozen",)
+    assert fleet.active_faults()["n1"] == ("edge-node is frozen",)
     time.sleep(0.1)
     size = log.stat().st_size
     time.sleep(0.2)
@@ -255,7 +255,7 @@ def test_only_a_program_that_runs_is_frozen(fleet):
 def test_a_hog_is_busy_until_it_is_ended(fleet, lab):
     """And takes its loops along."""
     fleet.faults.hog("n2", 2, 60)
-    assert fleet.troubles()["n2"] == ("CPU hog is running",)
+    assert fleet.active_faults()["n2"] == ("CPU hog is running",)
     inside = network_of(lab)
     end = time.monotonic() + 3
     while len(loops(inside)) < 2:
@@ -290,14 +290,14 @@ def sleepers() -> list[int]:
 
 def network_of(lab: LabLayout) -> tuple[int, int]:
     """The network namespace of n2."""
-    found = processes.network_at(lab.machine("n2").namespace_path)
+    found = processes.namespace_id(lab.machine("n2").namespace_path)
     assert found is not None
     return found
 
 
 def loops(inside: tuple[int, int]) -> list[int]:
     """The processes of n2 that do nothing but loop."""
-    belongs = processes.is_inside(inside)
+    belongs = processes.in_namespace(inside)
     pids = [int(path.name) for path in Path("/proc").glob("[0-9]*")]
     busy = "while :; do :; done"
     return [p for p in pids if belongs(p) and processes.command_line(p)[-1:] == [busy]]
@@ -315,7 +315,7 @@ def test_the_commands_say_what_is_wrong(fleet, lab):
     assert "10 to 20 ms delay" in shown
     assert "partitioned with n2" in shown
     run((*words, "heal", "--name", NAME), environment)
-    assert not any(fleet.troubles().values())
+    assert not any(fleet.active_faults().values())
     assert json.loads(
         run((*words, "status", "--name", NAME, "-o", "json"), environment)
     )

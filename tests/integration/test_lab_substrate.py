@@ -22,11 +22,11 @@ import pytest
 
 from edge.errors import LabError
 from edge.lab import layout, podman, power, processes, state
+from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout
-from edge.lab.network import cables
+from edge.lab.network import switch
 from edge.lab.registry import images
-from edge.lab.registry.images import Settings
-from edge.lab.substrate import Substrate
+from edge.lab.registry.images import LabImageConfig
 from tests.support.lab_sockets import socket_in
 
 pytestmark = pytest.mark.long
@@ -67,7 +67,7 @@ def traces(home: Path) -> Traces:
         namespaces=mine(names_in(Path("/run/netns"))),
         links=mine(names_in(Path("/sys/class/net"))),
         mounts=frozenset(line for line in mounts if NAME in line or str(home) in line),
-        folders=names_in(home) | mine(names_in(layout.RUN)),
+        folders=names_in(home) | mine(names_in(layout.RUN_DIR)),
         commands=frozenset(
             line
             for pid in names_in(Path("/proc"))
@@ -108,7 +108,7 @@ class Tried:
 
     def __init__(self, lab: LabLayout) -> None:
         self.lab = lab
-        self.substrate = Substrate(lab)
+        self.substrate = LabController(lab)
 
     def podman(self, name: str, *words: str) -> str:
         """Run Podman on a machine and return what it prints."""
@@ -121,7 +121,7 @@ class Tried:
         """Ask the published port of ``target`` from ``source``; 0 for no answer."""
         url = f"http://{self.lab.machine(target).address}:{PUBLISHED}{path}"
         ask = ("curl", "--silent", "--max-time", "1", "--write-out", "\n%{http_code}")
-        argv = (*self.substrate.enter(source), *ask, url)
+        argv = (*self.substrate.command_prefix(source), *ask, url)
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         body, _, code = done.stdout.rpartition("\n")
         return int(code), body.strip()
@@ -144,9 +144,9 @@ class Tried:
 
     def inside(self, name: str) -> list[int]:
         """The living processes in a machine's namespace."""
-        network = processes.network_at(self.lab.machine(name).namespace_path)
+        network = processes.namespace_id(self.lab.machine(name).namespace_path)
         assert network is not None
-        belongs = processes.is_inside(network)
+        belongs = processes.in_namespace(network)
         pids = [int(pid) for pid in names_in(Path("/proc")) if pid.isdigit()]
         return [pid for pid in pids if belongs(pid) and processes.identify(pid)]
 
@@ -161,15 +161,15 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def lab(home: Path) -> Iterator[Tried]:
     """One lab of two sites, up for the whole file; `down` must leave nothing."""
     before = traces(home)
-    places = layout.parse_places(None, "a:1,b:1")
-    tried = Tried(layout.plan(NAME, SUBNET, places, home))
+    places = layout.parse_nodes(None, "a:1,b:1")
+    tried = Tried(layout.plan_lab(NAME, SUBNET, places, home))
     tried.substrate.up()
     try:
         tried.podman("n1", *RUN, "--name=web", tried.image("1"))
         tried.podman("n2", *RUN, "--name=web", tried.image("2"))
         yield tried
     finally:
-        Substrate(state.recover(NAME, home)).down()
+        LabController(state.recover(NAME, home)).down()
     assert traces(home) == before
 
 
@@ -264,7 +264,7 @@ def test_a_crashed_container_can_be_started_again(lab: Tried) -> None:
 def test_podman_answers_on_its_socket_and_leaves_when_idle(lab: Tried) -> None:
     """No service stays running; the socket stays."""
     assert b"OK" in lab.ping("n2")
-    serving = processes.mentions(
+    serving = processes.with_arguments(
         "podman", "service", f"--root={lab.lab.nodes[1].store}"
     )
     running = [pid for pid in lab.inside("n2") if serving(pid)]
@@ -278,7 +278,9 @@ def test_an_image_is_built_from_a_folder(lab: Tried, tmp_path: Path) -> None:
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "sh").write_bytes(Path("/bin/busybox").read_bytes())
     (tmp_path / "bin" / "sh").chmod(0o755)
-    told = Settings(command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"})
+    told = LabImageConfig(
+        command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"}
+    )
     reference = images.build(lab.lab, tmp_path, "own/tool:7", told)
     assert lab.podman("n1", "run", "--rm", "--quiet", reference) == "hi"
     assert images.build(lab.lab, tmp_path, "own/tool:8", told) == reference
@@ -305,7 +307,7 @@ def test_a_cut_machine_sees_its_carrier_go(lab: Tried) -> None:
 @pytest.mark.parametrize("sender", ["n1", "n2"])
 def test_loss_takes_its_share_each_way(lab: Tried, sender: str) -> None:
     """1000 datagrams at 20 %: between 130 and 270 missing is 5.5 sigma."""
-    lab.substrate.lose("n1", 20)
+    lab.substrate.set_loss("n1", 20)
     receiver = {"n1": "n2", "n2": "n1"}[sender]
     missing, tries = 1000, 0
     while missing > 270 and tries < 5:  # a busy kernel loses some of its own
@@ -344,8 +346,8 @@ def numbers(inbox: socket.socket) -> Iterator[int]:
 
 def test_the_whole_of_it_can_be_lost(lab: Tried) -> None:
     """100 % is a share too, and shown with the others."""
-    lab.substrate.lose("n1", 100)
-    losses = {one.machine.name: one.loss for one in lab.substrate.conditions()}
+    lab.substrate.set_loss("n1", 100)
+    losses = {one.machine.name: one.loss for one in lab.substrate.statuses()}
     silent = lab.get("n2", "n1")[0]
     lab.substrate.heal("n1")
     assert (losses["n1"], losses["n2"], silent) == (100.0, 0.0, 0)
@@ -355,10 +357,10 @@ def test_a_process_runs_on_its_machine_until_it_is_ended(lab: Tried) -> None:
     """As the daemons do that others start here."""
     show = ("sh", "-c", "ip -brief address show dev eth0; exec sleep 60")
     pid = lab.substrate.start("hub", "shown", show, {})
-    log = lab.substrate.log_of("hub", "shown")
+    log = lab.substrate.log_path("hub", "shown")
     assert eventually(lambda: lab.lab.hub.address in log.read_text())
     assert lab.substrate.pid_of("hub", "shown") == pid
-    lab.substrate.end("hub", "shown")
+    lab.substrate.stop_process("hub", "shown")
     assert lab.substrate.pid_of("hub", "shown") is None
 
 
@@ -381,15 +383,15 @@ def test_power_loss_takes_everything_of_the_machine(lab: Tried) -> None:
     machine = lab.lab.machine("n1")
     lab.substrate.start("n1", "daemon", ("sleep", "600"), {})
     assert b"OK" in lab.ping("n1")
-    containers, pids = podman.containers(machine), lab.inside("n1")
-    namespaces = cables.container_namespaces(machine)
+    containers, pids = podman.container_ids(machine), lab.inside("n1")
+    namespaces = switch.container_namespaces(machine)
     assert containers
     assert namespaces
     assert groups_of(containers)
     lab.substrate.kill("n1")
     assert lab.get("n2", "n1")[0] == 0
     assert [pid for pid in pids if processes.identify(pid)] == []
-    assert power.mounts(machine.folder, machine.run) == []
+    assert power.list_mounts(machine.folder, machine.run) == []
     assert names_in(Path("/run/netns")).isdisjoint({*namespaces, machine.namespace})
     assert groups_of(containers) == []
     assert not machine.run.exists()
@@ -399,7 +401,7 @@ def test_power_loss_takes_everything_of_the_machine(lab: Tried) -> None:
 def test_a_machine_without_power_cannot_be_reached(lab: Tried) -> None:
     """The message says what to do."""
     with pytest.raises(LabError, match="cannot reach n1: it is powered off; boot it"):
-        lab.substrate.enter("n1")
+        lab.substrate.command_prefix("n1")
 
 
 def test_what_ran_before_power_loss_can_be_started_after_it(lab: Tried) -> None:
@@ -420,7 +422,7 @@ def test_a_machine_with_power_is_not_booted(lab: Tried) -> None:
 def test_hub_and_broker_lose_power_and_return(lab: Tried, name: str) -> None:
     """Without a store they are no exception."""
     lab.substrate.kill(name)
-    powered = {one.machine.name: one.powered for one in lab.substrate.conditions()}
+    powered = {one.machine.name: one.powered for one in lab.substrate.statuses()}
     lab.substrate.boot(name)
     assert powered == {"hub": True, "broker": True, "n1": True, "n2": True} | {
         name: False
@@ -431,9 +433,9 @@ def test_hub_and_broker_lose_power_and_return(lab: Tried, name: str) -> None:
 def test_the_lab_heals_when_its_own_processes_were_killed(lab: Tried) -> None:
     """A second `up` brings back registry and sockets, and touches no container."""
     for name in ("registry", "sockets"):
-        own = processes.recall(lab.lab.processes / name)
+        own = processes.load_record(lab.lab.process_dir / name)
         assert own is not None
-        processes.kill_every(partial(eq, own.pid))
+        processes.kill_matching(partial(eq, own.pid))
     started = ("inspect", "--format={{.State.StartedAt}}", "web")
     before = lab.podman("n1", *started)
     lab.substrate.up()
@@ -448,11 +450,11 @@ def test_the_lab_heals_when_its_own_processes_were_killed(lab: Tried) -> None:
 
 def test_another_lab_stands_beside_it(lab: Tried, home: Path) -> None:
     """Own name, own subnet; taking it down leaves the first alone."""
-    places = layout.parse_places(1, None)
-    second = Substrate(layout.plan("subtestb", "10.91.22.0/24", places, home))
+    places = layout.parse_nodes(1, None)
+    second = LabController(layout.plan_lab("subtestb", "10.91.22.0/24", places, home))
     second.up()
     try:
-        assert all(one.powered for one in second.conditions())
+        assert all(one.powered for one in second.statuses())
     finally:
         second.down()
     assert lab.answers("n2", "n1")
@@ -460,9 +462,9 @@ def test_another_lab_stands_beside_it(lab: Tried, home: Path) -> None:
 
 def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: Tried, home: Path) -> None:
     """Half a lab would be worse than none."""
-    places = layout.parse_places(1, None)
+    places = layout.parse_nodes(1, None)
     with pytest.raises(LabError, match=f"cannot use {SUBNET} for lab subtestc"):
-        Substrate(layout.plan("subtestc", SUBNET, places, home)).up()
+        LabController(layout.plan_lab("subtestc", SUBNET, places, home)).up()
     assert not (home / "subtestc").exists()
     assert lab.answers("n2", "n1")
 
@@ -471,23 +473,25 @@ def test_a_lab_of_the_same_name_elsewhere_is_refused(
     lab: Tried, tmp_path: Path
 ) -> None:
     """And the first one is not taken for a failed attempt of it."""
-    other = layout.plan(NAME, "10.91.23.0/24", lab.lab.places, tmp_path)
+    other = layout.plan_lab(NAME, "10.91.23.0/24", lab.lab.node_specs, tmp_path)
     with pytest.raises(LabError, match=f"it belongs to {lab.lab.folder}"):
-        Substrate(other).up()
+        LabController(other).up()
     assert lab.answers("n2", "n1")
 
 
 def test_a_lab_of_another_shape_is_refused(lab: Tried, home: Path) -> None:
     """`up` with other nodes means another lab."""
-    places = layout.parse_places(3, None)
-    with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: the name is taken"):
-        Substrate(layout.plan(NAME, SUBNET, places, home)).up()
+    places = layout.parse_nodes(3, None)
+    with pytest.raises(
+        LabError, match=f"cannot bring up lab {NAME}: the name is taken"
+    ):
+        LabController(layout.plan_lab(NAME, SUBNET, places, home)).up()
 
 
 def test_a_lab_with_a_damaged_record_is_taken_down_by_name(lab: Tried) -> None:
     """The last test: whether nothing is left is checked where the lab was made."""
-    lab.lab.record.write_bytes(b"\0")
-    for path in lab.lab.processes.iterdir():
+    lab.lab.record_file.write_bytes(b"\0")
+    for path in lab.lab.process_dir.iterdir():
         path.write_bytes(b"")
     with pytest.raises(LabError, match=f"edgectl lab down --name {NAME}"):
         state.load(NAME, lab.lab.home)

@@ -21,7 +21,7 @@ from zeroconf import (
 )
 
 from netmesh import wire
-from netmesh.mdns import lookout
+from netmesh.mdns import browser
 from tests.bench import usage
 from tests.support import labs, sites
 from tests.support.labs import Lab, wait
@@ -125,7 +125,7 @@ def forged(seen: list[bytes], rng: random.Random) -> bytes:
 
 def lie(who: str, rng: random.Random) -> list[bytes]:
     """Records that put a device somewhere else, or say that it went."""
-    name, host = f"{who}.{lookout.SERVICE}", f"{who}.local."
+    name, host = f"{who}.{browser.SERVICE_TYPE}", f"{who}.local."
     ttl = rng.choice((0, 120, 2**31 - 1))
     said = (b"fleet=" + rng.choice((b"shop", b"x" * 200)), b"device=" + who.encode())
     text = b"".join(bytes([len(each)]) + each for each in (*said, b"v=1", b"y" * 250))
@@ -191,7 +191,7 @@ def test_a_quiet_site_costs_little(fleet):
         said = payload(fleet, node) - before[node]
         assert said / (time.monotonic() - began) < PAYLOAD_MAX
         assert usage.named(
-            "netmesh.mdns.lookout", sites.status(fleet, node)["device"]
+            "netmesh.mdns.browser", sites.status(fleet, node)["device"]
         ) == (set())
         ours = {sites.status(fleet, node)["pid"]}
         guard = usage.named("guard.sh", f"/run/tutti/{fleet.name}/{node}/")

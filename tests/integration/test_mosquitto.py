@@ -17,8 +17,14 @@ import pytest
 
 from edge import tls
 from edge.errors import ConfigError, TrustError, Unreachable
-from edge.mqtt.client import Broker, Connected, Delivery, Disconnected, Will
-from hub.broker import child, mosquitto
+from edge.mqtt.client import (
+    Connected,
+    Disconnected,
+    LastWill,
+    MqttClient,
+    PublishResult,
+)
+from hub.broker import child_process, mosquitto
 from hub.keys import authority
 from node.telemetry import budget
 from tests.support.broker_site import (
@@ -76,8 +82,11 @@ async def test_a_device_writes_its_own_topics_and_no_others(site):
             assert await n1.publish(f"{ROOT}/{leaf}", b""), leaf
         for leaf in MAY_NOT_WRITE:
             verdict = await n1.publish(f"{ROOT}/{leaf}", b"")
-            assert verdict is Delivery.REFUSED, leaf
-        assert await n1.publish("edge/v1/else/nodes/n1/report", b"") is Delivery.REFUSED
+            assert verdict is PublishResult.REFUSED, leaf
+        assert (
+            await n1.publish("edge/v1/else/nodes/n1/report", b"")
+            is PublishResult.REFUSED
+        )
         assert n1.counters["refused"] == len(MAY_NOT_WRITE) + 1
 
 
@@ -103,7 +112,7 @@ async def test_telemetry_costs_what_its_budget_counts(site):
             for _ in range(times):
                 assert await n1.publish(f"{ROOT}/nodes/n1/{leaf}", payload)
             spent = (on_the_wire(settings.port) - before) / times
-    assert spent == pytest.approx(budget.cost(leaf, payload), rel=0.15)
+    assert spent == pytest.approx(budget.wire_size(leaf, payload), rel=0.15)
 
 
 async def test_a_device_leaves_a_handful_of_messages_with_the_broker(site):
@@ -158,7 +167,7 @@ async def test_a_dashboard_reads_telemetry_and_writes_nothing_anyone_reads(site)
         ]
         assert await messages(other, 1) == [(f"{ROOT}/nodes/n1/status", b"1")]
         for leaf in ("nodes/n1/desired", "nodes/n1/status", "fleet/trust"):
-            assert await wall.publish(f"{ROOT}/{leaf}", b"") is Delivery.REFUSED
+            assert await wall.publish(f"{ROOT}/{leaf}", b"") is PublishResult.REFUSED
         assert await silence(wall)
 
 
@@ -188,8 +197,8 @@ async def test_a_device_cannot_take_the_session_of_another(site):
     ):
         assert await hub.publish(f"{ROOT}/nodes/n1/desired", b"1")
         assert await messages(n1, 1) == [(f"{ROOT}/nodes/n1/desired", b"1")]
-        assert await n2.publish(f"{ROOT}/nodes/n1/report", b"") is Delivery.REFUSED
-        assert await n3.publish(f"{ROOT}/fleet/trust", b"") is Delivery.REFUSED
+        assert await n2.publish(f"{ROOT}/nodes/n1/report", b"") is PublishResult.REFUSED
+        assert await n3.publish(f"{ROOT}/fleet/trust", b"") is PublishResult.REFUSED
         assert n1.is_connected
 
 
@@ -220,7 +229,7 @@ async def test_a_certificate_of_another_ca_is_refused(site, tmp_path):
 
 async def refusal(site: BrokerSite, person) -> Disconnected:
     """How a connection that must not succeed ends."""
-    async with Broker(site.settings(person), rng=Random(1)) as broker:
+    async with MqttClient(site.settings(person), rng=Random(1)) as broker:
         async for event in broker:
             assert not isinstance(event, Connected)
             if isinstance(event, Disconnected):
@@ -275,7 +284,7 @@ async def test_a_database_that_does_not_load_is_moved_aside(site, content):
     database.write_bytes(content or database.read_bytes()[:200])
     spoilt = database.read_bytes()
     async with running(site.mosquitto()) as broker:
-        assert (broker.starts, broker.aside) == (2, 1)
+        assert (broker.starts, broker.corrupt_count) == (2, 1)
         assert (state / "mosquitto.db.corrupt-1").read_bytes() == spoilt
 
 
@@ -324,7 +333,7 @@ async def test_the_will_of_an_evicted_device_is_published(site):
     """Dashboards see it go."""
     person = site.device("n1")
     status = f"{ROOT}/nodes/n1/status"
-    gone = Will(topic=status, payload=b"offline")
+    gone = LastWill(topic=status, payload=b"offline")
     async with (
         running(site.mosquitto()) as broker,
         online(site.settings(site.hub()), status) as hub,
@@ -412,7 +421,7 @@ def running_state(pid: int) -> str:
 async def test_a_broker_left_behind_is_ended_by_the_next_hub(site):
     """By number and start time, so that nobody else's process is."""
     left = await asyncio.create_subprocess_exec("sleep", "1000")
-    child.remember(site.folder / "broker" / "pid", left.pid)
+    child_process.write_pid_file(site.folder / "broker" / "pid", left.pid)
     async with running(site.mosquitto()):
         assert await left.wait() == -signal.SIGTERM
 

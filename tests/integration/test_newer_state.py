@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from edge import files
-from hub.daemon import LOCK
-from hub.store.opening import DATABASE
+from hub.daemon import LOCK_FILE
+from hub.store.connect import SQLITE_FILE
 from tests.support import programs
 
 NODE = "node.cli"
@@ -40,7 +40,7 @@ def refused(program: str, folder: Path, *words: str) -> str:
 def newer(tmp_path: Path) -> Path:
     """A folder in a format of the future, with a file that nobody reads today."""
     folder = tmp_path / "state"
-    files.write(folder / files.FORMAT, b"7\n")
+    files.write(folder / files.FORMAT_FILE, b"7\n")
     files.write(folder / "contexts.json", b"\x01")
     files.write(folder / "anchor", b"\x01")
     return folder
@@ -51,12 +51,12 @@ def test_the_hub_leaves_a_newer_database_alone(tmp_path: Path) -> None:
     state = tmp_path / "hub"
     place = ("--state", str(state), "--url", "https://127.0.0.1:1")
     assert run(programs.HUB, state, "init", *place).returncode == 0
-    (state / LOCK).touch()
-    with closing(sqlite3.connect(state / DATABASE)) as raw, raw:
+    (state / LOCK_FILE).touch()
+    with closing(sqlite3.connect(state / SQLITE_FILE)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '0099'")
     for command in ("run", "status"):
         said = refused(programs.HUB, state, command, "--state", str(state))
-        assert f"cannot use {state / DATABASE}: it has format 0099" in said
+        assert f"cannot use {state / SQLITE_FILE}: it has format 0099" in said
 
 
 def test_a_device_leaves_a_newer_state_folder_alone(newer: Path) -> None:

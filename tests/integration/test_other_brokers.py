@@ -11,9 +11,14 @@ import pytest
 
 from edge import tls
 from edge.documents import CertificateRequest, Trust
-from edge.mqtt.events import TOO_OLD, Connected, Disconnected, Message
-from hub.broker.checks.meanings import MEANINGS
-from hub.broker.products.ejabberd import SILENT_FOR
+from edge.mqtt.events import (
+    MQTT5_REQUIRED_MESSAGE,
+    Connected,
+    Disconnected,
+    MqttMessage,
+)
+from hub.broker.checks.messages import MESSAGES
+from hub.broker.products.ejabberd import NET_TICK_TIME
 from tests.support import brokers, builders, hubs
 from tests.support.brokers import FIRST, SECOND, Machines, device_at
 from tests.support.builders import Device
@@ -54,7 +59,7 @@ def checked(hub: RealHub, *levels: str) -> dict[str, str]:
         signed = {"Authorization": f"Bearer {hub.token}"}
         web.request("POST", "/v1/broker/checks", headers=signed)
         found = json.load(web.getresponse())["checks"]
-    assert [each["name"] for each in found] == list(MEANINGS)
+    assert [each["name"] for each in found] == list(MESSAGES)
     assert log.read_text() == before
     assert hub.ask("GET", "/v1/counters")[1]["counters"] == {}
     return {each["name"]: each["text"] for each in found if each["level"] in levels}
@@ -69,7 +74,7 @@ def is_connected(hub: RealHub) -> bool:
 async def asked_to_report(device: Probe) -> None:
     """Wait for what makes a real device report."""
     while True:
-        message = await device.until(Message)
+        message = await device.until(MqttMessage)
         if message.topic.endswith("/wanted") and not message.payload:
             return
 
@@ -112,7 +117,7 @@ async def test_machines_find_each_other_after_any_end(cluster):
         await both_serve(hub, f"killed-{count}")
     async with device_at(hub, SECOND, N2, hub.enrol(N2)) as witness:
         cluster.running[FIRST].send_signal(signal.SIGSTOP)
-        time.sleep(2 * SILENT_FOR)
+        time.sleep(2 * NET_TICK_TIME)
         cluster.running[FIRST].send_signal(signal.SIGCONT)
         await witness.until(Connected)
     await both_serve(hub, "thawed")
@@ -136,14 +141,14 @@ def test_doctor_finds_nothing_wrong_with_the_hubs_own_broker(tmp_path):
         log = tmp_path / "hub.log"
         site.until("it is connected", lambda: "\nconnected to" in log.read_text())
         found = [e for e in site.rows("doctor", "--broker") if e["subject"] == "broker"]
-        assert [each["level"] for each in found] == ["ok"] * (1 + len(MEANINGS)), found
+        assert [each["level"] for each in found] == ["ok"] * (1 + len(MESSAGES)), found
 
 
 @pytest.mark.long
 def test_the_cluster_passes_and_its_ways_are_named(cluster):
     """Neither of them is a fault: the hub makes up for both."""
     found = checked(cluster.hub, "ok")
-    assert list(found) == list(MEANINGS)
+    assert list(found) == list(MESSAGES)
     assert "ignores case" in found["capitals"]
     assert "not on every machine" in found["retained"]
 
@@ -192,10 +197,13 @@ def test_a_broker_without_mqtt_5_is_refused_with_those_that_have_it(alone):
         f'cert_file: "{folder}/server.pem", key_file: "{folder}/server.key"}}}}\n'
     )
     alone.start(FIRST, "/usr/sbin/nats-server", "-c", str(folder / "nats.conf"))
-    hub.until("it says so", lambda: TOO_OLD in str(hub.ask("GET", "/v1/events")))
+    hub.until(
+        "it says so",
+        lambda: MQTT5_REQUIRED_MESSAGE in str(hub.ask("GET", "/v1/events")),
+    )
     (found,) = hub.ask("POST", "/v1/broker/checks")[1]["checks"]
     assert found["level"] == "problem"
-    assert TOO_OLD in found["text"]
+    assert MQTT5_REQUIRED_MESSAGE in found["text"]
 
 
 async def test_a_broker_that_fetched_the_list_refuses_a_revoked_device(alone):

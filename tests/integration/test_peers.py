@@ -81,7 +81,7 @@ class Looking:
     def __init__(self, namespace: str, device: str) -> None:
         enter = ["nsenter", f"--net=/run/netns/{namespace}", sys.executable]
         self.process = subprocess.Popen(
-            [*enter, "-m", "netmesh.mdns.lookout", "shop", device, "8445"],
+            [*enter, "-m", "netmesh.mdns.browser", "shop", device, "8445"],
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

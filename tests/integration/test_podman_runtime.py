@@ -12,14 +12,14 @@ from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.model import Image, PlatformImage, Volume, Workload
 from node.containers import container_spec
 from node.containers.actions import Create, Pull
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.private import Private
+from node.containers.private_folders import PrivateFolders
 from node.device import facts
 from node.reconcile import perform
-from node.telemetry.endpoint import SOCKET, Endpoint
-from node.telemetry.workloads import Known, Workloads
+from node.telemetry.endpoint import SOCKET, CustomMetricsServer
+from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
 from tests.support.podman_device import (
     SLEEP,
     Device,
@@ -70,7 +70,7 @@ async def test_a_look_touches_nothing_that_runs(device, web):
     first = await device.running(wanted)
     second = Device(device.box)
     assert (await second.plan(wanted)).actions == ()
-    assert (await second.one(wanted)).life == first.life
+    assert (await second.one(wanted)).process_key == first.process_key
 
 
 async def test_a_command_probe_runs_inside(device, web):
@@ -85,7 +85,7 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
     script = "for i in $(seq 50); do echo line $i; done; echo boom >&2; exit 3"
     wanted = replica(web, command=("sh", "-c", script), failover="strict")
     await device.runtime.create(wanted)
-    await device.runtime.start(container_spec.name(wanted))
+    await device.runtime.start(container_spec.container_name(wanted))
     while (container := await device.one(wanted)).is_alive:
         time.sleep(0.05)
     log = await device.runtime.log(container.id, lines=3)
@@ -112,8 +112,10 @@ async def test_the_service_leaves_when_it_is_not_needed(device, web):
 @pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 async def test_nobody_at_the_socket_is_a_temporary_failure(tmp_path):
     """With the address and what to check."""
-    logs = Folders(str(tmp_path / "disk"), str(tmp_path / "memory"))
-    host = Host(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
+    logs = LogLocations(str(tmp_path / "disk"), str(tmp_path / "memory"))
+    host = HostConfig(
+        fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs
+    )
     runtime = PodmanRuntime(f"unix://{tmp_path}/podman.sock", host)
     with pytest.raises(Unreachable, match=r"podman\.socket"):
         await runtime.observe(())
@@ -204,13 +206,15 @@ async def test_an_image_that_vanished_is_noticed(device, web):
 
 async def test_the_store_is_where_images_are(device):
     """Disk space is measured there."""
-    assert await device.runtime.store() == device.box.folder / "root"
+    assert await device.runtime.image_folder() == device.box.folder / "root"
 
 
 async def test_two_creations_of_one_name_make_one_container(device, web):
     """A request that is made twice does no harm."""
     wanted = replica(web)
-    create = Create(replica=wanted, container=container_spec.name(wanted), reason="x")
+    create = Create(
+        replica=wanted, container=container_spec.container_name(wanted), reason="x"
+    )
     await perform.perform(create, device.runtime, device.vault, lambda _: {})
     with pytest.raises(RuntimeFailure, match="already in use"):
         await perform.perform(create, device.runtime, device.vault, lambda _: {})
@@ -222,7 +226,7 @@ async def test_a_container_starts_again_when_what_it_covers_is_gone(device, web)
     shown, own = device.box.folder / "shown", device.box.folder / "shown/own"
     own.mkdir(parents=True)
     (own / "key").write_text("secret")
-    private = Private([str(own)])
+    private = PrivateFolders([str(own)])
     device.runtime = PodmanRuntime(device.box.url, device.host, private)
     volume = Volume(source=str(shown), target="/host", read_only=True)
     wanted = replica(web, volumes=(volume,))
@@ -253,9 +257,9 @@ async def test_a_creation_that_a_power_cut_ended_is_done_anew(device, web):
 async def test_figures_of_a_container_come_from_the_kernel(device, web):
     """Whichever control groups this machine has; Podman is not asked."""
     container = await device.running(replica(web))
-    workloads = Workloads(cores=1)
-    workloads.read([container], Known(), 1.0)
-    found = workloads.read([container], Known(), 2.0)["web/web"]
+    workloads = WorkloadSampler(cores=1)
+    workloads.read([container], ReplicaHealthStats(), 1.0)
+    found = workloads.read([container], ReplicaHealthStats(), 2.0)["web/web"]
     assert found["mem_used_bytes"] > 0
     assert {"cpu_percent", "net_rx_bytes", "net_tx_bytes"} <= found.keys()
 
@@ -264,7 +268,7 @@ async def test_a_workload_publishes_through_a_socket_of_its_own(device, web):
     """It sees the folder wherever its daemon was started from."""
     workload = Workload(name="web", image=web, telemetry=True)
     container = await device.running(a_replica(workload=workload))
-    endpoint = Endpoint(Path(device.host.published))
+    endpoint = CustomMetricsServer(Path(device.host.metrics_folder))
     endpoint.open()
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(endpoint.run())

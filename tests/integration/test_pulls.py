@@ -15,15 +15,15 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import MIB, Image, PlatformImage
 from edge.placement import platforms
-from edge.registry.access import Access
-from edge.registry.client import Client
+from edge.registry.access import RegistryAccess
+from edge.registry.client import RegistryClient
 from node.containers.actions import Pull
 from node.device import facts
-from node.device.disk_space import DISK_RESERVE, Room
-from node.images.collection import Collection, Stock
-from node.images.fetching import Fetching
-from node.images.mending import Mending
-from node.images.relay.process import COMMAND, RelayProcess
+from node.device.disk_space import DISK_RESERVE, FreeSpace
+from node.images.garbage_collection import ImageCollector, PulledImages
+from node.images.puller import ImagePuller
+from node.images.registry_proxy.process import COMMAND, RegistryProxyProcess
+from node.images.repair import ImageRepairer
 from tests.node.desired.test_agent import agent, folder
 from tests.support import registry_front
 from tests.support.odd_registry import own_authority
@@ -33,7 +33,7 @@ from tests.support.tinyproxy import office
 
 __all__ = ["folder"]
 FRONT = f"127.0.0.1:{registry_front.PORT}"
-PLAIN = Access(is_plain=True)
+PLAIN = RegistryAccess(is_plain=True)
 
 
 @pytest.fixture(scope="module")
@@ -92,14 +92,14 @@ def pushed(box, log) -> Image:
 
 
 @pytest.fixture
-def fetching(device, box) -> Fetching:
+def fetching(device, box) -> ImagePuller:
     """How the device fetches; an operator said that the registry has no TLS."""
     command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *COMMAND)
-    return Fetching(
+    return ImagePuller(
         runtime=device.runtime,
-        relay=RelayProcess(lambda: None, command),
+        proxy=RegistryProxyProcess(lambda: None, command),
         access=lambda _: PLAIN,
-        room=lambda: free(8192 * MIB),
+        free_space=lambda: free(8192 * MIB),
         folder=box.folder,
     )
 
@@ -110,9 +110,9 @@ def pull(image: Image, fault: str) -> Pull:
     return Pull(image=there, platform=image.platforms[0], reason="x")
 
 
-async def fetched(device: Device, fetching: Fetching, wanted: Pull) -> str:
+async def fetched(device: Device, fetching: ImagePuller, wanted: Pull) -> str:
     """Fetch an image, see it run, remove it; return the names it had."""
-    await fetching.fetch(wanted)
+    await fetching.pull_image(wanted)
     names = device.box.podman("images", "--format={{.Repository}}:{{.Tag}}")
     container = await device.running(replica(wanted.image))
     await device.runtime.remove(container.id)
@@ -120,9 +120,9 @@ async def fetched(device: Device, fetching: Fetching, wanted: Pull) -> str:
     return names
 
 
-def free(disk: int) -> Room:
+def free(disk: int) -> FreeSpace:
     """Return a device with so many bytes of disk."""
-    return Room(disk_free=disk, memory_total=1, memory_available=1)
+    return FreeSpace(disk_free=disk, memory_total=1, memory_available=1)
 
 
 def sent(log: Path, kind: str) -> list[int]:
@@ -155,24 +155,24 @@ async def test_registry_that_wants_a_login(fetching, pushed):
     """Without one, the reason says what to type; with one, the image comes."""
     wanted = pull(pushed, "private")
     with pytest.raises(EdgeError, match=f"edgectl registry login {FRONT}"):
-        await fetching.fetch(wanted)
-    login = Access(username="shop", password="till", is_plain=True)
+        await fetching.pull_image(wanted)
+    login = RegistryAccess(username="shop", password="till", is_plain=True)
     fetching.access = lambda _: login
-    await fetching.ask(wanted)
+    await fetching.check_pullable(wanted)
 
 
 async def test_registry_without_tls_that_nobody_allowed(fetching, pushed):
     """Podman refuses it as well; the reason says what to type."""
     fetching.access = lambda _: None
     with pytest.raises(EdgeError, match=f"login {FRONT} --plain-http"):
-        await fetching.fetch(pull(pushed, "plain"))
+        await fetching.pull_image(pull(pushed, "plain"))
 
 
 async def test_registry_that_wants_to_be_left_alone(fetching, pushed, log):
     """For six hours: it is asked once, and people read when it is asked again."""
     sent(log, "")
     with pytest.raises(EdgeError, match="try again in 6 h") as caught:
-        await fetching.fetch(pull(pushed, "busy"))
+        await fetching.pull_image(pull(pushed, "busy"))
     assert caught.value.retry_after == 21600
     assert len(log.read_text().splitlines()) == 1
 
@@ -184,9 +184,9 @@ async def test_image_without_room_is_refused_before_a_layer_comes(
     sent(log, "")
     wanted, image_id = pull(pushed, "plain"), pushed.platforms[0].image_id
     tight = free(DISK_RESERVE + 1 * MIB)
-    fetching.room = lambda: tight
+    fetching.free_space = lambda: tight
     with pytest.raises(RuntimeFailure, match="reserved"):
-        await fetching.fetch(wanted)
+        await fetching.pull_image(wanted)
     assert sum(sent(log, "blobs")) < 100
     assert fetching.needed[image_id] > 1 * MIB
 
@@ -198,15 +198,15 @@ async def test_registry_behind_a_proxy(device, fetching, pushed, log):
     """
     box, name = device.box, "registry.shop.example"
     ca, pem = own_authority(box.folder, name)
-    access = Access(ca=ca)
+    access = RegistryAccess(ca=ca)
     host = f"{name}:{registry_front.PORT + 1}"
     there = msgspec.structs.replace(pushed, reference=f"{host}/plain/own")
     wanted = Pull(image=there, platform=pushed.platforms[0], reason="x")
     with office(box, name) as proxy, front(box, log, str(pem)):
         said = {"HTTPS_PROXY": proxy.url, "HTTP_PROXY": proxy.url}
 
-        def ask(registry: str, access: Access) -> str:
-            with Client(registry, access, said) as client:
+        def ask(registry: str, access: RegistryAccess) -> str:
+            with RegistryClient(registry, access, said) as client:
                 return client.digest("plain/own", "1")
 
         assert box.call_inside(lambda: ask(host, access)) == pushed.digest
@@ -215,7 +215,7 @@ async def test_registry_behind_a_proxy(device, fetching, pushed, log):
         assert len(proxy.asked()) == 2
         words = [f"{key}={value}" for key, value in said.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
-        fetching.relay = RelayProcess(lambda: None, (*inside, *COMMAND))
+        fetching.proxy = RegistryProxyProcess(lambda: None, (*inside, *COMMAND))
         fetching.access = lambda _: access
         await fetched(device, fetching, wanted)
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}
@@ -226,10 +226,10 @@ async def test_image_of_which_only_the_manifest_was_signed(
 ):
     """Its ID is read there; where only Podman knows the way, Podman says it."""
     known = pushed.platforms[0]
-    later = platforms.unread(known.architecture, known.manifest)
+    later = platforms.unresolved_platform(known.architecture, known.manifest)
     sent(log, "")
     wanted = replace(pull(pushed, "plain"), platform=later)
-    assert await fetching.identify(wanted) == known.image_id
+    assert await fetching.resolve_image_id(wanted) == known.image_id
     assert sum(sent(log, "blobs")) == 0
     name = f"127.0.0.1:{registry_front.BEHIND}/own"
     there = msgspec.structs.replace(pushed, reference=name)
@@ -241,32 +241,32 @@ async def test_damaged_image_is_fetched_anew(device, fetching, pushed, folder):
     """Files that a power cut left empty; what others brought stays, and is named."""
     wanted, told = pull(pushed, "plain"), list[str]()
     image_id, box = wanted.platform.image_id, device.box
-    made = Collection(
+    made = ImageCollector(
         agent=agent(folder),
         runtime=device.runtime,
-        stock=Stock(folder),
+        pulled=PulledImages(folder),
         architecture=facts.architecture(),
     )
-    mending = Mending(
+    mending = ImageRepairer(
         runtime=device.runtime,
-        fetching=fetching,
-        stock=made.stock,
+        puller=fetching,
+        pulled=made.pulled,
         folder=folder,
-        tell=lambda _kind, _about, text: told.append(text),
+        emit_event=lambda _kind, _about, text: told.append(text),
         clock=time.time,
     )
-    await made.expect(wanted)
-    await fetching.fetch(wanted)
+    await made.record_pull(wanted)
+    await fetching.pull_image(wanted)
     container = await device.running(replica(wanted.image))
-    assert not await mending.mend(wanted, 0.0)
+    assert not await mending.repair(wanted, 0.0)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
     os.truncate(noise, 0)
     box.podman("commit", "-q", container.id, "localhost/theirs:1")
-    assert not await mending.mend(wanted, 0.0)
+    assert not await mending.repair(wanted, 0.0)
     assert "podman rmi --force" in told[-1]
     box.podman("rmi", "localhost/theirs:1")
-    assert await mending.mend(wanted, 0.0)
+    assert await mending.repair(wanted, 0.0)
     assert not await device.runtime.has_image(image_id)
-    await fetching.fetch(wanted)
+    await fetching.pull_image(wanted)
     (noise,) = box.folder.glob("root/overlay/*/diff/noise")
     assert noise.stat().st_size == 300_000

@@ -12,8 +12,8 @@ from random import Random
 import pytest
 
 from edge import tls
-from edge.mqtt.client import Broker
-from edge.mqtt.connection import Settings
+from edge.mqtt.client import MqttClient
+from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Connected, Disconnected
 from tests.support import hubs, real_hub
 from tests.support.hubs import PATIENCE, Site
@@ -43,17 +43,17 @@ def add_operator(site: Site, name: str, *scope: str) -> Site:
     return other
 
 
-def issue(site: Site, name: str) -> Settings:
+def issue(site: Site, name: str) -> MqttSettings:
     """Request a certificate and return the settings of a client that uses it."""
     site.edgectl("mqtt", "certificate", name, "--folder", str(site.folder))
     files = ("ca.crt", f"{name}.crt", f"{name}.key")
     context = tls.identified_context(*((site.folder / f).read_bytes() for f in files))
-    return Settings(
+    return MqttSettings(
         host=site.host, port=site.broker_port, client_id=f"view.{name}", tls=context
     )
 
 
-async def wait_for(client: Broker, *, is_refused: bool) -> None:
+async def wait_for(client: MqttClient, *, is_refused: bool) -> None:
     """Wait until the broker refuses the client's certificate, or accepts it."""
     async with asyncio.timeout(PATIENCE):
         async for event in client:
@@ -66,9 +66,9 @@ async def wait_for(client: Broker, *, is_refused: bool) -> None:
 
 
 @asynccontextmanager
-async def connected(settings: Settings) -> AsyncIterator[Broker]:
+async def connected(settings: MqttSettings) -> AsyncIterator[MqttClient]:
     """Give a client that the broker has accepted."""
-    async with Broker(settings, rng=Random(1)) as client:
+    async with MqttClient(settings, rng=Random(1)) as client:
         await wait_for(client, is_refused=False)
         yield client
 
@@ -124,7 +124,7 @@ async def test_certificates_end_with_their_operator_or_by_command(site):
         site.edgectl("mqtt", "revoke", "board")
         await wait_for(board, is_refused=True)
     assert "view." not in (site.state / "broker" / "acl").read_text()
-    async with connected(issue(site, "kiosk")), Broker(annas, rng=Random(1)) as old:
+    async with connected(issue(site, "kiosk")), MqttClient(annas, rng=Random(1)) as old:
         await wait_for(old, is_refused=True)
 
 
@@ -139,7 +139,7 @@ async def test_a_restore_does_not_bring_revoked_access_back(site):
     output = restore(site)
     assert scrape(site, token) == 401
     assert site.rows("dashboard", "links") == []
-    async with Broker(board, rng=Random(1)) as client:
+    async with MqttClient(board, rng=Random(1)) as client:
         await wait_for(client, is_refused=True)
     lines = site.edgectl("events", "-o", "json").stdout.splitlines()
     events = [each for each in map(json.loads, lines) if each["kind"] == "access"]

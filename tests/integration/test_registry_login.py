@@ -10,7 +10,7 @@ import ssl
 import pytest
 
 from edge.registry import access
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from tests.support import hubs, puppets, registries
 from tests.support.odd_registry import own_authority
 
@@ -185,7 +185,7 @@ def test_the_logins_of_this_machine_are_used(shop):
 
 def test_a_logout_reaches_every_device(shop):
     """Nothing is left but the registry's name."""
-    over = Access(registry=shop.host)
+    over = RegistryAccess(registry=shop.host)
     shop.site.until("n1 has none", lambda: shop.held("n1") == over)
     shop.site.until("n2 has none", lambda: shop.held("n2") == over)
     assert shop.rows("registry", "list") == []
@@ -226,7 +226,7 @@ def test_a_new_login_for_a_mirror_reaches_whoever_asks_it(shop):
 
     shop.site.until("n1 has the new one", is_new)
     shop.ec("registry", "mirror", AWAY, "--remove")
-    over = Access(registry=AWAY)
+    over = RegistryAccess(registry=AWAY)
     shop.site.until("n1 has none", lambda: shop.held("n1", AWAY) == over)
     path = str(shop.site.folder / "far.toml")
     assert "cannot reach registry" in shop.ec("plan", path, code=1).stderr

@@ -10,9 +10,9 @@ import pytest
 
 from edge.model import MESSAGE_MAX
 from edge.services.egress import EgressPolicy
-from node.functions.listening import Listening
-from node.functions.places import BrokerPlace
-from node.runs.inbox import Inbox
+from node.functions.broker_lookup import BrokerAddress
+from node.functions.mqtt_trigger import MqttTrigger
+from node.runs.inbox import FunctionInbox
 from tests.support.broker_site import HOST, eventually, free_port
 
 
@@ -27,17 +27,17 @@ def port() -> Iterator[int]:
 
 
 @asynccontextmanager
-async def listening(port: int, inbox: Inbox) -> AsyncIterator[list[str]]:
+async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]:
     """Listen for a function; yield what is said to be in its way."""
     said: list[str] = []
-    ear = Listening(
+    ear = MqttTrigger(
         client_id="web/web.1 on n1",
         topic="press",
         inbox=inbox,
-        where=lambda: BrokerPlace(HOST, port),
+        locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).route,
-        came=lambda: None,
-        says=said.append,
+        on_message=lambda: None,
+        on_problem=said.append,
     )
     async with asyncio.TaskGroup() as group:
         task = group.create_task(ear.run())
@@ -54,7 +54,7 @@ async def publish(port: int, payload: bytes) -> None:
 
 async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
     """And is in nobody's way."""
-    inbox = Inbox(tmp_path / "inbox")
+    inbox = FunctionInbox(tmp_path / "inbox")
     async with listening(port, inbox) as said:
         await publish(port, bytes(MESSAGE_MAX + 1000))
         await eventually(lambda: inbox.is_too_large(1))
@@ -63,14 +63,14 @@ async def test_a_message_that_is_too_large_waits_for_its_run(port, tmp_path):
 
 async def test_what_the_broker_kept_is_for_the_same_deployment_only(port, tmp_path):
     """A restart loses nothing; after a deletion nothing old is run."""
-    async with listening(port, Inbox(tmp_path / "inbox")):
+    async with listening(port, FunctionInbox(tmp_path / "inbox")):
         pass
     await publish(port, b"while it was away")
-    async with listening(port, inbox := Inbox(tmp_path / "inbox")):
+    async with listening(port, inbox := FunctionInbox(tmp_path / "inbox")):
         await eventually(lambda: inbox.first == 1)
     shutil.rmtree(tmp_path / "inbox")
     await publish(port, b"while it was deleted")
-    async with listening(port, inbox := Inbox(tmp_path / "inbox")):
+    async with listening(port, inbox := FunctionInbox(tmp_path / "inbox")):
         await publish(port, b"new")
         await eventually(lambda: inbox.first == 1)
     assert inbox.read(1).payload == b"new"

@@ -29,7 +29,7 @@ from node.device import checksum
 from node.reconcile import outcome
 from node.runs import record
 from tests.integration.test_files_power import Machine, machine, stand_still
-from tests.node.reconcile.test_run_step import JobDevice
+from tests.node.reconcile.test_job_step import JobDevice
 from tests.support import seeds
 from tests.support.replicas import a_replica, a_workload, exited
 
@@ -58,7 +58,7 @@ def flow(version: int) -> list[Replica]:
 def made(handed: str, run: str) -> dict[Path, str]:
     """Return the files that a step of a run hands on, and what is in them."""
     step = run.partition("/")[2].partition("@")[0]
-    folder = Path(run_mounts.folder(handed, "web", run), step)
+    folder = Path(run_mounts.run_folder(handed, "web", run), step)
     return {folder / name: f"{name} of {run}\n" * 300 for name in FILES}
 
 
@@ -79,36 +79,36 @@ class Living(JobDevice):
         """Do what a step does: read what came in, and hand something on."""
         step, _, shared = run.removeprefix("web/").partition("@")
         for before in STEPS[step]:
-            check(self.runs.handed, f"web/{before}@{shared}")
-        for path, text in made(self.runs.handed, run).items():
+            check(self.runs.outputs_folder, f"web/{before}@{shared}")
+        for path, text in made(self.runs.outputs_folder, run).items():
             path.parent.mkdir(exist_ok=True)
             path.write_text(text)
 
-    def turn(self, version: int) -> bool:
+    def advance(self, version: int) -> bool:
         """Look and act once; return whether the version is over."""
         plan = self.look(*flow(version))
         for chain in plan.chains:
             for action in chain.actions:
                 if isinstance(action, Create):
-                    run_files.prepare(self.runs.handed, action.replica)
+                    run_files.prepare(self.runs.outputs_folder, action.replica)
                 if isinstance(action, Start):
-                    self.runs.begin(action.slot, action.version)
-                    run = self.runs.known(Slot(action.slot)).runs[-1]
+                    self.runs.mark_started(action.slot, action.version)
+                    run = self.runs.history(Slot(action.slot)).runs[-1]
                     self.note(f"started {run.name}")
                     self.program(run.name)
                 self.model.perform(action)
-            self.history = outcome.performed(self.history, chain, self.now)
+            self.history = outcome.chain_succeeded(self.history, chain, self.now)
         asyncio.run(self.runs.outputs.save())
         for each in list(self.model.containers.values()):
             if each.is_running and self.rng.random() < 0.5:
                 code = self.rng.choice((0, 0, 0, 1))
                 self.model.add(exited(each, code, exited_at=each.started_at + 1))
         for name in STEPS:
-            runs = self.runs.known(Slot(f"web/{name}.1")).runs
+            runs = self.runs.history(Slot(f"web/{name}.1")).runs
             if runs and runs[-1].state == "done":
                 self.note(f"done {runs[-1].name}")
         self.now += LATER
-        last = self.runs.known(Slot("web/collect.1")).runs
+        last = self.runs.history(Slot("web/collect.1")).runs
         return bool(last) and not any(
             each.state in {"running", "starting", "waiting", "backing-off", "pulling"}
             for each in plan.statuses
@@ -129,7 +129,7 @@ def live(arguments: list[str]) -> None:
     device, version = Living(Path(folder), Random(seed), note), 1
     while True:
         note(f"version {version}")
-        version += device.turn(version)
+        version += device.advance(version)
 
 
 @contextmanager
@@ -170,7 +170,7 @@ def cut_often(machine: Machine, folder: Path, cuts: int) -> int:
 
 def read_all(disk: Path) -> int:
     """Read each record, and the outputs that steps may still need; count these."""
-    last: dict[str, record.Past] = {}
+    last: dict[str, record.JobRun] = {}
     for name in STEPS:
         content = checksum.read(disk / f"web+{name}.1", at_most=record.RECORD_MAX)
         assert content or not (disk / f"web+{name}.1").exists()
@@ -195,7 +195,7 @@ def go_on(disk: Path, lines: list[str], rng: Random) -> bool:
     device.runs.boot = "the next"
     device.now += 10 * LATER
     for _ in range(40):
-        if device.turn(version):
+        if device.advance(version):
             break
     else:
         raise AssertionError("it does not come to an end")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from node.containers.config.run_mounts import HANDED_MAX
+from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 
 ROOT = Path(__file__).parents[2]
 USER = 1000
@@ -64,7 +64,7 @@ def out(tmp_path) -> Path:
 def test_a_private_folder_is_counted_and_stays_the_jobs(tmp_path, out):
     """The job still runs, and goes on writing there."""
     os.truncate(out / "700/file", 5 * 2**30)
-    assert int(as_daemon(tmp_path, "print(run_files.size(out))")) > HANDED_MAX
+    assert int(as_daemon(tmp_path, "print(run_files.size(out))")) > MAX_OUTPUT_BYTES
     found = (out / "700").stat()
     assert (found.st_uid, found.st_mode & 0o7777) == (USER, 0o700)
 

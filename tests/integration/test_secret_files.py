@@ -51,7 +51,7 @@ async def test_a_new_value_reaches_the_running_container(device, web):
     await device.settle(with_secrets(web, secrets, "q"), values={"token": b"new"})
     after = await device.one(with_secrets(web, secrets))
     assert device.box.podman("exec", after.id, "cat", secrets["token"]) == "new"
-    assert after.life == before.life
+    assert after.process_key == before.process_key
 
 
 async def test_a_container_cannot_write_its_secrets(device, web):
@@ -202,10 +202,10 @@ async def test_a_secret_file_does_not_hide_its_folder(device, web):
     assert read(restarted) == "hello" + VALUES["token"].decode()
     await device.settle(wanted("q"), values={"token": b"new"})
     after = await device.one(wanted("q"))
-    assert (read(after), after.id, after.life) == (
+    assert (read(after), after.id, after.process_key) == (
         "hellonew",
         before.id,
-        restarted.life,
+        restarted.process_key,
     )
 
 
@@ -257,4 +257,4 @@ async def test_secrets_of_an_unknown_user_are_refused(device, web):
     wanted = a_replica(workload=workload)
     await device.runtime.create(wanted)
     with pytest.raises(RuntimeFailure, match="nobody-here"):
-        await device.runtime.owner(container_spec.name(wanted))
+        await device.runtime.process_owner(container_spec.container_name(wanted))

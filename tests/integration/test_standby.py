@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.command_server import client, server
 from edge.ctl.home import agent, keys
-from edge.ctl.output.exits import Exit
-from edge.ctl.standby import client, server
+from edge.ctl.output.exits import ExitCode
 from tests.support import builders as a
 from tests.support import hubs, registries
 from tests.support.hubs import PATIENCE
@@ -24,7 +24,7 @@ from tests.support.labs import ROOT, wait
 SEEDS = a.seed("sign operator") + a.seed("open operator")
 LOADED = """
 import sys
-from edge.ctl.standby import client
+from edge.ctl.command_server import client
 client.run(sys.argv[1:])
 print("begins anew")
 """
@@ -40,12 +40,12 @@ def home(monkeypatch, tmp_path):
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("DB_PASSWORD", PASSWORD)
-    agent.hold("operator", SEEDS, 60.0)
-    server.begin()
+    agent.add_key("operator", SEEDS, 60.0)
+    server.start()
     yield tmp_path
     agent.lock()
-    server.end()
-    for path in (agent.path(), Path(client.path())):
+    server.stop()
+    for path in (agent.socket_path(), Path(client.socket_path())):
         wait(lambda path=path: not path.exists(), f"the end of {path.name}")
 
 
@@ -88,9 +88,9 @@ def test_who_stops_a_command_stops_it(said):
     with here, there, subprocess.Popen(["sleep", "60"]) as command:
         here.sendall(said)
         here.shutdown(socket.SHUT_WR)
-        code = server.follow(there, command.pid)
+        code = server.wait_for_child(there, command.pid)
         command.returncode = code
-    assert code == client.KILLED + (signal.SIGINT if said else signal.SIGTERM)
+    assert code == client.SIGNAL_EXIT_BASE + (signal.SIGINT if said else signal.SIGTERM)
 
 
 def state(pid: int) -> str:
@@ -133,7 +133,7 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
     phrase.write_text("correct horse battery")
     manifest = home / "web.toml"
     with hubs.site(home) as site, registries.registry(home) as registry:
-        site.extra = {"EDGE_HOME": str(home), keys.ENVIRONMENT: str(phrase)}
+        site.extra = {"EDGE_HOME": str(home), keys.PASSPHRASE_VARIABLE: str(phrase)}
         site.edgectl("fleet", "init", "shop")
         proof = site.init()
         site.start()
@@ -150,7 +150,7 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
         os.kill(person.pid, signal.SIGCONT)
         wait(lambda: state(person.pid) != "T", "`fg`")
         person.types(CTRL_C)
-        assert person.ended() == Exit.INTERRUPTED
+        assert person.ended() == ExitCode.INTERRUPTED
         assert b"stopped" in person.seen
 
         person = Person("delete", "web")
@@ -158,7 +158,7 @@ def test_a_person_at_a_terminal_sees_no_difference(home):
         person.types(b"y\n")
         person.reads("Passphrase of the operator key")
         person.types(phrase.read_bytes() + b"\n")
-        assert person.ended() == Exit.OK, person.seen
+        assert person.ended() == ExitCode.OK, person.seen
         assert phrase.read_bytes() not in person.seen
         assert b"begins anew" not in person.seen
         assert site.rows("get", "deployments") == []
@@ -171,7 +171,7 @@ def test_whatever_is_unlike_begins_anew(home):
     assert typed(LOADED, "plan", "/dev/fd/63").stdout == ANEW
     assert typed(LOADED, "exec", "web").stdout == ANEW
     agent.lock()
-    server.end()
+    server.stop()
     assert typed(LOADED, "ps").stdout == ANEW
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 
 from edge import trust
-from node.device.store import Store
+from node.device.store import StateStore
 from tests.integration import test_files_power
 from tests.integration.test_files_power import stand_still, told
 from tests.support import builders as a
@@ -39,7 +39,7 @@ def live(folder: Path, count: Path) -> None:
 
     The number noted is 2 n when revision n is kept, 2 n + 1 when the share says so.
     """
-    store, ledger = Store(folder), a.empty_ledger(me=N1.id, counts_uses=False)
+    store, ledger = StateStore(folder), a.empty_ledger(me=N1.id, counts_uses=False)
     for each in a.enrolled(N1):
         keep(store, ledger, each)
     number = 0
@@ -48,17 +48,17 @@ def live(folder: Path, count: Path) -> None:
         keep(store, ledger, a.signed(a.deployment("web", number)))
         told(count, 2 * number)
         places = [a.place("web/web.1", number)]
-        store.write_places(places)
+        store.write_assigned(places)
         store.prune(ledger, places)
         told(count, 2 * number + 1)
 
 
-def keep(store: Store, ledger: trust.Ledger, data: bytes) -> None:
+def keep(store: StateStore, ledger: trust.Ledger, data: bytes) -> None:
     """Take one document as the agent does."""
     verdict = trust.judge(data, ledger, a.NOW)
     assert isinstance(verdict, trust.Accepted)
     ledger.record(verdict)
-    store.keep([verdict], ledger)
+    store.save_documents([verdict], ledger)
 
 
 @contextmanager
@@ -90,19 +90,19 @@ def test_a_cut_anywhere_leaves_the_device_before_or_after_a_step(machine, tmp_pa
             stand_still(process)
             done = int((tmp_path / "count").read_bytes())
             with machine.booted() as disk:
-                check(Store(disk / "state"), done)
+                check(StateStore(disk / "state"), done)
             process.send_signal(signal.SIGCONT)
 
 
-def check(store: Store, done: int) -> None:
+def check(store: StateStore, done: int) -> None:
     """Hold a device that boots to what it had been told."""
-    store.sweep()
+    store.remove_temp_files()
     ledger = a.empty_ledger(me=N1.id, counts_uses=False)
     store.load(ledger)
-    assert (store.damaged, store.mended, store.missing) == ([], [], set())
+    assert (store.damaged, store.repaired, store.missing) == ([], [], set())
     assert ledger.members[N1.id].member.name == "n1"
     assert ledger.deployments["web"].version in {done // 2, (done + 1) // 2}
-    runs = [place.version for place in store.read_places()] or [0]
+    runs = [place.version for place in store.read_assigned()] or [0]
     assert runs[0] in {(done - 1) // 2, done // 2}
     if runs[0]:
         assert store.deployment("web", runs[0]) is not None

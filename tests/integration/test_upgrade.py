@@ -16,13 +16,13 @@ from pathlib import Path
 import pytest
 
 from edge import joinfile
-from edge.ctl.commands.lab_fleet import LabFleet
+from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab import state
+from edge.lab.controller import LabController
 from edge.lab.layout import HUB
-from edge.lab.substrate import Substrate
-from node.device.device import CERTIFICATE, open_device
-from node.failover.decide import SILENT_FOR, UNKNOWN_FOR
-from node.failover.takeover_order import HALF_HOLD
+from node.device.device import CERTIFICATE_FILE, open_device
+from node.failover.state_machine import UNCLAIMED_TIMEOUT, UNKNOWN_PEER_TIMEOUT
+from node.failover.takeover_order import HALF_SITE_DELAY
 from node.settings import Settings
 from node.uplink.enrol import enrol
 from tests.support import builders, labs
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (HUB, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB)
-TAKEN_WITHIN = SILENT_FOR + HALF_HOLD + 5.0
+TAKEN_WITHIN = UNCLAIMED_TIMEOUT + HALF_SITE_DELAY + 5.0
 """Seconds until a device takes the work of a neighbour whose claims it cannot read."""
 BOB = builders.operator("bob")
 ADD_WITH_HOST = (
@@ -97,25 +97,25 @@ class Mixed:
     def fleet(self) -> LabFleet:
         """The lab in the hands of today's programs."""
         home = self.lab.folder / "labs"
-        return LabFleet(Substrate(state.recover(self.lab.name, home)), print)
+        return LabFleet(LabController(state.recover(self.lab.name, home)), print)
 
     @property
     def hub(self) -> Path:
         """The hub's state folder, the database of its broker included."""
         return self.fleet.lab.hub.state
 
-    def end(self, machine: str) -> None:
+    def stop_process(self, machine: str) -> None:
         """End a machine's program."""
-        self.fleet.substrate.end(machine, self.fleet.program_of(machine))
+        self.fleet.substrate.stop_process(machine, self.fleet.program_of(machine))
 
     def upgrade(self, machine: str) -> None:
         """End a machine's program, and start today's on what it left."""
-        self.end(machine)
+        self.stop_process(machine)
         self.fleet.start(machine)
 
     def downgrade(self, machine: str) -> None:
         """End a machine's program, and start the first release's on what it left."""
-        self.end(machine)
+        self.stop_process(machine)
         self.before("lab", "start", machine, "--name", self.lab.name)
 
     def healthy(self) -> dict[str, tuple[str, int]]:
@@ -144,7 +144,7 @@ class Mixed:
         found = (each for each in map(json.loads, lines) if each["kind"] == kind)
         return {(*e["subject"].partition(" ")[::2], e["text"]) for e in found}
 
-    def lose(self, node: str) -> None:
+    def set_loss(self, node: str) -> None:
         """Take a device's power, and wait until its part of web runs elsewhere."""
         self.lab.lab("kill", node)
 
@@ -221,7 +221,7 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     join, folder = joinfile.parse(token), lab.folder / "n4"
     newcomer = open_device(Settings(state=folder), join, os.urandom, time.time)
     enrol(newcomer, join, "n4", iter(join.hubs))
-    assert (folder / CERTIFICATE).exists()
+    assert (folder / CERTIFICATE_FILE).exists()
     assert ("n4", "annex") in {(e["name"], e["site"]) for e in lab.rows("get", "nodes")}
 
 
@@ -237,8 +237,11 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
         return {node for node, slot, _ in mixed.told("takeover") if slot in own}
 
     # A neighbour that was never heard is not called dead.
-    wait(lambda: time.monotonic() > since + UNKNOWN_FOR, "n1 to hear its neighbours")
-    mixed.lose("n2")
+    wait(
+        lambda: time.monotonic() > since + UNKNOWN_PEER_TIMEOUT,
+        "n1 to hear its neighbours",
+    )
+    mixed.set_loss("n2")
     wait(
         lambda: ("n1", "n2") in {each[:2] for each in mixed.told("dead")},
         "the old hub to hear an event of n1 that has parts",
@@ -249,7 +252,7 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
     assert not takers()
     assert running <= set(lab.containers("n1", "web"))
 
-    mixed.lose("n1")
+    mixed.set_loss("n1")
     assert wait(takers, "an old device to say that it took over") <= {"n2", "n3"}
 
 
@@ -257,7 +260,7 @@ def test_the_way_back(mixed: Mixed):
     """The hub needs its backup, and learns from the devices what it lost since."""
     lab, backup = mixed.lab, mixed.lab.folder / "backup"
     mixed.healthy()
-    mixed.end(HUB)
+    mixed.stop_process(HUB)
     shutil.copytree(mixed.hub, backup)
     for machine in HUB_FIRST:
         mixed.upgrade(machine)
@@ -265,7 +268,7 @@ def test_the_way_back(mixed: Mixed):
     lab.edgectl("deploy", lab.manifest("web", changed(2)), "--yes")
     before, running = mixed.healthy(), mixed.containers()
 
-    mixed.end(HUB)
+    mixed.stop_process(HUB)
     shutil.rmtree(mixed.hub)
     shutil.copytree(backup, mixed.hub)
     mixed.downgrade(HUB)

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from edge import manifest
-from edge.ctl.rollout.rollout_text import advice
+from edge.ctl.rollout.rollout_text import hints_from_log
 from edge.model import Security, Workload
 from node.containers import container_spec
 from node.containers.actions import Start, Stop
@@ -195,9 +195,9 @@ async def test_a_device_opens_for_the_user_that_is_named(device, box, stick):
 
 async def until_advised(device: Device, replica: Replica, words: str) -> None:
     """Wait for the last lines of a program whose advice has these words."""
-    container, end = container_spec.name(replica), time.monotonic() + PATIENCE
+    container, end = container_spec.container_name(replica), time.monotonic() + PATIENCE
     lines: list[str] = []
-    while not any(words in each for each in advice(lines)):
+    while not any(words in each for each in hints_from_log(lines)):
         assert time.monotonic() < end, lines
         time.sleep(0.1)
         lines = (await device.runtime.log(container, lines=20)).decode().splitlines()

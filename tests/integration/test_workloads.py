@@ -13,7 +13,7 @@ import pytest
 
 from edge import manifest as manifests
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.registry.asking import Desk
+from edge.ctl.registry.resolver import ImageResolver
 from edge.placement import platforms
 from tests.support.labs import Lab, wait
 
@@ -85,8 +85,15 @@ def test_an_image_signed_before_the_first_device_of_its_kind_runs(lab, monkeypat
     monkeypatch.setenv("EDGE_HOME", lab.environment["EDGE_HOME"])
     lab.edgectl("deploy", manifest(lab, "later", ""))
     names = {"": manifests.reference(f"{lab.registry}/web:2")}
-    found = Desk(lab.folder / "manifests", [lab.registry]).images(names).answer()[""]
-    unread = [platforms.unread(e.architecture, e.manifest) for e in found.platforms]
+    found = (
+        ImageResolver(lab.folder / "manifests", [lab.registry])
+        .resolve_images(names)
+        .result()[""]
+    )
+    unread = [
+        platforms.unresolved_platform(e.architecture, e.manifest)
+        for e in found.platforms
+    ]
     image = msgspec.structs.replace(found, platforms=tuple(unread))
     with open_fleet() as opened:
         opened.sync_trust()

@@ -58,7 +58,9 @@ def test_what_a_lab_says_is_as_described(lab, desk) -> None:
         *("-t", f"edge/v1/{lab.name}/#"),
     )
     missing = set(SAID)
-    with subprocess.Popen((*desk.enter, *listen), stdout=subprocess.PIPE) as client:
+    with subprocess.Popen(
+        (*desk.local_access, *listen), stdout=subprocess.PIPE
+    ) as client:
         for line in client.stdout:
             topic, _, said = line.rstrip(b"\n").partition(b" ")
             (name,) = (

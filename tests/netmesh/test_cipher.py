@@ -1,8 +1,8 @@
 import pytest
 
 from netmesh import wire
-from netmesh.cipher import Cipher, ClearCipher, PairCipher
-from netmesh.wire import Header
+from netmesh.cipher import Cipher, FakeCipher, PairCipher
+from netmesh.wire import DatagramHeader
 from tests.support.builders import Device
 from tests.support.mesh_net import roster
 
@@ -19,8 +19,10 @@ def pair(device: Device) -> PairCipher:
 
 def header(device: Device, count: int = 0) -> bytes:
     """The header of one datagram."""
-    made = Header(hint=wire.hint(device.id), session=b"session1", count=count)
-    return wire.write_header(made)
+    made = DatagramHeader(
+        hint=wire.id_hash(device.id), session=b"session1", count=count
+    )
+    return wire.encode_header(made)
 
 
 def test_only_the_receiver_opens_what_the_sender_sealed():
@@ -48,7 +50,7 @@ def test_a_device_outside_the_roster_can_neither_seal_nor_sign():
     assert not cipher.is_signed(stranger.id, b"m", signed)
 
 
-@pytest.mark.parametrize("made", [pair(N1), ClearCipher(N1.id)])
+@pytest.mark.parametrize("made", [pair(N1), FakeCipher(N1.id)])
 def test_signatures_name_their_device_and_message(made: Cipher):
     """Signatures name their device and message."""
     signed = made.sign(b"said")
@@ -60,8 +62,8 @@ def test_signatures_name_their_device_and_message(made: Cipher):
 def test_the_clear_one_is_as_long_as_the_real_one():
     """The clear one is as long as the real one."""
     real = pair(N1).seal(N2.id, header(N1), b"hello")
-    clear = ClearCipher(N1.id).seal(N2.id, header(N1), b"hello")
-    other = ClearCipher(N2.id)
+    clear = FakeCipher(N1.id).seal(N2.id, header(N1), b"hello")
+    other = FakeCipher(N2.id)
     other.set_roster(SITE)
     assert len(clear) == len(real)
     assert other.open(N1.id, clear) == b"hello"

@@ -10,13 +10,13 @@ from random import Random
 import pytest
 
 from netmesh import wire
-from netmesh.evidence import LONGEST_SILENCE
-from netmesh.gossip import verify_beat
+from netmesh.failure_detector import SILENCE_MAX
+from netmesh.gossip import verify_heartbeat
 from netmesh.membership import Membership
-from netmesh.post import Send
-from netmesh.probing import RESTART_FOR
+from netmesh.probing import RESTART_GRACE
+from netmesh.transport import SendDatagram
 from netmesh.view import Address
-from netmesh.wire import News, Suspicion
+from netmesh.wire import GossipOnly, Suspicion
 from tests.support.mesh_net import PORT, Net, address, roster
 
 
@@ -90,9 +90,9 @@ def test_a_death_is_found_on_a_bad_network_too():
 @pytest.mark.slow
 def test_a_question_leaves_it_to_the_next_tick_to_see_a_pause_of_ours():
     """Who slept for long must know that others may have taken it for dead."""
-    probing = settled(count=3).machines["n1"].probing
+    probing = settled(count=3).machines["n1"].prober
     due_at = probing.next_at
-    assert probing.join(due_at + 5.0) == []
+    assert probing.probe_early(due_at + 5.0) == []
     assert probing.next_at == due_at
 
 
@@ -109,15 +109,15 @@ def test_a_quiet_site_is_awake_together():
 def test_the_kernel_is_told_who_answers():
     """It asks for the address of one that is silent, and of no other."""
     net = settled(count=3)
-    sent: list[Send] = []
+    sent: list[SendDatagram] = []
     net.tap = lambda _, each: sent.append(each)
     net.run(5)
-    assert all(each.is_answered for each in sent)
+    assert all(each.is_confirmed for each in sent)
     net.kill("n3")
     net.run(1)
     sent.clear()
     net.run(2)
-    assert {each.address for each in sent if not each.is_answered} == {address("n3")}
+    assert {each.address for each in sent if not each.is_confirmed} == {address("n3")}
 
 
 def test_a_daemon_that_starts_again_is_no_death():
@@ -141,7 +141,7 @@ def test_a_daemon_that_does_not_come_back_is_gone():
     net.say("n2", lambda machine: machine.restart(net.now))
     net.kill("n2")
     took = net.run_until(lambda: net.everybody_sees("n2", "dead"), 20)
-    assert RESTART_FOR <= took <= RESTART_FOR + 2
+    assert RESTART_GRACE <= took <= RESTART_GRACE + 2
 
 
 @pytest.mark.slow
@@ -220,7 +220,7 @@ def test_whoever_is_reached_through_others_is_alive(shape):
     net.cut(("n1", "n3"), ("n3", "n1"))
     net.run(20)
     assert net.deaths() == []
-    net.say("n1", lambda m: m.tell(net.devices["n3"].id, b"round", net.now))
+    net.say("n1", lambda m: m.send_message(net.devices["n3"].id, b"round", net.now))
     net.run(0.1)
     assert net.mail["n3"] == [("n1", b"round")]
     assert shape
@@ -247,7 +247,9 @@ def test_members_meet_by_hints_alone():
     assert not net.is_whole()
     for one, other in (("n1", "n2"), ("n3", "n1"), ("n3", "n2")):
         id_ = net.devices[other].id
-        net.say(one, lambda m, i=id_, o=other: m.hint(i, address(o), net.now))
+        net.say(
+            one, lambda m, i=id_, o=other: m.suggest_address(i, address(o), net.now)
+        )
     net.run_until(net.is_whole, 5)
 
 
@@ -290,11 +292,11 @@ def test_claims_reach_everybody_at_once_and_newcomers_on_contact():
     net.say("n1", lambda m: m.announce("web/web.1", b"mine", net.now))
     net.run(0.5)
     for name in ("n2", "n3", "n4", "n5"):
-        said = net.machines[name].view(net.now).rumours[net.devices["n1"].id]
+        said = net.machines[name].view(net.now).gossip[net.devices["n1"].id]
         assert said == {"web/web.1": b"mine"}
     net.kill("n5")
     net.start("n5")
-    heard = lambda: net.machines["n5"].rumours.said_by(net.devices["n1"].id)  # noqa: E731
+    heard = lambda: net.machines["n5"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
     net.run_until(lambda: bool(heard()), 3)
     net.say("n1", lambda m: m.withdraw("web/web.1", net.now))
     net.run_until(lambda: not heard(), 5)
@@ -309,7 +311,7 @@ def test_what_got_lost_is_found_by_comparing():
     net.run(2)
     net.kill("n1")
     net.heal()
-    said = lambda: net.machines["n3"].rumours.said_by(net.devices["n1"].id)  # noqa: E731
+    said = lambda: net.machines["n3"].gossip.values_of(net.devices["n1"].id)  # noqa: E731
     assert said() != {"web/web.1": b"mine"}
     net.run_until(lambda: said() == {"web/web.1": b"mine"}, 20)
 
@@ -320,13 +322,13 @@ def test_a_device_without_hub_says_that_it_lives():
     net.say("n2", lambda m: m.set_links(hub=True, broker=False, now=net.now))
     net.say("n1", lambda m: m.set_links(hub=False, broker=False, now=net.now))
     net.run(12)
-    beat = net.peer("n2", "n1").beat
+    beat = net.peer("n2", "n1").heartbeat
     n1 = net.devices["n1"]
-    first = verify_beat(beat, n1.id, n1.sign.public)
+    first = verify_heartbeat(beat, n1.id, n1.sign.public)
     assert first is not None
     assert net.peer("n1", "n2").has_hub
     net.run(12)
-    later = verify_beat(net.peer("n2", "n1").beat, n1.id, n1.sign.public)
+    later = verify_heartbeat(net.peer("n2", "n1").heartbeat, n1.id, n1.sign.public)
     assert later is not None
     assert later > first
 
@@ -336,10 +338,12 @@ def test_a_liar_kills_nobody():
     net = settled(is_sealed=True)
     liar, n2 = net.machines["n3"], net.devices["n2"].id
     for _ in range(100):
-        lie = Suspicion(wire.hint(n2), liar.neighbours[n2].incarnation)
+        lie = Suspicion(wire.id_hash(n2), liar.neighbours[n2].incarnation)
         for name in ("n1", "n4", "n5"):
             victim = liar.neighbours[net.devices[name].id]
-            sent = liar.post.send(victim, News(), victim.direct, 0, (lie,))
+            sent = liar.transport.send(
+                victim, GossipOnly(), victim.direct_route, 0, (lie,)
+            )
             net.act("n3", [*sent])
         net.run(0.1)
     assert net.deaths() == []
@@ -358,9 +362,9 @@ def test_strangers_change_nothing():
     rng = Random(5)
     for datagram in forgeries(recorded, rng):
         effects = machine.receive(datagram, ("10.9.9.9", 1), net.now)
-        assert not [each for each in effects if not isinstance(each, Send)]
+        assert not [each for each in effects if not isinstance(each, SendDatagram)]
     assert machine.view(0.0) == before
-    assert sum(machine.post.refused.values()) > 1000
+    assert sum(machine.transport.refused.values()) > 1000
     net.run(10)
     assert net.deaths() == []
 
@@ -417,7 +421,7 @@ def test_two_devices_with_one_key_do_not_stop_the_others():
     source: Address = ("10.0.0.99", PORT)
     for _ in range(50):
         for effect in clone.tick(net.now):
-            if isinstance(effect, Send):
+            if isinstance(effect, SendDatagram):
                 for name in ("n1", "n3", "n4"):
                     if effect.address == address(name):
                         machine = net.machines[name]
@@ -431,7 +435,7 @@ def test_two_devices_with_one_key_do_not_stop_the_others():
 def answer_clone(clone: Membership, found: list, name: str, now: float) -> None:
     """Let the clone hear what was meant for its address."""
     for each in found:
-        if isinstance(each, Send) and each.address == ("10.0.0.99", PORT):
+        if isinstance(each, SendDatagram) and each.address == ("10.0.0.99", PORT):
             clone.receive(each.datagram, address(name), now)
 
 
@@ -447,7 +451,7 @@ def test_the_roster_says_who_belongs():
         net.devices["n3"].id,
     }
     assert net.sees("n1", "n2") == "alive"
-    assert net.machines["n1"].post.refused["stranger"] > 0
+    assert net.machines["n1"].transport.refused["stranger"] > 0
 
 
 def test_the_same_seed_gives_the_same_story():
@@ -466,9 +470,9 @@ def test_a_message_has_its_limit():
     net = settled(count=2)
     other = net.devices["n2"].id
     fits, not_so = b"x" * wire.BODY_MAX, b"x" * (wire.BODY_MAX + 1)
-    assert net.machines["n1"].tell(other, fits, net.now)
-    assert net.machines["n1"].tell(other, not_so, net.now) == []
-    assert net.machines["n1"].tell("d-nobody", b"x", net.now) == []
+    assert net.machines["n1"].send_message(other, fits, net.now)
+    assert net.machines["n1"].send_message(other, not_so, net.now) == []
+    assert net.machines["n1"].send_message("d-nobody", b"x", net.now) == []
 
 
 def test_two_devices_wait_longest():
@@ -476,13 +480,13 @@ def test_two_devices_wait_longest():
     net = settled(count=2)
     net.kill("n2")
     took = net.run_until(lambda: net.everybody_sees("n2", "dead"), 5)
-    assert took >= LONGEST_SILENCE - 0.4
+    assert took >= SILENCE_MAX - 0.4
 
 
-def keeper(name: str, found: list[bytes]) -> Callable[[str, Send], None]:
+def keeper(name: str, found: list[bytes]) -> Callable[[str, SendDatagram], None]:
     """Something that records what one machine sends."""
 
-    def keep(sender: str, sent: Send) -> None:
+    def keep(sender: str, sent: SendDatagram) -> None:
         if sender == name:
             found.append(sent.datagram)
 

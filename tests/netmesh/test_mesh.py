@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import pytest
 
 from netmesh.cipher import PairCipher
-from netmesh.mesh import Ears, Mesh
+from netmesh.mesh import Mesh, MeshCallbacks
 from netmesh.view import Address, Roster, RosterEntry
 from tests.support.builders import Device
 
@@ -31,14 +31,14 @@ class Site:
 
     def mesh(self, device: Device, stack: ExitStack, host: str) -> Mesh:
         """One device's mesh, started."""
-        ears = Ears(
-            on_mail=lambda mail: self.mail.extend((device.name, *e) for e in mail),
+        ears = MeshCallbacks(
+            on_messages=lambda mail: self.mail.extend((device.name, *e) for e in mail),
             on_error=self.errors.append,
         )
         made = Mesh(
             device=device.id,
             cipher=PairCipher(device.mesh, device.sign),
-            ears=ears,
+            callbacks=ears,
             address=(host, 0),
         )
         made.start()
@@ -120,10 +120,10 @@ def test_a_device_that_starts_again_is_given_time(site):
 
 def test_messages_and_claims_arrive(site):
     """From thread to thread."""
-    site.meshes["n1"].tell(DEVICES[1].id, b"hello")
+    site.meshes["n1"].send_message(DEVICES[1].id, b"hello")
     site.meshes["n1"].announce("web/web.1", b"mine")
     wait(lambda: ("n2", DEVICES[0].id, b"hello") in site.mail)
-    said = lambda: site.meshes["n3"].view.rumours[DEVICES[0].id]  # noqa: E731
+    said = lambda: site.meshes["n3"].view.gossip[DEVICES[0].id]  # noqa: E731
     wait(lambda: said() == {"web/web.1": b"mine"})
     site.meshes["n1"].withdraw("web/web.1")
     wait(lambda: said() == {})
@@ -136,7 +136,7 @@ def test_rubbish_from_the_lan_changes_nothing(site):
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as rubbish:
         for number in range(1000):
             rubbish.sendto(bytes([1]) * (number + 1), address)
-    site.meshes["n1"].tell(DEVICES[1].id, b"still here")
+    site.meshes["n1"].send_message(DEVICES[1].id, b"still here")
     wait(lambda: ("n2", DEVICES[0].id, b"still here") in site.mail)
     assert site.state("n1", DEVICES[1]) == "alive"
 
@@ -151,7 +151,7 @@ def test_a_machine_that_fails_starts_anew_and_knows_all(site):
     site.meshes["n1"]._submit(fail)  # noqa: SLF001 - there is no other way to break it
     wait(lambda: bool(site.errors))
     assert "invented" in site.errors.pop()
-    said = lambda: site.meshes["n2"].view.rumours[DEVICES[0].id]  # noqa: E731
+    said = lambda: site.meshes["n2"].view.gossip[DEVICES[0].id]  # noqa: E731
     wait(lambda: said() == {"web/web.1": b"mine"})
     wait(lambda: site.state("n1", DEVICES[1]) == "alive")
 
@@ -161,7 +161,7 @@ def test_a_port_that_is_taken_is_an_error(site):
     taken = Mesh(
         device=DEVICES[0].id,
         cipher=PairCipher(DEVICES[0].mesh, DEVICES[0].sign),
-        ears=Ears(),
+        callbacks=MeshCallbacks(),
         address=site.meshes["n1"].address,
     )
     with pytest.raises(OSError, match="in use"):

@@ -5,7 +5,7 @@ from netmesh import netlink
 
 def test_every_machine_has_a_loopback():
     """Up, and with its address."""
-    machine = netlink.machine()
+    machine = netlink.read_network_state()
     (loopback,) = (each for each in machine.addresses if each.address == "127.0.0.1")
     (interface,) = (
         each for each in machine.interfaces if each.index == loopback.interface

@@ -35,7 +35,7 @@ def leave(tmp_path):
 
     def run(view):
         """Return the exit code; the daemon shows ``view`` once it was asked."""
-        path = tmp_path / status.FILE
+        path = tmp_path / status.STATUS_FILE
         words = [sys.executable, "-c", DAEMON, str(path), view, "edge-node"]
         daemon = subprocess.Popen(words, stdout=subprocess.PIPE, text=True)
         started.append(daemon)
@@ -82,7 +82,7 @@ def run(*words):
 
 def test_events_cannot_move_the_cursor(tmp_path, capsys):
     """A registry's answer is in some of them: it says something and does nothing."""
-    log = journal.load(tmp_path / status.JOURNAL)
+    log = journal.load(tmp_path / status.EVENTS_FILE)
     log.add("failed", "web/web.1", "no such image\x1b[2K\ris fine", 0.0)
     assert run("events", "--state", str(tmp_path)) == 0
     shown = capsys.readouterr().out
@@ -104,7 +104,7 @@ def test_it_tells_its_version(capsys):
 
 def test_who_reads_only_the_beginning_gets_no_traceback(tmp_path):
     """`edge-node events | head`."""
-    log = journal.load(tmp_path / status.JOURNAL)
+    log = journal.load(tmp_path / status.EVENTS_FILE)
     log.add("failed", "web/web.1", "no such image", 0.0)
     words = [sys.executable, "-m", "node.cli", "events", "--state", str(tmp_path)]
     reader, writer = os.pipe()

@@ -57,9 +57,11 @@ def test_folders_become_paths():
 def test_a_metered_uplink_says_less():
     """The profile sets the pace, one figure may be overruled."""
     metered = settings.Settings(uplink="metered")
-    assert metered.pace.keepalive > settings.Settings().pace.keepalive
+    assert (
+        metered.uplink_profile.keepalive > settings.Settings().uplink_profile.keepalive
+    )
     quick = settings.Settings(telemetry_every=1.0)
-    assert quick.pace.telemetry_every == 1.0
+    assert quick.uplink_profile.telemetry_every == 1.0
 
 
 def test_neighbours_talk_on_one_port(tmp_path):

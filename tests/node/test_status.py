@@ -37,20 +37,20 @@ def test_no_daemon_is_a_clear_error(tmp_path):
 
 def test_a_status_is_told_in_lines():
     """People see what runs and what was refused."""
-    told = status.tell(STATUS)
+    told = status.format_status(STATUS)
     assert "replica web/web.1 revision 2: running, healthy" in told
     assert "refused 3 × deployment: rolled-back" in told
 
 
 def test_a_podman_that_does_not_work_is_told():
     """Where somebody is at the device, and no hub is."""
-    told = status.tell({**STATUS, "trouble": "there is no program iptables"})
+    told = status.format_status({**STATUS, "trouble": "there is no program iptables"})
     assert "podman  there is no program iptables" in told
 
 
 def test_a_firewall_in_the_way_is_told_with_the_cure():
     """Whoever turned it on is at the device, as a rule."""
-    told = status.tell({**STATUS, "firewall": "ufw"})
+    told = status.format_status({**STATUS, "firewall": "ufw"})
     assert "net     ufw cuts containers off from the network: ufw route" in told
 
 
@@ -65,25 +65,27 @@ def test_a_firewall_in_the_way_is_told_with_the_cure():
 )
 def test_a_status_says_how_old_it_is(known, said):
     """A daemon that ended leaves `hub connected` behind."""
-    assert said in status.tell({**STATUS, **known}).splitlines()[0]
+    assert said in status.format_status({**STATUS, **known}).splitlines()[0]
 
 
 def test_the_age_of_a_status_is_counted_from_when_it_was_written():
     """By a clock that nobody sets; one of before an upgrade has no age."""
-    assert status.aged({"pid": 0, "written_at": 100.0}, 142.0) == {
+    assert status.with_age({"pid": 0, "written_at": 100.0}, 142.0) == {
         "pid": 0,
         "written_at": 100.0,
         "age": 42.0,
         "running": False,
     }
-    assert status.aged({}, 142.0) == {"age": None, "running": False}
+    assert status.with_age({}, 142.0) == {"age": None, "running": False}
 
 
 def test_trials_and_bad_versions_are_told_with_their_last_lines():
     """Why a device went back, when no hub can be asked."""
     bad = {"slot": "web/web.2", "version": 3, "reason": "unhealthy", "log": "a\nb"}
     trials = [{"slot": "web/web.1", "version": 4, "healthy_for": 10.0}]
-    lines = status.tell({**STATUS, "trials": trials, "bad": [bad]}).splitlines()
+    lines = status.format_status(
+        {**STATUS, "trials": trials, "bad": [bad]}
+    ).splitlines()
     at = lines.index("failed  web/web.2 revision 3: unhealthy")
     assert lines[at + 1 : at + 3] == ["        | a", "        | b"]
     healthy = "baking  web/web.1 revision 4: must stay healthy for 10 s"
@@ -105,7 +107,7 @@ def told(peers=(), slots=(), **site):
     """The lines about the site."""
     kept = {"peers": [{**PEER, **each} for each in peers], **site}
     shown = [{**SHOWN, "waits": "", "homeless": "", **each} for each in slots]
-    return status.tell({**STATUS, "site_view": {**kept, "slots": shown}})
+    return status.format_status({**STATUS, "site_view": {**kept, "slots": shown}})
 
 
 def test_neighbours_are_told_with_path_and_reason():
@@ -136,6 +138,6 @@ def test_what_others_wrote_cannot_move_the_cursor():
 
 def test_events_are_plain_values(tmp_path):
     """Ready for JSON."""
-    journal.load(tmp_path / status.JOURNAL).add("k", "s", "text", a.NOW)
+    journal.load(tmp_path / status.EVENTS_FILE).add("k", "s", "text", a.NOW)
     (event,) = status.events(tmp_path)
     assert (event["kind"], event["text"]) == ("k", "text")

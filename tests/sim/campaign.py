@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from edge.sim import __main__ as sim
-from edge.sim.scenario import draws
+from edge.sim.scenario import generators
 from tests.sim import rollouts
 
 SAID_EVERY = 10.0  # seconds between lines of progress
@@ -136,7 +136,7 @@ def _work(
 def main() -> int:
     """Play, and return 1 if a law was broken."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("kind", choices=[*draws.KINDS, ROLLOUTS])
+    parser.add_argument("kind", choices=[*generators.GENERATORS, ROLLOUTS])
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seconds", type=float, default=0.0)
     parser.add_argument("--first", type=int)

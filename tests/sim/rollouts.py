@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from random import Random
 
 from edge.rollout.shapes import Limit
-from hub.rollouts.shapes import Stage
+from hub.rollouts.models import RolloutStep
 from tests.support import virtual_fleet
 from tests.support.virtual_fleet import World
 
@@ -56,7 +56,7 @@ def replay(seed: int) -> Ending:
     )
 
 
-def _wrong(world: World, stage: Stage) -> list[str]:
+def _wrong(world: World, stage: RolloutStep) -> list[str]:
     right, phase = virtual_fleet.right_verdict(world), stage.memory.phase
     return [] if phase == right else [f"ended as {phase}, which is not {right}"]
 

@@ -1,4 +1,4 @@
-"""Whatever goes wrong, the laws of `edge.sim.verdict.laws` hold.
+"""Whatever goes wrong, the laws of `edge.sim.results.invariants` hold.
 
 `./dev sim` plays as many as fit into three minutes, and at least 300. A seed that ever
 broke a law stays in `REGRESSIONS`.
@@ -44,7 +44,7 @@ def broken(kind: str, seed: int) -> str:
     """Play a world; return the laws it broke and the command that plays it again."""
     found = sim.replay(seed, kind)
     again = f"play it again: ./dev python -m edge.sim {seed} {kind}"
-    return "" if found.is_good else "\n".join((*found.problems, again))
+    return "" if found.passed else "\n".join((*found.problems, again))
 
 
 @pytest.mark.long

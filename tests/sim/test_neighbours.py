@@ -8,27 +8,29 @@ import pytest
 from edge import documents, envelope
 from edge.documents import Trust
 from edge.sim import fleet, network
-from edge.sim.device.node import Node
-from edge.sim.network import CLEAN
-from edge.sim.scenario import draws
-from edge.sim.verdict import laws
-from edge.sim.world import World
+from edge.sim.device.node import SimDevice
+from edge.sim.network import GOOD_LAN
+from edge.sim.results import invariants
+from edge.sim.scenario import generators
+from edge.sim.simulation import Simulation
 
 AWAY_AT, LASTS = 20.0, 400.0
 BEFORE, AFTER = 0, 1
 """Of a device's backups: from before and after the operator deployed."""
 
 
-def world() -> World:
+def world() -> Simulation:
     """A site that runs what was deployed, and lost hub and broker then."""
-    quiet = replace(draws.quiet(3), sites={"a": 3}, lasts=LASTS, busy=())
-    played = World(replace(quiet, weather=CLEAN))
+    quiet = replace(
+        generators.quiet_scenario(3), sites={"a": 3}, duration=LASTS, busy=()
+    )
+    played = Simulation(replace(quiet, link_quality=GOOD_LAN))
     played.run(AWAY_AT)
-    played.network.cut(network.around(network.BROKER, [*played.nodes, network.HUB]))
+    played.network.cut(network.links_of(network.BROKER, [*played.nodes, network.HUB]))
     return played
 
 
-def believed(node: Node) -> dict[str, tuple[int, ...]]:
+def believed(node: SimDevice) -> dict[str, tuple[int, ...]]:
     """What a device holds of what everybody of its site holds."""
     assert node.daemon is not None
     heads = node.daemon.agent.ledger.heads
@@ -38,7 +40,7 @@ def believed(node: Node) -> dict[str, tuple[int, ...]]:
 
 def moved() -> Trust:
     """Root's word that the hub is somewhere else."""
-    sealed = envelope.decode(fleet.trust())
+    sealed = envelope.decode(fleet.signed_trust())
     first = documents.parse(sealed.payload_type, sealed.body)
     assert isinstance(first, Trust)
     hub = msgspec.structs.replace(first.hubs[0], url="https://moved.example:8443")
@@ -53,7 +55,7 @@ def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
     n1.kill()
     n1.disk.restore(n1.backups[copy])
     assert n2.daemon is not None
-    trust = documents.sign(moved(), fleet.signing("root"))
+    trust = documents.sign(moved(), fleet.signing_key("root"))
     assert n2.daemon.agent.receive(envelope.bundle([trust]))
     played.run(AWAY_AT + 10)
     n1.boot()
@@ -63,4 +65,9 @@ def test_a_restored_device_learns_from_its_neighbours(copy: int) -> None:
     assert before != after
     assert others == [after] * len(others)
     assert after["trust"] == (2,)
-    assert laws.once(played.record, ("rec/rec.1",), is_down=frozenset()) == []
+    assert (
+        invariants.find_wrong_copy_counts(
+            played.container_runs, ("rec/rec.1",), is_down=frozenset()
+        )
+        == []
+    )

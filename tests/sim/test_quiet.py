@@ -3,13 +3,13 @@
 The worlds here are short; those of `./dev sim-quiet` last an hour.
 """
 
-from edge.sim.scenario import draws
-from edge.sim.verdict import verdict
+from edge.sim.results import runner
+from edge.sim.scenario import generators
 
 LASTS = 120.0
 
 
 def test_slow_network_is_never_taken_for_a_death() -> None:
     """20 % loss, 50 to 250 ms, one device with stalls of 300 ms."""
-    found = verdict.play_quiet(draws.quiet(11, LASTS))
+    found = runner.run_quiet_scenario(generators.quiet_scenario(11, LASTS))
     assert found.problems == ()

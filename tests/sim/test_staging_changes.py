@@ -117,13 +117,13 @@ def drain(shop: Shop, name: str) -> None:
     device = ledger.names[name]
     before = ledger.nodes.get(device)
     document = Node(
-        fleet=fleet.FLEET,
+        fleet=fleet.FLEET_NAME,
         name=name,
         device=device,
         version=before.version + 1 if before else 1,
         member=ledger.members[device].digest,
         site=ledger.site_of(device),
-        issued_at=fleet.EPOCH,
+        issued_at=fleet.START_TIME,
         scheduling="drained",
     )
     shop.post(document)

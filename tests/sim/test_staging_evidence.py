@@ -12,7 +12,7 @@ def revoke(shop: Shop, name: str) -> None:
     """Trust a device no longer."""
     device = shop.world.hub.state.ledger.names[name]
     word = Revocation(
-        fleet=fleet.FLEET, version=1, issued_at=fleet.EPOCH, devices=(device,)
+        fleet=fleet.FLEET_NAME, version=1, issued_at=fleet.START_TIME, devices=(device,)
     )
     shop.post(word)
 

@@ -7,7 +7,7 @@ shows.
 import msgspec
 import pytest
 
-from edge.ctl.hub.answers import Stage
+from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.rollout import control, rollout_text
 from edge.rollout.shapes import Rollout, Wave
 from edge.sim import fleet
@@ -26,29 +26,29 @@ class Desk:
     def __init__(self, limits: Rollout, *bad: str) -> None:
         self.shop, self.words = Shop(), 0
         self.shop.deploy(2, fallback=1, limits=limits)
-        self.newest = self.shop.world.watch.signed["web", 2]
+        self.newest = self.shop.world.monitor.signed["web", 2]
         self.shop.breaks(2, *bad)
 
-    def stage(self) -> Stage:
+    def stage(self) -> RolloutView:
         """Return the rollout as the API shows it."""
         state, now = self.shop.world.hub.state, self.shop.world.kernel.now
-        shown = rollout_rows.view(state, fleet.EPOCH + now)
+        shown = rollout_rows.take_snapshot(state, fleet.START_TIME + now)
         return msgspec.convert(
-            rollout_rows.rollout(shown, "web"), Stage, from_attributes=True
+            rollout_rows.rollout_row(shown, "web"), RolloutView, from_attributes=True
         )
 
     def paused(self) -> None:
         """Wait until it stands still."""
         self.shop.until(lambda: self.shop.phase() == "paused")
 
-    def say(self, action: control.Action) -> str:
+    def say(self, action: control.RolloutAction) -> str:
         """Sign a word unless it is refused; return why it is."""
         stage = self.stage()
-        is_unproved = control.is_unproved(stage, self.newest)
-        refused = control.refusal(stage, action, 2, is_unproved=is_unproved)
+        is_unproved = control.lacks_health_proofs(stage, self.newest)
+        refused = control.rejection_reason(stage, action, 2, is_unproved=is_unproved)
         if not refused:
             self.words += 1
-            wave = control.wave(stage, action, None, is_unproved=is_unproved)
+            wave = control.wave_to_open(stage, action, None, is_unproved=is_unproved)
             self.shop.say(action, self.words, target=2, wave=wave)
         return refused
 
@@ -113,9 +113,9 @@ def test_who_is_away_after_a_resume_is_said_with_the_word_that_helps() -> None:
     desk.paused()
     assert desk.say("resume") == ""
     desk.shop.until(lambda: 2 in desk.shop.versions()["n3"])
-    assert rollout_text.absent(desk.stage()) == ()
+    assert rollout_text.offline_hint(desk.stage()) == ()
     desk.shop.world.nodes["n3"].kill()
-    desk.shop.until(lambda: rollout_text.absent(desk.stage()) != ())
+    desk.shop.until(lambda: rollout_text.offline_hint(desk.stage()) != ())
     assert desk.say("promote") == ""
     desk.shop.until(lambda: desk.shop.wave() == 1, within=SOON)
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge.lab.network import cables
+from edge.lab.network import switch
 from tests.support.labs import Lab
 
 OCTET = 9
@@ -72,15 +72,15 @@ class Desk:
 def desk(lab: Lab) -> Iterator[Desk]:
     """Put the machine there, and take it away in the end."""
     made = Desk(lab, f"{lab.prefix}.{OCTET}", f"{lab.name}-{PORT}")
-    cables.remove_namespace(made.namespace)  # of a run that was killed
-    cables.batch(f"netns add {made.namespace}")
+    switch.remove_namespace(made.namespace)  # of a run that was killed
+    switch.ip_batch(f"netns add {made.namespace}")
     try:
-        cables.batch(
+        switch.ip_batch(
             f"link add name {PORT} type veth peer name eth0 netns {made.namespace}",
-            f"link set dev {PORT} master {cables.BRIDGE} up",
+            f"link set dev {PORT} master {switch.BRIDGE} up",
             namespace=f"{lab.name}-lan",
         )
-        cables.batch(
+        switch.ip_batch(
             "link set dev lo up",
             f"address add {made.address}/24 dev eth0",
             "link set dev eth0 up",
@@ -88,7 +88,7 @@ def desk(lab: Lab) -> Iterator[Desk]:
         )
         yield made
     finally:
-        cables.remove_namespace(made.namespace)
+        switch.remove_namespace(made.namespace)
 
 
 def memory() -> int:

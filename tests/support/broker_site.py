@@ -12,12 +12,12 @@ from random import Random
 import nacl.signing
 
 from edge import tls
-from edge.mqtt.client import Broker, Connected, Event, Message
-from edge.mqtt.connection import Settings
+from edge.mqtt.client import Connected, MqttClient, MqttEvent, MqttMessage
+from edge.mqtt.connection import MqttSettings
 from edge.names import FleetName
 from edge.tls import Validity
 from hub.broker import mosquitto_config
-from hub.broker.mosquitto import Material, Mosquitto, Supervision
+from hub.broker.mosquitto import BrokerCredentials, Mosquitto, SupervisorConfig
 from hub.keys import authority
 from hub.keys.authority import Authority
 from tests.support.pem import common_name
@@ -55,13 +55,13 @@ class BrokerSite:
         self.revoked: list[int] = []
         self._server_key = authority.generate_key()
 
-    def material(self, viewers: Iterable[str] = ()) -> Material:
+    def material(self, viewers: Iterable[str] = ()) -> BrokerCredentials:
         """What the broker gets now, the revoked serials included."""
         certificate = authority.issue_server(
             self.ca, [HOST], self._server_key, self.window
         )
         crl = authority.crl(self.ca, self.revoked, time.time(), number=1)
-        return Material(
+        return BrokerCredentials(
             ca=self.ca_pem,
             certificate=certificate,
             key=self._server_key,
@@ -86,12 +86,12 @@ class BrokerSite:
         config = mosquitto_config.BrokerSettings(
             folder=str(self.folder / "broker"), port=self.port, address=HOST
         )
-        settings = Supervision(config=config, fleet=FLEET, **changed)
+        settings = SupervisorConfig(config=config, fleet=FLEET, **changed)
         return Mosquitto(settings, self.material(viewers))
 
-    def settings(self, person: Person, **changed) -> Settings:
+    def settings(self, person: Person, **changed) -> MqttSettings:
         """How a person connects."""
-        return Settings(
+        return MqttSettings(
             host=HOST,
             port=self.port,
             tls=person.tls,
@@ -136,15 +136,15 @@ async def ready(mosquitto: Mosquitto, task: asyncio.Task | None = None) -> None:
 
 
 @asynccontextmanager
-async def online(settings: Settings, *topics: str) -> AsyncIterator[Broker]:
+async def online(settings: MqttSettings, *topics: str) -> AsyncIterator[MqttClient]:
     """A client that is connected and subscribed when the block begins."""
-    async with Broker(settings, rng=Random(1)) as broker:
+    async with MqttClient(settings, rng=Random(1)) as broker:
         await until(broker, Connected)
         await broker.subscribe(*topics)
         yield broker
 
 
-async def until(broker: Broker, kind: type[Event]) -> Event:
+async def until(broker: MqttClient, kind: type[MqttEvent]) -> MqttEvent:
     """The next event of a kind; what comes before is passed over."""
     async with asyncio.timeout(PATIENCE):
         async for event in broker:
@@ -153,21 +153,21 @@ async def until(broker: Broker, kind: type[Event]) -> Event:
     raise AssertionError("the broker has no more events")
 
 
-async def messages(broker: Broker, count: int) -> list[tuple[str, bytes]]:
+async def messages(broker: MqttClient, count: int) -> list[tuple[str, bytes]]:
     """The next ``count`` messages."""
     found = []
     for _ in range(count):
-        message = await until(broker, Message)
+        message = await until(broker, MqttMessage)
         found.append((message.topic, message.payload))
     return found
 
 
-async def silence(broker: Broker, *, lasting: float = 0.3) -> bool:
+async def silence(broker: MqttClient, *, lasting: float = 0.3) -> bool:
     """Whether no message comes for a while."""
     try:
         async with asyncio.timeout(lasting):
             async for event in broker:
-                if isinstance(event, Message):
+                if isinstance(event, MqttMessage):
                     return False
     except TimeoutError:
         return True

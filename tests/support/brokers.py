@@ -12,8 +12,8 @@ from typing import Self
 from msgspec.structs import replace
 
 from edge import tls, topics
-from edge.lab.engines import ejabberd
-from edge.mqtt.client import Broker, Connected
+from edge.lab.servers import ejabberd
+from edge.mqtt.client import Connected, MqttClient
 from edge.names import NodeName
 from tests.support import hubs, real_hub
 from tests.support.builders import Device
@@ -124,7 +124,7 @@ async def device_at(
     way = (address, hub.site.broker_port)
     settings = replace(hub.connection(device, certificate), host=NAME, through=way)
     name = NodeName(device.name)
-    async with Broker(settings, rng=Random(1)) as broker:
+    async with MqttClient(settings, rng=Random(1)) as broker:
         made = Probe(hub, device, broker)
         await made.until(Connected)
         await broker.subscribe(*topics.for_node(FLEET, name))

@@ -43,8 +43,8 @@ from edge.documents import (
 )
 from edge.rollout.shapes import Rollout, Wave
 from edge.sealing import OpeningKey, SigningKey
-from edge.trust.devices import device_id
-from edge.trust.ledger import fingerprint
+from edge.trust.device_rules import device_id
+from edge.trust.ledger import root_fingerprint
 
 FLEET = "shop"
 NOW = 1_800_000_000.0  # January 2027; nothing in a test asks the real clock
@@ -125,7 +125,7 @@ def _changed(document: Shape, changes: dict[str, Any]) -> Shape:
 
 
 def operator(name: str = "operator", **changes: Any) -> Operator:
-    """Return an operator whose keys come from the name ("operator" is `OPERATOR`)."""
+    """Return an operator whose keys come from the name ("operator" is `OPERATOR_PREFIX`)."""
     made = Operator(
         name=name,
         key=signing_key(name).public,
@@ -201,7 +201,7 @@ def tombstone(name: str = "web", version: int = 2, **changes: Any) -> Tombstone:
 def voucher(identity: str = "v1", **changes: Any) -> Voucher:
     """Return a voucher for 100 devices at site ``home``, open for a day around NOW.
 
-    Its join key is `signing_key("join " + id)`; "v1" has `JOIN`.
+    Its join key is `signing_key("join " + id)`; "v1" has `JOIN_FILE`.
     """
     made = Voucher(
         fleet=FLEET,
@@ -251,7 +251,7 @@ def revocation(version: int = 1, **changes: Any) -> Revocation:
 def secret(
     name: str, device: Device, value: bytes = b"hunter2", version: int = 1
 ) -> Secret:
-    """Return a secret sealed to a device, signed inside by `OPERATOR`."""
+    """Return a secret sealed to a device, signed inside by `OPERATOR_PREFIX`."""
     inside = SecretValue(
         fleet=FLEET,
         name=name,
@@ -471,7 +471,7 @@ def empty_ledger(**changes: Any) -> trust.Ledger:
     """Return a ledger anchored to `ROOT` that holds nothing; the hub's by default."""
     fields: dict[str, Any] = {
         "fleet": FLEET,
-        "anchor": fingerprint(KeySet(keys=(ROOT.public,))),
+        "anchor": root_fingerprint(KeySet(keys=(ROOT.public,))),
         "counts_uses": True,
     }
     return trust.Ledger(**{**fields, **changes})

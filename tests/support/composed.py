@@ -3,9 +3,9 @@
 import posixpath
 
 from edge import manifest
-from edge.compose import project
-from edge.compose.picking import Picked
-from edge.compose.project import Asked
+from edge.ctl.compose import project
+from edge.ctl.compose.project import ConversionRequest
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import toml
 from edge.errors import ManifestError
 
@@ -21,7 +21,7 @@ class Folder:
             raise FileNotFoundError(2, "No such file or directory")
         return self.files[name]
 
-    def sizes(self, name):
+    def list_sizes(self, name):
         if name in self.files:
             return {"": len(self.files[name])}
         inside = {
@@ -34,9 +34,9 @@ class Folder:
 
 def converted(text, files=(), environment=(), **picked):
     """The manifest for a Compose file, and what is told of it."""
-    chosen = Picked(**picked)
-    said = Asked(
-        file="compose.yaml", name="shop", environment=dict(environment), picked=chosen
+    chosen = ComposeOptions(**picked)
+    said = ConversionRequest(
+        file="compose.yaml", name="shop", environment=dict(environment), options=chosen
     )
     return project.convert(text, said, Folder(dict(files)))
 
@@ -53,13 +53,13 @@ def service(lines, files=(), **asked):
 def parse(found):
     """What the ordinary parser makes of it."""
     try:
-        return manifest.parse(toml.manifest(found.content), file="compose.yaml")
+        return manifest.parse(toml.format_manifest(found.content), file="compose.yaml")
     except ManifestError as error:
-        raise found.error(error) from error
+        raise found.relocate_error(error) from error
 
 
 def remarks(lines, files=(), **asked):
     """What is told of such a service, in one text."""
     body = "".join(f"    {line}\n" for line in lines.split("\n"))
     text = f"services:\n  web:\n    image: example.org/web:1\n{body}"
-    return "\n".join(converted(text, files, **asked).remarks)
+    return "\n".join(converted(text, files, **asked).notices)

@@ -15,8 +15,8 @@ from edge.documents import DeviceKeys, Document, Member, Node, Report, Voucher
 from edge.model import MIB, Facts, Neighbour, ReplicaStatus
 from edge.trust import Ledger
 from hub.fleet.devices import Presence
-from hub.fleet.neighbours import Beat
-from hub.store.state import State
+from hub.fleet.neighbours import ForwardedHeartbeat
+from hub.store.state import HubState
 from tests.support import builders
 
 FLEET = "corner-shops"
@@ -54,8 +54,8 @@ class Shops:
 
     now: float = NOW
     events: tuple[Event, ...] = ()
-    state: State = field(
-        default_factory=lambda: State(hub="h", ledger=Ledger(fleet=FLEET, anchor=""))
+    state: HubState = field(
+        default_factory=lambda: HubState(hub="h", ledger=Ledger(fleet=FLEET, anchor=""))
     )
     runs: dict[str, list[ReplicaStatus]] = field(default_factory=dict)
     """Device → what it says it runs."""
@@ -67,10 +67,10 @@ class Shops:
     """Device → the state that its neighbours say it is in."""
     _seq: int = 0
 
-    def take(self, document: Document) -> None:
+    def add_document(self, document: Document) -> None:
         """Believe a document that nobody signed."""
         self._seq += 1
-        self.state.take_own(document, f"sha256:{self._seq:064x}", b"")
+        self.state.add_own_document(document, f"sha256:{self._seq:064x}", b"")
 
     def site(self, name: str, devices: Iterable[str] = STORE) -> list[str]:
         """Open a site, with what belongs on its devices running there."""
@@ -103,8 +103,8 @@ class Shops:
             labels={"role": role},
             issued_at=at("8:00"),
         )
-        self.take(member)
-        self.take(builders._changed(node, changes))  # noqa: SLF001 - its own kind
+        self.add_document(member)
+        self.add_document(builders._changed(node, changes))  # noqa: SLF001 - its own kind
         self.runs[name] = []
         self.sites.setdefault(site, []).append(name)
         self.where[name] = site
@@ -122,8 +122,8 @@ class Shops:
             approve=True,
             issued_at=at("9:00"),
         )
-        self.take(token)
-        self.take(
+        self.add_document(token)
+        self.add_document(
             Member(
                 fleet=FLEET,
                 device=print_of(name),
@@ -133,7 +133,7 @@ class Shops:
                 keys=KEYS,
             )
         )
-        self.hear(name, at=self.now)
+        self.add_report(name, at=self.now)
 
     def run(self, name: str, slot: str, **changes: Any) -> None:
         """Have a device run a replica, as it is wanted; healthy by default."""
@@ -158,7 +158,7 @@ class Shops:
             document, {"device": device}
         )
 
-    def hear(self, name: str, at: float) -> None:
+    def add_report(self, name: str, at: float) -> None:
         """Hear a device say what it runs and whom it hears."""
         self._seq += 1
         device = self.state.ledger.names[name]
@@ -174,35 +174,37 @@ class Shops:
             replicas=tuple(self.runs.get(name, ())),
             neighbours=tuple(self._neighbours(name)),
         )
-        self.state.hear(report, at, None)
+        self.state.add_report(report, at, None)
 
-    def settle(self) -> "Shops":
+    def expire(self) -> "Shops":
         """Assign what runs, and hear everybody now."""
         for name in self.runs:
             self.assign(name)
-            self.hear(name, self.now)
+            self.add_report(name, self.now)
         return self
 
     def silence(self, name: str, since: float, state: str = "unknown") -> None:
         """Let the broker say that a device is gone, and neighbours how it is."""
-        self.hear(name, since)
+        self.add_report(name, since)
         self.lost[name] = state
         device = self.state.ledger.names[name]
         self.state.presence[device] = Presence(is_online=False, at=since)
         for other in self.sites.get(self.where.get(name, ""), ()):
             if other not in self.lost:
-                self.hear(other, self.now)
+                self.add_report(other, self.now)
 
     def relay(self, name: str, since: float) -> None:
         """Cut a device from the hub; its neighbours pass its signs of life on."""
         self.silence(name, since, "alive")
-        self.state.beats[print_of(name)] = Beat(sequence=2, text="b", at=self.now)
+        self.state.heartbeats[print_of(name)] = ForwardedHeartbeat(
+            sequence=2, text="b", at=self.now
+        )
 
     def move(self, slot: str, source: str, target: str, since: float) -> None:
         """Have a neighbour take a slot over."""
         self.run(target, slot, term=2, since=since)
         self.assign(target)
-        self.hear(target, self.now)
+        self.add_report(target, self.now)
         self.assign(source, slot)
 
     def _neighbours(self, name: str) -> Iterator[Neighbour]:
@@ -229,7 +231,7 @@ def deployments(shops: Shops) -> None:
 
 
 def _deploy(shops: Shops, name: str, workload: Any) -> None:
-    shops.take(
+    shops.add_document(
         builders.deployment(
             name, VERSIONS[name], workloads=(workload,), issued_at=at("8:00")
         )
@@ -246,7 +248,7 @@ def well(stores: int = 8) -> Shops:
     shops.site("depot", DEPOT)
     shops.run("depot-spare-1", f"prices/prices.{stores + 1}")
     deployments(shops)
-    return shops.settle()
+    return shops.expire()
 
 
 def troubled() -> Shops:
@@ -263,7 +265,7 @@ def troubled() -> Shops:
     shops.run(
         "store-3-display-1", "signs/player@store-3-display-1", reason=why, **player
     )
-    shops.hear("store-3-display-1", shops.now)
+    shops.add_report("store-3-display-1", shops.now)
     shops.silence("depot-spare-1", at("11:40"), "dead")
     shops.move("prices/prices.9", "depot-spare-1", "depot-spare-2", at("11:40"))
     for each in STORE:
@@ -305,7 +307,9 @@ def happened() -> tuple[Event, ...]:
     return (
         told(at("2:14"), "rollout", "signs", "revision 8 failed, all are back at 7"),
         told(at("9:12:03"), "disconnected", "broker", "connection lost"),
-        told(at("9:16:11"), "connected", "broker", "republishing all retained messages"),
+        told(
+            at("9:16:11"), "connected", "broker", "republishing all retained messages"
+        ),
         *(at_store("dead", each, 0.9, **dead) for each in others),
         at_store("takeover", f"{site}-till-3", 0.9, **prices),
         at_store("served", f"{site}-till-3", 1.6, **prices, served_after=1.6),

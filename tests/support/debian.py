@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.image.content import tools
-from edge.image.machine import Hardware
-from edge.image.run import Guest
+from edge.image.qemu_command import VmHardware
+from edge.image.qemu_guest import QemuGuest
 from edge.lab import state
 from edge.lab.network import guests
 from tests.support.firmware import JOINS_WITHIN, SSH
@@ -79,7 +79,7 @@ class Machine:
     """A machine with it, driven as over SSH from a person's laptop."""
 
     name: str
-    guest: Guest
+    guest: QemuGuest
     address: str
     key: Path
 
@@ -172,13 +172,13 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
     hook.write_text(f"#!/bin/sh\n{script}{more_script}")
     hook.chmod(0o755)
     customize = f'--customize-hook={shlex.quote(str(hook))} "$1"'
-    tools.call(
+    tools.run_command(
         *("mmdebstrap", "--variant=minbase", "--skip=cleanup/apt"),
         *(f"--include={include}", customize, suite, folder / "root"),
-        within=BUILD_TIMEOUT,
+        timeout=BUILD_TIMEOUT,
     )
     disk = folder / "disk.img"
-    tools.call("mke2fs", "-q", "-t", "ext4", "-d", folder / "root", disk, SIZE)
+    tools.run_command("mke2fs", "-q", "-t", "ext4", "-d", folder / "root", disk, SIZE)
     return made
 
 
@@ -189,17 +189,19 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
     found = []
     for number, name in enumerate(names, 1):
         cable = guests.attach(made, number)
-        hardware = Hardware(
+        hardware = VmHardware(
             architecture="amd64",
             serial=name,
             mac=cable.mac,
             tap=cable.tap,
             memory=MEMORY,
             accelerators=_accelerators(),
-            more=(*disk.boot(name), *PROCESSOR),
+            extra_args=(*disk.boot(name), *PROCESSOR),
         )
         folder = lab.folder / f"guest-{name}"
-        guest = Guest(disk.folder / "disk.img", folder, hardware, cable.enter)
+        guest = QemuGuest(
+            disk.folder / "disk.img", folder, hardware, cable.command_prefix
+        )
         found.append(Machine(name, guest, cable.address, disk.key))
     try:
         for each in found:
@@ -209,7 +211,7 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
         yield tuple(found)
     finally:
         for each in found:
-            each.guest.forget()
+            each.guest.factory_reset()
 
 
 def _accelerators() -> tuple[str, ...]:

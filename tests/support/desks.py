@@ -10,18 +10,18 @@ from typing import Any
 
 from edge import envelope
 from edge.documents import Document, Trust
-from edge.mqtt.events import Delivery, Message
+from edge.mqtt.events import MqttMessage, PublishResult
 from edge.names import FleetName
-from edge.trust.ledger import fingerprint
+from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 from hub import settings
 from hub.intake import adoption
-from hub.intake.writer import Answer, Desk
+from hub.intake.writer import BundleResponse, StateWriter
 from hub.keys import identity
-from hub.keys.identity import Identity
-from hub.store import opening, records
-from hub.store.database import Store
-from hub.store.records import Batch, Stored
-from hub.store.thread import Archive
+from hub.keys.identity import HubIdentity
+from hub.store import connect, records
+from hub.store.database import Database
+from hub.store.database_thread import DatabaseThread
+from hub.store.records import DocumentRow, WriteBatch
 from tests.support import builders
 from tests.support.builders import DAY, NOW, Device, signed
 
@@ -48,17 +48,17 @@ class Outlet:
         self.sent: list[str] = []
         self.passed: list[tuple[str, bytes]] = []
         """What was said and not kept."""
-        self.verdict = Delivery.ACCEPTED
+        self.verdict = PublishResult.ACCEPTED
 
     async def publish(
         self, topic: str, payload: bytes, *, qos: int = 1, retain: bool = False
-    ) -> Delivery:
+    ) -> PublishResult:
         assert qos == 1
         self.sent.append(topic)
         if not retain:
             self.passed.append((topic, payload))
             return self.verdict
-        if self.verdict is Delivery.ACCEPTED:
+        if self.verdict is PublishResult.ACCEPTED:
             self.retained[topic] = payload
         return self.verdict
 
@@ -69,12 +69,14 @@ class Outlet:
         return [builders.opened(each)[0] for each in found]
 
 
-def make(folder: Path, **meta: str) -> Identity:
-    """What `edge-hub init` makes; the code is `CODE` unless ``meta`` says else.
+def make(folder: Path, **meta: str) -> HubIdentity:
+    """What `edge-hub init` makes; the code is `CODE_KEY` unless ``meta`` says else.
 
     All hubs of one process have the same CA, and each its own key.
     """
-    for name, (content, mode) in _prepared(**(meta or {adoption.CODE: CODE})).items():
+    for name, (content, mode) in _prepared(
+        **(meta or {adoption.CODE_KEY: CODE})
+    ).items():
         (folder / name).write_bytes(content)
         (folder / name).chmod(mode)
     return identity.finish(folder)
@@ -86,8 +88,8 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
     with TemporaryDirectory() as name:
         folder = Path(name)
         identity.prepare(folder, HOSTS, NOW)
-        store = Store(folder / "hub.db")
-        store.commit(Batch(meta=meta))
+        store = Database(folder / "hub.db")
+        store.commit(WriteBatch(meta=meta))
         store.close()
         return {
             path.name: (path.read_bytes(), path.stat().st_mode)
@@ -96,28 +98,32 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
 
 
 @asynccontextmanager
-async def open_desk(folder: Path, clock: Clock | None = None) -> AsyncIterator[Desk]:
+async def open_desk(
+    folder: Path, clock: Clock | None = None
+) -> AsyncIterator[StateWriter]:
     """A desk over the database in a folder, read anew."""
-    async with Archive(opening.store(settings.load({}, {"state": folder}))) as archive:
+    async with DatabaseThread(
+        connect.open_database(settings.load({}, {"state": folder}))
+    ) as archive:
         me = identity.load(folder)
-        desk = Desk(me, archive, clock or Clock(), 90 * DAY)
+        desk = StateWriter(me, archive, clock or Clock(), 90 * DAY)
         await desk.open()
         yield desk
 
 
-def trust_for(me: Identity, version: int = 1, **changes: Any) -> Trust:
+def trust_for(me: HubIdentity, version: int = 1, **changes: Any) -> Trust:
     """A trust document that names this hub and carries its CA."""
     site = builders.hub_site(key=me.key.public)
     fields: dict[str, Any] = {"hubs": (site,), "ca": me.ca_pem.decode(), **changes}
     return builders.trusted(version, **fields)
 
 
-async def post(desk: Desk, *envelopes: bytes, code: str = "") -> Answer:
+async def post(desk: StateWriter, *envelopes: bytes, code: str = "") -> BundleResponse:
     """Hand documents in, as one bundle."""
-    return await desk.post(envelope.bundle(envelopes), code)
+    return await desk.submit(envelope.bundle(envelopes), code)
 
 
-async def founded(desk: Desk, *devices: Device) -> None:
+async def founded(desk: StateWriter, *devices: Device) -> None:
     """Adopt the hub and let devices in by voucher ``v1``."""
     answer = await post(desk, signed(trust_for(desk.identity)), code=CODE)
     assert answer.status == 200, answer
@@ -126,16 +132,16 @@ async def founded(desk: Desk, *devices: Device) -> None:
     assert answer.status == 200, answer
 
 
-def report(desk: Desk, device: Device, seq: int = 1, **changes: Any) -> None:
+def report(desk: StateWriter, device: Device, seq: int = 1, **changes: Any) -> None:
     """Let a device report, live."""
     data = signed(builders.report(device, seq, **changes))
     topic = f"edge/v1/{FLEET}/nodes/{device.name}/report"
-    desk.hear(Message(topic=topic, payload=data, retain=False))
+    desk.handle_message(MqttMessage(topic=topic, payload=data, retain=False))
 
 
 def root_fingerprint() -> str:
     """What `edge-hub init --root` is given."""
-    return fingerprint(builders.trusted().root)
+    return ledger_root_fingerprint(builders.trusted().root)
 
 
 async def soon(event: asyncio.Event) -> None:
@@ -144,6 +150,6 @@ async def soon(event: asyncio.Event) -> None:
         await event.wait()
 
 
-def row(document: Document, data: bytes) -> Stored:
+def row(document: Document, data: bytes) -> DocumentRow:
     """A document as the database keeps it, whoever signed it."""
-    return records.of(document, builders.digest(document), data, NOW)
+    return records.document_row(document, builders.digest(document), data, NOW)

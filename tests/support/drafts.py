@@ -4,8 +4,8 @@ from typing import Any
 
 from edge.ctl.deploy import impact
 from edge.ctl.deploy import plan as plans
-from edge.ctl.deploy.impact import Ground
-from edge.ctl.deploy.plan import Plan
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
 from edge.model import MIB, Workload
 from edge.names import NodeName, SiteName, Slot
@@ -33,20 +33,22 @@ def view(name: str, **changes: Any) -> NodeView:
 
 def ground(
     before: Deployment | None, after: Deployment, *nodes: NodeView, **changes: Any
-) -> Ground:
+) -> ImpactInput:
     """Return what the versions meet."""
     named = {node.name: node for node in nodes}
-    return Ground(before=before, after=after, nodes=named, **changes)
+    return ImpactInput(before=before, after=after, nodes=named, **changes)
 
 
-def planned(found: Ground, places: dict[str, str], where: dict[str, str]) -> Plan:
+def planned(
+    found: ImpactInput, places: dict[str, str], where: dict[str, str]
+) -> DeployPlan:
     """Return the plan; ``where`` is slot → device now, ``places`` afterwards."""
     placed = Placement(places=_named(places))
-    made = plans.make(found.before, found.after, placed, _named(where))
-    return impact.told(made, found)
+    made = plans.make_plan(found.before, found.after, placed, _named(where))
+    return impact.add_impact(made, found)
 
 
-def stays(found: Ground, count: int) -> Plan:
+def stays(found: ImpactInput, count: int) -> DeployPlan:
     """Return the plan for ``web.1`` on n1, ``web.2`` on n2 and so on, all in place."""
     places = {f"web/web.{number}": f"n{number}" for number in range(1, count + 1)}
     return planned(found, places, places)

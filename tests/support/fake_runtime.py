@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
-from node.containers.replica import Sighting
+from node.containers.replica import RuntimeSnapshot
 from node.containers.user_ids import UserIds
 
 
@@ -13,7 +13,7 @@ class FakeRuntime:
     def __init__(self) -> None:
         """Answer with one user, the loopback, and success."""
         self.asked: list[tuple[object, ...]] = []
-        self.sighting = Sighting()
+        self.sighting = RuntimeSnapshot()
         self.warnings: tuple[str, ...] = ()
         self.user = UserIds(1234, 2345)
         self.ip = "127.0.0.1"

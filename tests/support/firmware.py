@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from edge.image.content.parts import Architecture
-from edge.image.layout import packing
-from edge.image.machine import Hardware
-from edge.image.run import OFF_WITHIN, Guest
+from edge.image.layout import compression
+from edge.image.qemu_command import VmHardware
+from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import processes, state
 from edge.lab.network import guests
 from tests.support.labs import ROOT, Lab, lab, wait
@@ -38,7 +38,7 @@ class Shop:
 
     lab: Lab
     image: Path
-    guests: list[Guest] = field(default_factory=list)
+    guests: list[QemuGuest] = field(default_factory=list)
     addresses: list[str] = field(default_factory=list)
 
     @property
@@ -46,7 +46,7 @@ class Shop:
         """The private key whose public half the image has."""
         return self.lab.folder / "key"
 
-    def plug_in(self, number: int, *more: str, clock: str = "utc") -> Guest:
+    def plug_in(self, number: int, *more: str, clock: str = "utc") -> QemuGuest:
         """Put a blank device on the lab's switch; it is off, and its clock says so.
 
         Number 1 is the one that `edgectl image run` puts there. ``more`` are words for
@@ -54,16 +54,16 @@ class Shop:
         """
         made = state.recover(self.lab.name, self.lab.folder / "labs")
         cable = guests.attach(made, number)
-        hardware = Hardware(
+        hardware = VmHardware(
             architecture=ARCHITECTURE,
             serial=f"S{number}",
             mac=cable.mac,
             tap=cable.tap,
             clock=clock,
-            more=more,
+            extra_args=more,
         )
         folder = self.lab.folder / f"guest{number}"
-        guest = Guest(self.image, folder, hardware, cable.enter)
+        guest = QemuGuest(self.image, folder, hardware, cable.command_prefix)
         self.guests.append(guest)
         self.addresses.append(cable.address)
         return guest
@@ -105,7 +105,7 @@ class Shop:
 
     def _pid(self, process: str) -> int:
         made = state.recover(self.lab.name, self.lab.folder / "labs")
-        found = processes.recall(made.processes / process)
+        found = processes.load_record(made.process_dir / process)
         assert found is not None, process
         return found.pid
 
@@ -172,11 +172,11 @@ def by_the_page(lab: Lab) -> Iterator[str]:
     with subprocess.Popen(words, **place) as running:
         try:
             made = state.recover(lab.name, lab.folder / "labs")
-            yield guests.plan(made, 1).address
+            yield guests.plan_port(made, 1).address
         finally:
             running.send_signal(signal.SIGINT)
             try:
-                running.wait(2 * OFF_WITHIN)
+                running.wait(2 * SHUTDOWN_TIMEOUT)
             except subprocess.TimeoutExpired:
                 running.kill()
 
@@ -201,7 +201,7 @@ def shop(folder: Path, *, uses: int = 3, network: str = "") -> Iterator[Shop]:
         token = made.edgectl("token", "create", "--site", SITE, "--uses", str(uses))
         (folder / "join.toml").write_text(token.stdout)
         build(made)
-        packing.unpack(
+        compression.decompress(
             folder / "shop.img.zst", opened.image, lambda _what, _share: None
         )
         try:

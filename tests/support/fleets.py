@@ -7,41 +7,43 @@ from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
 from edge.trust import Ledger
 from hub.fleet import devices
-from hub.fleet.devices import Heard, Signals, Standing
-from hub.fleet.envelopes import Shelf
-from hub.placement.assignments import Desired, SoFar
+from hub.fleet.devices import DeviceSignals, DeviceStatus, ReceivedReport
+from hub.fleet.document_cache import DocumentCache
+from hub.placement.assignments import CurrentPlacement, DesiredPlacement
 from tests.support import builders
 from tests.support.builders import NOW, Device
 
 
-def heard(device: Device, at: float = NOW, **changes: Any) -> Heard:
+def heard(device: Device, at: float = NOW, **changes: Any) -> ReceivedReport:
     """Return a device's first report as the hub heard it."""
     report = builders.report(device, **changes)
-    return devices.take_in(report, at, report.facts)
+    return devices.record_report(report, at, report.facts)
 
 
-def signals(*devices: Device, **changes: Any) -> Signals:
+def signals(*devices: Device, **changes: Any) -> DeviceSignals:
     """Return signals in which each device reported at NOW."""
-    return Signals(heard={each.id: heard(each) for each in devices}, **changes)
+    return DeviceSignals(reports={each.id: heard(each) for each in devices}, **changes)
 
 
-def standings(ledger: Ledger, *reporting: Device) -> dict[NodeName, Standing]:
+def standings(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:
     """Return the members of a ledger as of NOW, some of them reporting."""
-    return devices.fold(ledger, signals(*reporting), NOW)
+    return devices.device_statuses(ledger, signals(*reporting), NOW)
 
 
-def shelf_of(*envelopes: bytes) -> Shelf:
+def shelf_of(*envelopes: bytes) -> DocumentCache:
     """Return a shelf with every envelope, judged by nobody."""
-    shelf = Shelf()
+    shelf = DocumentCache()
     for each in envelopes:
         document, digest = builders.opened(each)
         shelf.put(document, digest, each)
     return shelf
 
 
-def desired(*deployments: Deployment, generation: int = 1, **places: str) -> Desired:
+def desired(
+    *deployments: Deployment, generation: int = 1, **places: str
+) -> DesiredPlacement:
     """Return what is wanted; places are spelled ``web_1="n1"`` for ``web/web.1``."""
-    return Desired(
+    return DesiredPlacement(
         deployments={each.name: each for each in deployments},
         places={_slot(short): NodeName(node) for short, node in places.items()},
         generation=generation,
@@ -49,16 +51,16 @@ def desired(*deployments: Deployment, generation: int = 1, **places: str) -> Des
 
 
 def known(
-    standings: dict[NodeName, Standing], *last: Assignment, **changes: Any
-) -> SoFar:
+    standings: dict[NodeName, DeviceStatus], *last: Assignment, **changes: Any
+) -> CurrentPlacement:
     """Return what the hub remembers: the last assignment of each device."""
     fields: dict[str, Any] = {
         "fleet": builders.FLEET,
-        "standings": standings,
+        "statuses": standings,
         "last": {each.device: each for each in last},
-        "holdings": {},
+        "slot_owners": {},
     }
-    return SoFar(**{**fields, **changes})
+    return CurrentPlacement(**{**fields, **changes})
 
 
 def places_of(

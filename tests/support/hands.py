@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from node.device.device import CERTIFICATE
+from node.device.device import CERTIFICATE_FILE
 from tests.support.labs import ROOT, Lab
 
 FAKETIME = "libfaketime.so.1"
@@ -125,7 +125,7 @@ class Hand:
     @property
     def certificate(self) -> bytes:
         """The client certificate, as it is on disk."""
-        return (self.state / CERTIFICATE).read_bytes()
+        return (self.state / CERTIFICATE_FILE).read_bytes()
 
 
 @contextmanager

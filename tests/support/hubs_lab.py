@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from edge.lab import state
-from edge.lab.engines import postgresql
-from edge.lab.engines.postgresql import ADMINISTRATOR
-from edge.lab.substrate import Substrate
+from edge.lab.controller import LabController
+from edge.lab.servers import postgresql
+from edge.lab.servers.postgresql import ADMINISTRATOR
 from tests.support import labs, postgres
 from tests.support.labs import Lab, wait
 
@@ -33,7 +33,7 @@ class HubsLab:
     """The lab, and what is asked of it again and again."""
 
     lab: Lab
-    machines: Substrate
+    machines: LabController
     numbers: Iterator[int] = field(default_factory=itertools.count)
 
     @property
@@ -85,7 +85,7 @@ class HubsLab:
 
     def said(self, machine: str, program: str = "edge-hub") -> str:
         """All that a program wrote to its log."""
-        return self.machines.log_of(machine, program).read_text()
+        return self.machines.log_path(machine, program).read_text()
 
     def _name(self, address: str) -> str:
         return next(e.name for e in self.machines.lab.machines if e.address == address)
@@ -95,4 +95,4 @@ class HubsLab:
 def hubs_lab(folder: Path) -> Iterator[HubsLab]:
     """Bring it up with two devices, and remove it."""
     with labs.lab(folder, "--nodes", str(len(NODES)), *WORDS) as lab:
-        yield HubsLab(lab, Substrate(state.load(lab.name, lab.state.parent)))
+        yield HubsLab(lab, LabController(state.load(lab.name, lab.state.parent)))

@@ -5,10 +5,10 @@ from pathlib import Path
 
 from edge import documents, joinfile, sealing
 from edge.documents import Voucher
-from edge.image.content.parts import Architecture, Parts
+from edge.image.content.parts import Architecture, ImageParts
 from edge.image.layout import assemble, card
-from edge.image.layout.card import Card
-from edge.image.layout.gpt import Table
+from edge.image.layout.card import CardContents
+from edge.image.layout.gpt import PartitionTable
 from edge.joinfile import JoinFile
 
 EPOCH = 1735689600
@@ -40,7 +40,7 @@ def join_text(fleet: str = "shop", closes_at: float = CLOSES_AT) -> str:
     )
 
 
-def parts(folder: Path, architecture: Architecture = "amd64") -> Parts:
+def parts(folder: Path, architecture: Architecture = "amd64") -> ImageParts:
     """Parts with a root of 3 MiB, an initrd and a kernel told apart by their bytes."""
     folder.mkdir(parents=True, exist_ok=True)
     made = {
@@ -49,13 +49,13 @@ def parts(folder: Path, architecture: Architecture = "amd64") -> Parts:
         "initrd": b"I" * 300_001,
         "loader": b"L" * 1000,
         "packages": b"base-files=12\n",
-        "bill": b"{}\n",
+        "sbom": b"{}\n",
     }
     for name, content in made.items():
         (folder / name).write_bytes(content)
     paths = {name: folder / name for name in made}
     options = "root=PARTLABEL=tutti-root-a"
-    return Parts(
+    return ImageParts(
         architecture=architecture,
         title="Tutti for tests",
         options=options,
@@ -64,10 +64,12 @@ def parts(folder: Path, architecture: Architecture = "amd64") -> Parts:
     )
 
 
-def image(folder: Path, text: str | None = None) -> tuple[Path, Table]:
+def image(folder: Path, text: str | None = None) -> tuple[Path, PartitionTable]:
     """An assembled raw image, and its partitions."""
     made = folder / "made.img"
-    content = Card(join=join_text() if text is None else text, network=card.NO_NETWORK)
+    content = CardContents(
+        join=join_text() if text is None else text, network=card.NETWORK_TEMPLATE
+    )
     return made, assemble.assemble(parts(folder / "parts"), content, made, silent)
 
 

@@ -3,10 +3,10 @@
 import socket
 import subprocess
 
-from edge.lab.substrate import Substrate
+from edge.lab.controller import LabController
 
 
-def socket_in(substrate: Substrate, name: str) -> socket.socket:
+def socket_in(substrate: LabController, name: str) -> socket.socket:
     """A datagram socket that belongs to a machine: made there, used here."""
     near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
     make = (
@@ -16,7 +16,13 @@ def socket_in(substrate: Substrate, name: str) -> socket.socket:
         "socket.send_fds(channel, [b'.'], [made.fileno()])\n"
     )
     with near, far:
-        argv = (*substrate.enter(name), "python3", "-c", make, str(far.fileno()))
+        argv = (
+            *substrate.command_prefix(name),
+            "python3",
+            "-c",
+            make,
+            str(far.fileno()),
+        )
         subprocess.run(argv, pass_fds=(far.fileno(),), check=True)
         _, made, _, _ = socket.recv_fds(near, 1, 1)
     return socket.socket(fileno=made[0])

@@ -8,13 +8,13 @@ from random import Random
 from edge.sealing import from_text
 from hub.keys import authority
 from node.desired.agent import Agent
-from node.desired.wakeup import Bell
+from node.desired.wakeup import Wakeup
 from node.device import journal
-from node.device.device import CERTIFICATE, Device
+from node.device.device import CERTIFICATE_FILE, Device
 from node.device.identity import Identity
-from node.device.store import Store
-from node.settings import PACES
-from node.uplink.link import Link
+from node.device.store import StateStore
+from node.settings import UPLINK_PROFILES
+from node.uplink.hub_connection import HubConnection
 from tests.support import builders
 from tests.support.broker_site import HOST, BrokerSite, eventually
 
@@ -33,12 +33,12 @@ def device(site: BrokerSite, port: int = 0) -> Device:
     folder.mkdir()
     key = from_text(N1.tls.public)
     certificate = authority.issue_client(site.ca, "n1", key, site.window)
-    (folder / CERTIFICATE).write_bytes(certificate)
+    (folder / CERTIFICATE_FILE).write_bytes(certificate)
     return Device(
         identity=Identity(
             sign=N1.sign, seal=N1.seal, public=N1.keys, tls=N1.tls.seed, mesh=N1.mesh
         ),
-        store=Store(folder),
+        store=StateStore(folder),
         ledger=builders.ledger_of(
             [builders.signed(trust), builders.signed(builders.voucher()), member]
         ),
@@ -49,18 +49,18 @@ def device(site: BrokerSite, port: int = 0) -> Device:
 @asynccontextmanager
 async def linked(
     site: BrokerSite, port: int = 0, on_work: Callable[[], None] = lambda: None
-) -> AsyncIterator[Link]:
+) -> AsyncIterator[HubConnection]:
     """Give the device's link, connected."""
     mine = device(site, port)
-    link = Link(
+    link = HubConnection(
         agent=Agent(
             device=mine,
             journal=journal.load(mine.store.folder / "events.jsonl"),
             facts=builders.facts(),
         ),
-        pace=PACES["lan"],
-        bell=Bell(),
-        told=asyncio.Event(),
+        profile=UPLINK_PROFILES["lan"],
+        wakeup=Wakeup(),
+        report_due=asyncio.Event(),
         rng=Random(1),
         on_mesh=lambda _: None,
         on_call=lambda _: None,

@@ -7,7 +7,7 @@ from node.logs import records
 
 def line(at: float, text: str) -> bytes:
     """Return one record."""
-    return records.written(at, text)
+    return records.format_record(at, text)
 
 
 def lines(numbers: Iterable[int]) -> bytes:
@@ -17,5 +17,5 @@ def lines(numbers: Iterable[int]) -> bytes:
 
 def texts(content: bytes) -> list[str]:
     """Return what the records say."""
-    found = map(records.read, content.splitlines())
+    found = map(records.parse_record, content.splitlines())
     return [each.text.decode() for each in found if each]

@@ -12,9 +12,15 @@ from dataclasses import dataclass, field
 from random import Random
 
 from edge import sealing
-from netmesh.cipher import Cipher, ClearCipher, PairCipher
-from netmesh.membership import Deliver, Effect, Me, Membership, Settings
-from netmesh.post import Send, SendByBroker
+from netmesh.cipher import Cipher, FakeCipher, PairCipher
+from netmesh.membership import (
+    DeliverMessage,
+    LocalMember,
+    Membership,
+    MembershipSettings,
+    MeshEffect,
+)
+from netmesh.transport import SendByBroker, SendDatagram
 from netmesh.view import Address, Peer, Roster, RosterEntry
 from tests.support.builders import Device
 
@@ -64,7 +70,7 @@ class Net:
         default_factory=lambda: defaultdict(list)
     )
     moved: dict[str, Address] = field(default_factory=dict)
-    tap: Callable[[str, Send], None] | None = None
+    tap: Callable[[str, SendDatagram], None] | None = None
 
     def __post_init__(self) -> None:
         """Start them all at once."""
@@ -85,11 +91,11 @@ class Net:
         cipher: Cipher = (
             PairCipher(device.mesh, device.sign)
             if self.is_sealed
-            else ClearCipher(device.id)
+            else FakeCipher(device.id)
         )
         rng = Random(f"{self.seed} {name} {self.now}")
-        me = Me(device=device.id)
-        made = Membership(me, Settings(), cipher, rng, self.now)
+        me = LocalMember(device=device.id)
+        made = Membership(me, MembershipSettings(), cipher, rng, self.now)
         self.machines[name] = made
         self._wakes.pop(name, None)
         self.mail[name] = []
@@ -113,7 +119,7 @@ class Net:
         """Give all lines back."""
         self.cuts.clear()
 
-    def say(self, name: str, do: Callable[[Membership], list[Effect]]) -> None:
+    def say(self, name: str, do: Callable[[Membership], list[MeshEffect]]) -> None:
         """Let somebody use a machine."""
         self.act(name, do(self.machines[name]))
 
@@ -160,14 +166,14 @@ class Net:
             if state == "dead"
         ]
 
-    def act(self, name: str, effects: list[Effect]) -> None:
+    def act(self, name: str, effects: list[MeshEffect]) -> None:
         """Do what a machine says, and note what it thinks."""
         for each in effects:
-            if isinstance(each, Send):
+            if isinstance(each, SendDatagram):
                 self._send(name, each)
             elif isinstance(each, SendByBroker):
                 self._publish(name, each)
-            elif isinstance(each, Deliver):
+            elif isinstance(each, DeliverMessage):
                 self.mail[name].append((self.names[each.device], each.body))
         self._note(name)
         self._arm(name)
@@ -198,7 +204,7 @@ class Net:
         else:
             self._arm(name)
 
-    def _send(self, name: str, sent: Send) -> None:
+    def _send(self, name: str, sent: SendDatagram) -> None:
         if self.tap is not None:
             self.tap(name, sent)
         self.sent[name] += len(sent.datagram)

@@ -13,8 +13,8 @@ from typing import Any
 
 from edge import tls
 from edge.errors import Unreachable
-from edge.lab.engines.postgresql import ADMINISTRATOR, DATA, PASSWORD
 from edge.lab.network import hosts
+from edge.lab.servers.postgresql import ADMINISTRATOR, DATA_DIR, PASSWORD_FILE
 from tests.support import postgres, recipes
 from tests.support.hubs_lab import HUBS, NODES, HubsLab
 from tests.support.labs import wait
@@ -64,8 +64,10 @@ class Operator:
     def name(self, *hubs: str) -> None:
         """Have the hub's name stand for these machines."""
         layout = self.fleet.machines.lab
-        lines = (f"{self.fleet.address(each)} {layout.host_of('hub')}" for each in hubs)
-        hosts.hold(layout, [each.encode() for each in lines])
+        lines = (
+            f"{self.fleet.address(each)} {layout.server_host('hub')}" for each in hubs
+        )
+        hosts.set_entries(layout, [each.encode() for each in lines])
 
     def status(self, hub: str) -> dict[str, Any]:
         """What a hub says of itself."""
@@ -75,7 +77,7 @@ class Operator:
         """Type a recipe, each line on its machine; then see that the fleet is there."""
         for machine, line in zip(machines, recipes.lines(heading, number), strict=True):
             if line in STOPS:
-                self.fleet.machines.end(machine, "edge-hub")
+                self.fleet.machines.stop_process(machine, "edge-hub")
             if line in STARTS:
                 self._start(machine)
             elif machine == "operator":
@@ -102,7 +104,7 @@ class Operator:
         if machine != "db":
             return ()
         db = self.fleet.machines.lab.machine(machine)
-        password = f"PGPASSWORD={(db.state / PASSWORD).read_text()}"
+        password = f"PGPASSWORD={(db.state / PASSWORD_FILE).read_text()}"
         return ("env", f"PGHOST={db.address}", f"PGUSER={ADMINISTRATOR}", password)
 
     def _typed(self, machine: str, line: str) -> str:
@@ -113,7 +115,7 @@ class Operator:
             "/var/lib/tutti-hub": str(layout.machine(machine).state),
             "10.0.0.8": self.fleet.address("hub2"),
             "db.example": self.fleet.address("db"),
-            "hub.example": layout.host_of("hub"),
+            "hub.example": layout.server_host("hub"),
             "FINGERPRINT": self.fingerprint,
         }.items():
             line = line.replace(theirs, ours)
@@ -139,7 +141,7 @@ class Operator:
 
     def _demand_tls(self) -> None:
         db = self.fleet.machines.lab.machine("db")
-        data = db.state / DATA
+        data = db.state / DATA_DIR
         self.fleet.lab.run(
             "db",
             "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db"

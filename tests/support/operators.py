@@ -4,7 +4,7 @@ from edge import documents
 from edge.documents import Session
 from edge.sealing import SigningKey
 from hub.api.routes import Api
-from hub.intake.writer import Desk
+from hub.intake.writer import StateWriter
 from tests.support import asgi, builders
 from tests.support.asgi import Answer
 
@@ -12,7 +12,7 @@ from tests.support.asgi import Answer
 class Operator:
     """Sends the token of a session while there is one."""
 
-    def __init__(self, desk: Desk, api: Api) -> None:
+    def __init__(self, desk: StateWriter, api: Api) -> None:
         self.desk = desk
         self.api = api
         self.token = ""

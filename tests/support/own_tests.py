@@ -41,12 +41,12 @@ def _fetch(python: str, folder: Path) -> None:
     names = {
         each
         for name, extra in NEEDED
-        for each in (name, *locks.needed(name, extra, _requires))
+        for each in (name, *locks.transitive_dependencies(name, extra, _requires))
     }
     lock = folder / "lock"
     text = (ROOT / "requirements.lock").read_text()
-    lock.write_text(locks.part(text, frozenset(names)))
-    wheels.fetch(lock, "amd64", python, folder / "site")
+    lock.write_text(locks.filter_lock(text, frozenset(names)))
+    wheels.install_dependencies(lock, "amd64", python, folder / "site")
 
 
 def _requires(name: str) -> list[str]:

@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 
 from node.containers.replica import Container, Replica
 from node.reconcile import planner
-from node.reconcile.planner import Observed
+from node.reconcile.planner import PlannerInput
 from tests.support.replicas import (
     HOST,
     PodmanModel,
@@ -21,17 +21,19 @@ class Device:
     def __init__(self, model: PodmanModel) -> None:
         self.model = model
         self.now = 1000.0
-        self.history: planner.History = {}
+        self.history: planner.RestartHistory = {}
 
-    def plan(self, wanted, **observed) -> planner.Plan:
-        seen = Observed(
-            sighting=self.model.sighting, provided=dict(self.model.provided), **observed
+    def plan(self, wanted, **observed) -> planner.ReconcilePlan:
+        seen = PlannerInput(
+            snapshot=self.model.sighting,
+            secret_digests=dict(self.model.provided),
+            **observed,
         )
         plan = planner.plan(wanted, seen, self.history, HOST, self.now)
         self.history = plan.history
         return plan
 
-    def settle(self, wanted, order=None, **observed) -> planner.Plan:
+    def settle(self, wanted, order=None, **observed) -> planner.ReconcilePlan:
         """Perform plans until one is empty; chains in a drawn interleaving."""
         for _ in range(ROUNDS):
             plan = self.plan(wanted, **observed)
@@ -57,7 +59,7 @@ class Device:
 def at_once(slot, wanted):
     """Return how many of a slot may run: two where one is beside the other."""
     mine = [each for each in wanted if each.slot == slot]
-    return 2 if any(each.starts_first or each.is_elder for each in mine) else 1
+    return 2 if any(each.starts_first or each.is_blue for each in mine) else 1
 
 
 def interleaved(plan, order):
@@ -84,6 +86,6 @@ def ready(*wanted: Replica) -> Device:
     return device
 
 
-def kinds(plan: planner.Plan) -> list[type]:
+def kinds(plan: planner.ReconcilePlan) -> list[type]:
     """Return what a plan does, by the words."""
     return [type(action) for action in plan.actions]

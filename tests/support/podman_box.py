@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from edge.lab.podman import runtime_program
+from edge.lab.podman import find_oci_runtime
 
 T = TypeVar("T")
 CLONE_NEWNET = 0x40000000  # linux/sched.h
@@ -203,7 +203,7 @@ class PodmanBox:
         assert not failed, "cannot enter the namespace"
 
     def _configure(self) -> None:
-        program, runtime = runtime_program(), self.folder / "runtime"
+        program, runtime = find_oci_runtime(), self.folder / "runtime"
         state = self.folder / "runtime-state"
         runtime.write_text(RUNTIME.format(program=program, root=state))
         runtime.chmod(0o755)

@@ -10,14 +10,14 @@ import msgspec
 
 from edge.model import Image, PlatformImage, Workload
 from node.containers import container_spec, processes
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.replica import Container, Replica, Sighting
+from node.containers.replica import Container, Replica, RuntimeSnapshot
 from node.containers.vault import Vault
 from node.device import facts, hardware
 from node.reconcile import perform, planner
-from node.reconcile.planner import Observed, Plan
+from node.reconcile.planner import PlannerInput, ReconcilePlan
 from tests.support.podman_box import PodmanBox, run
 from tests.support.replicas import a_replica
 
@@ -70,34 +70,34 @@ class Device:
     def __init__(self, box: PodmanBox) -> None:
         self.box = box
         self.vault = Vault(box.folder / "secrets")
-        self.host = Host(
-            ulimits=processes.widest_limits(),
+        self.host = HostConfig(
+            ulimits=processes.hard_ulimits(),
             fleet="shop",
             node="n1",
             architecture=facts.architecture(),
             secrets=str(self.vault.root),
-            logs=Folders(str(box.folder / "logs"), str(box.folder / "memory")),
-            unlimited=hardware.unlimited(facts.HERE),
-            published=str(box.folder / "published"),
+            logs=LogLocations(str(box.folder / "logs"), str(box.folder / "memory")),
+            unlimited=hardware.missing_cgroup_controllers(facts.FILESYSTEM_ROOT),
+            metrics_folder=str(box.folder / "published"),
             files=str(box.folder / "files"),
         )
         self.runtime = PodmanRuntime(box.url, self.host)
-        self.history: planner.History = {}
+        self.history: planner.RestartHistory = {}
 
-    async def look(self, *wanted: Replica) -> Sighting:
+    async def look(self, *wanted: Replica) -> RuntimeSnapshot:
         ids = {container_spec.image_id(each, self.host.architecture) for each in wanted}
         return await self.runtime.observe(ids)
 
-    async def plan(self, *wanted: Replica, **observed: Any) -> Plan:
+    async def plan(self, *wanted: Replica, **observed: Any) -> ReconcilePlan:
         sighting = await self.look(*wanted)
-        provided = self.vault.provided()
-        seen = Observed(sighting=sighting, provided=provided, **observed)
+        provided = self.vault.digests()
+        seen = PlannerInput(snapshot=sighting, secret_digests=provided, **observed)
         now = time.monotonic()
         plan = planner.plan(wanted, seen, self.history, self.host, now)
         self.history = plan.history
         return plan
 
-    async def settle(self, *wanted: Replica, values=VALUES) -> Plan:
+    async def settle(self, *wanted: Replica, values=VALUES) -> ReconcilePlan:
         """Do what is planned until nothing is; give Podman time where it needs some."""
         for _ in range(100):
             plan = await self.plan(*wanted)

@@ -12,8 +12,8 @@ from typing import Any
 
 import psycopg
 
-from edge.lab.engines import postgresql
-from edge.lab.engines.postgresql import ADMINISTRATOR, USER
+from edge.lab.servers import postgresql
+from edge.lab.servers.postgresql import ADMINISTRATOR, USER
 from tests.support.hubs import free_port
 from tests.support.labs import wait
 
@@ -70,9 +70,9 @@ def running(words: tuple[str, ...], log: Path, url: str) -> Iterator[None]:
 def server(folder: Path) -> Iterator[Server]:
     """Give a new one, and remove it."""
     made = Server(folder, free_port())
-    words = postgresql.command(folder, HERE, made.port)
+    words = postgresql.server_command(folder, HERE, made.port)
     try:
         with running(words, folder / "log", made.url()):
             yield made
     finally:
-        shutil.rmtree(folder / postgresql.DATA, ignore_errors=True)
+        shutil.rmtree(folder / postgresql.DATA_DIR, ignore_errors=True)

@@ -9,8 +9,8 @@ import re
 import shutil
 from pathlib import Path
 
-from edge.lab.engines.postgresql import INSTALLED
 from edge.lab.registry import images
+from edge.lab.servers.postgresql import INSTALL_DIR
 from tests.support.labs import Lab
 from tests.support.podman_box import run
 
@@ -40,11 +40,11 @@ exec postgres -h '*' --unix_socket_directories= --shared_buffers=16MB
 
 def push(lab: Lab) -> str:
     """Build the image, push it to the lab's registry as `NAME`, return its digest."""
-    installed = max(INSTALLED.glob("*/bin/postgres")).parents[1]
+    installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
     root = lab.folder / "postgres-root"
     _copy_postgres(installed, root)
     _write_system(root)
-    settings = images.Settings(
+    settings = images.LabImageConfig(
         command=("/entrypoint",),
         environment={"PATH": f"{installed}/bin:/bin", "PGDATA": DATA},
         user="postgres",

@@ -17,15 +17,15 @@ from typing import Any
 from edge import documents, envelope, joinfile, sealed_text, tls, topics, trust
 from edge.documents import Assignment, Member, Report, Secret, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
-from edge.mqtt.client import Broker, Connected, Message
-from edge.mqtt.connection import Settings
+from edge.mqtt.client import Connected, MqttClient, MqttMessage
+from edge.mqtt.connection import MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
 from edge.telemetry import messages
 from edge.trust import Accepted, Known, Ledger
-from edge.trust.devices import device_id
+from edge.trust.device_rules import device_id
 from node.desired import inventory
-from node.settings import PACES
+from node.settings import UPLINK_PROFILES
 from node.uplink.https import HubApi
 from tests.support import builders as a
 
@@ -59,7 +59,7 @@ class Puppet:
         self.received: Counter[str] = Counter()
         """Bytes by the last part of their topic."""
         self._seq = 0
-        self._broker: Broker | None = None
+        self._broker: MqttClient | None = None
 
     def failed(self, slot: str, version: int, reason: str, log: str) -> Failure:
         """Return what it says of a version that was bad here."""
@@ -76,7 +76,7 @@ class Puppet:
     def enrol(self) -> bytes:
         """Hand in the member document and return the certificate."""
         url = self.join.hubs[0]
-        for data in HubApi(url, tls.unverified_context()).trust(0):
+        for data in HubApi(url, tls.unverified_context()).fetch_trust(0):
             self._take(data)
         self._take(self.join.voucher)
         voucher = joinfile.voucher(self.join)
@@ -104,27 +104,27 @@ class Puppet:
         held = self.ledger.trust
         assert held is not None
         host, _, port = held.hubs[0].broker.partition("://")[2].rpartition(":")
-        settings = Settings(
+        settings = MqttSettings(
             host=host,
             port=int(port),
             client_id=self.name,
             tls=tls.device_context(held.ca.encode(), certificate, self._tls.seed),
-            keepalive=PACES["lan"].keepalive,
+            keepalive=UPLINK_PROFILES["lan"].keepalive,
         )
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
         beside = {topics.reads(fleet), topics.soon(fleet)}
-        async with Broker(settings, rng=Random(1)) as broker:
+        async with MqttClient(settings, rng=Random(1)) as broker:
             self._broker = broker
             await broker.subscribe(*topics.for_node(fleet, node))
             async for event in broker:
-                if isinstance(event, Message) and event.topic in beside:
+                if isinstance(event, MqttMessage) and event.topic in beside:
                     continue  # the first release hears nothing there
-                if isinstance(event, Message) and event.payload:
+                if isinstance(event, MqttMessage) and event.payload:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
                     for data in envelope.unbundle(event.payload):
                         self._take(data)
-                if isinstance(event, Message | Connected):
+                if isinstance(event, MqttMessage | Connected):
                     await self.report()
 
     async def report(self) -> None:
@@ -185,10 +185,10 @@ class Puppet:
             replicas=replicas,
             held=tuple(
                 each
-                for each in inventory.held(self.ledger, frozenset())
+                for each in inventory.stored_documents(self.ledger, frozenset())
                 if self.has_plan or not each.stream.startswith("plan/")
             ),
-            schemas=schemas.said(schemas.newest()),
+            schemas=schemas.encode_capabilities(schemas.newest_schema()),
             failures=self.failures,
         )
         return documents.sign(document, self._sign)

@@ -21,9 +21,9 @@ from typing import Any
 
 from edge import documents, envelope, tls, topics
 from edge.documents import Assignment, Document, Session
-from edge.mqtt.client import Broker
-from edge.mqtt.connection import Settings
-from edge.mqtt.events import Connected, Message
+from edge.mqtt.client import MqttClient
+from edge.mqtt.connection import MqttSettings
+from edge.mqtt.events import Connected, MqttMessage
 from edge.names import FleetName, NodeName
 from hub.broker import mosquitto_config
 from tests.support import builders, hubs
@@ -117,9 +117,9 @@ class RealHub:
         (result,) = self.accept(builders.member(device, **changes))
         return str(result["certificate"]).encode()
 
-    def connection(self, device: Device, certificate: bytes) -> Settings:
+    def connection(self, device: Device, certificate: bytes) -> MqttSettings:
         """How a device connects to the broker."""
-        return Settings(
+        return MqttSettings(
             host="127.0.0.1",
             port=self.site.broker_port,
             client_id=device.name,
@@ -133,8 +133,8 @@ class RealHub:
     def wipe_broker(self) -> None:
         """Kill its Mosquitto without mercy and delete what it had stored."""
         os.kill(self.broker_pid(), signal.SIGKILL)
-        database = mosquitto_config.DATABASE
-        (self.state / "broker" / mosquitto_config.STATE / database).unlink(
+        database = mosquitto_config.DATABASE_FILE
+        (self.state / "broker" / mosquitto_config.STATE_FOLDER / database).unlink(
             missing_ok=True
         )
 
@@ -173,7 +173,7 @@ def real_hub(folder: Path, broker: str = "") -> Iterator[RealHub]:
 class Probe:
     """A device at the broker; it collects what it is sent."""
 
-    def __init__(self, hub: RealHub, device: Device, broker: Broker) -> None:
+    def __init__(self, hub: RealHub, device: Device, broker: MqttClient) -> None:
         self.hub = hub
         self.device = device
         self.broker = broker
@@ -205,7 +205,7 @@ class Probe:
         """Return the streams that a restored hub asks for next."""
         topic = topics.wanted(FLEET, NodeName(self.device.name))
         while True:
-            message = await self.until(Message)
+            message = await self.until(MqttMessage)
             if message.topic == topic and message.payload:
                 return list(json.loads(message.payload)["streams"])
 
@@ -225,7 +225,7 @@ class Probe:
     async def _documents(self, topic: str) -> list[Document]:
         async with asyncio.timeout(PATIENCE):
             while True:
-                message = await self.until(Message)
+                message = await self.until(MqttMessage)
                 if message.topic == topic and message.payload:
                     found = envelope.unbundle(message.payload)
                     return [builders.opened(each)[0] for each in found]
@@ -237,7 +237,7 @@ async def probe(
 ) -> AsyncIterator[Probe]:
     """Give a device that is connected and subscribed."""
     settings = hub.connection(device, certificate)
-    async with Broker(settings, rng=Random(1)) as broker:
+    async with MqttClient(settings, rng=Random(1)) as broker:
         made = Probe(hub, device, broker)
         await made.until(Connected)
         await broker.subscribe(*topics.for_node(FLEET, NodeName(device.name)))

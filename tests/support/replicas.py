@@ -15,25 +15,25 @@ from node.containers import container_spec
 from node.containers.actions import (
     Action,
     Create,
-    Provide,
+    ProvideSecrets,
     Pull,
     Reload,
     Remove,
     Start,
     Stop,
-    Wipe,
+    WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
-from node.containers.replica import Container, Replica, Sighting
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
+from node.containers.replica import Container, Replica, RuntimeSnapshot
 
-HOST = Host(
+HOST = HostConfig(
     fleet="shop",
     node="n1",
     architecture="amd64",
     secrets="/run/x/secrets",
-    logs=Folders("/var/x/logs", "/run/x/logs"),
+    logs=LogLocations("/var/x/logs", "/run/x/logs"),
 )
 HEALTH = Health(tcp=":80", every=1.0)
 
@@ -78,13 +78,13 @@ def a_container(wanted: Replica, number: int = 1, **changes: Any) -> Container:
     """Return the container that ``wanted`` asks for, running; IDs follow numbers."""
     made = Container(
         id=f"{number:064x}",
-        name=container_spec.name(wanted),
+        name=container_spec.container_name(wanted),
         slot=wanted.slot,
         deployment=wanted.deployment,
         workload=WorkloadName(wanted.workload.name),
         version=wanted.version,
         term=wanted.term,
-        spec=container_spec.digest(wanted, HOST),
+        spec=container_spec.spec_digest(wanted, HOST),
         image_id=container_spec.image_id(wanted, HOST.architecture),
         state="running",
         pid=1000 + number,
@@ -115,9 +115,9 @@ class PodmanModel:
         self.made = 0
 
     @property
-    def sighting(self) -> Sighting:
+    def sighting(self) -> RuntimeSnapshot:
         """Return a look at all of it."""
-        return Sighting(
+        return RuntimeSnapshot(
             containers=tuple(self.containers.values()), images=frozenset(self.images)
         )
 
@@ -144,7 +144,7 @@ class PodmanModel:
                 assert found is not None
                 texts = config_mounts.digest(action.replica.workload.files)
                 self.add(replace(found, files=texts))
-            case Provide():
+            case ProvideSecrets():
                 assert self._find(action.container) is not None
                 self.provided[action.container] = action.replica.secrets
             case Start():
@@ -155,7 +155,7 @@ class PodmanModel:
                 self.add(exited(found, 137))
             case Remove():
                 self.containers.pop(action.container)
-            case Wipe():
+            case WipeSecrets():
                 self.provided.pop(action.container)
 
     def crash(self, container: Container, code: int = 1) -> None:
@@ -169,7 +169,7 @@ class PodmanModel:
         return None
 
     def _create(self, wanted: Replica) -> None:
-        name = container_spec.name(wanted)
+        name = container_spec.container_name(wanted)
         assert container_spec.image_id(wanted, HOST.architecture) in self.images
         assert self._find(name) is None, "the name is taken"
         made = a_container(wanted, self.made + 1)

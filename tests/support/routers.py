@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from edge.lab import programs
-from edge.lab.network import cables
+from edge.lab.network import switch as network_switch
 from tests.support.labs import Lab
 
 FIRST = 200
@@ -39,30 +39,30 @@ def routers(lab: Lab, *sites: Sequence[str]) -> Iterator[None]:
     """Put a router before the devices of each site."""
     names = [f"{lab.name}-router{number}" for number, _ in enumerate(sites)]
     for name in names:
-        cables.remove_namespace(name)  # of a run that was killed
+        network_switch.remove_namespace(name)  # of a run that was killed
     try:
         for number, (name, nodes) in enumerate(zip(names, sites, strict=True)):
             _build(lab, name, number, nodes)
         yield
     finally:
         for name in names:
-            cables.remove_namespace(name)
+            network_switch.remove_namespace(name)
 
 
 def _build(lab: Lab, name: str, number: int, nodes: Sequence[str]) -> None:
     inside, switch = f"{lab.name}-lan", f"site{number}"
-    cables.batch(f"netns add {name}")
-    cables.batch(
+    network_switch.ip_batch(f"netns add {name}")
+    network_switch.ip_batch(
         f"link add name {switch} type bridge mcast_snooping 0",
         f"link set dev {switch} up",
         f"link add name out{number} type veth peer name out netns {name}",
-        f"link set dev out{number} master {cables.BRIDGE} up",
+        f"link set dev out{number} master {network_switch.BRIDGE} up",
         f"link add name in{number} type veth peer name in netns {name}",
         f"link set dev in{number} master {switch} up",
         *(f"link set dev {node} master {switch}" for node in nodes),
         namespace=inside,
     )
-    cables.batch(
+    network_switch.ip_batch(
         "link set dev lo up",
         f"address add {lab.prefix}.{FIRST + number}/24 dev out",
         "link set dev out up",
@@ -71,7 +71,7 @@ def _build(lab: Lab, name: str, number: int, nodes: Sequence[str]) -> None:
         namespace=name,
     )
     enter = ("nsenter", f"--net=/run/netns/{name}")
-    programs.call(*enter, "sysctl", "--quiet", "--write", *SETTINGS)
-    programs.call(*enter, "nft", "-f", "-", text=RULES)
+    programs.run_command(*enter, "sysctl", "--quiet", "--write", *SETTINGS)
+    programs.run_command(*enter, "nft", "-f", "-", text=RULES)
     for node in nodes:
         lab.run(node, FORGET)

@@ -11,8 +11,8 @@ from edge.model import Workload
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.sim import fleet
 from edge.sim.scenario.scenario import Scenario
-from edge.sim.world import World
-from hub.rollouts.shapes import Unit
+from edge.sim.simulation import Simulation
+from hub.rollouts.models import RolloutUnit
 from tests.support import builders
 
 LIMITS = Rollout(
@@ -35,10 +35,10 @@ class Shop:
             seed=seed,
             sites={"north": 3, "south": 3},
             deployments={"web": (workload,)},
-            lasts=1_000.0,
+            duration=1_000.0,
         )
         self.workload = workload
-        self.world = World(scenario=scenario)
+        self.world = Simulation(scenario=scenario)
         self.world.run(SETTLED)
 
     def deploy(
@@ -54,17 +54,17 @@ class Shop:
         """
         env = {"VERSION": str(version)}
         document = Deployment(
-            fleet=fleet.FLEET,
+            fleet=fleet.FLEET_NAME,
             name="web",
             version=version,
-            issued_at=fleet.EPOCH,
+            issued_at=fleet.START_TIME,
             workloads=tuple(
                 structs.replace(each, env=env) for each in workloads or (self.workload,)
             ),
             rollout=limits,
             fallback=fallback,
         )
-        self.world.watch.signed["web", version] = document
+        self.world.monitor.signed["web", version] = document
         self.post(document)
 
     def say(self, action: str, version: int, target: int, wave: int = 0) -> None:
@@ -72,8 +72,8 @@ class Shop:
         word = builders.control(
             "web",
             version,
-            fleet=fleet.FLEET,
-            issued_at=fleet.EPOCH,
+            fleet=fleet.FLEET_NAME,
+            issued_at=fleet.START_TIME,
             action=action,
             target=target,
             wave=wave,
@@ -82,8 +82,8 @@ class Shop:
 
     def post(self, document: Document) -> None:
         """Hand in what the operator signed."""
-        data = documents.sign(document, fleet.signing("operator"))
-        assert self.world.hub.post(data) == ""
+        data = documents.sign(document, fleet.signing_key("operator"))
+        assert self.world.hub.submit(data) == ""
 
     def breaks(self, version: int, *names: str, slot: str = "") -> None:
         """Let a version end by itself, everywhere or on these devices."""
@@ -108,19 +108,19 @@ class Shop:
 
     def phase(self) -> str:
         """Return how the hub sees it."""
-        return self.world.hub.state.courses["web"].stage.memory.phase
+        return self.world.hub.state.rollout_states["web"].step.memory.phase
 
-    def units(self) -> tuple[Unit, ...]:
+    def units(self) -> tuple[RolloutUnit, ...]:
         """Return the replicas as the hub sees them."""
-        return self.world.hub.state.courses["web"].fleet.units
+        return self.world.hub.state.rollout_states["web"].scope.units
 
     def wave(self) -> int:
         """Return which wave is open, counted from 0."""
-        return self.world.hub.state.courses["web"].stage.memory.wave
+        return self.world.hub.state.rollout_states["web"].step.memory.wave
 
     def forget(self) -> None:
         """Restart the hub with nothing but documents and reports."""
-        self.world.hub.state.rollouts.clear()
+        self.world.hub.state.rollout_records.clear()
         self.world.hub.state.evidence.clear()
         self.world.hub.restart()
         self.world.hub.decide()

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from node.status import JOURNAL
+from node.status import EVENTS_FILE
 from tests.support.labs import Lab
 
 
@@ -57,6 +57,6 @@ def events(lab: Lab, node: str) -> list[dict[str, Any]]:
 
 def written(lab: Lab, node: str) -> list[dict[str, Any]]:
     """A device's own log, read from its disk: at once, and without its processor."""
-    journal = lab.machine(node) / "state" / JOURNAL
+    journal = lab.machine(node) / "state" / EVENTS_FILE
     lines = journal.read_text(errors="replace").splitlines(keepends=True)
     return [json.loads(line) for line in lines if line.endswith("}\n")]

@@ -8,9 +8,9 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Accepted, judge
 from hub.fleet.devices import Presence
 from hub.intake import decision
-from hub.intake.decision import Decision
-from hub.rollouts.under_way import Course
-from hub.store.state import State
+from hub.intake.decision import SchedulingDecision
+from hub.rollouts.manager import RolloutState
+from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
 
@@ -35,7 +35,7 @@ class Hub:
 
     def __init__(self, first: Deployment | None = None) -> None:
         self.now = NOW
-        self.state = State(hub=HUB.public, ledger=empty_ledger())
+        self.state = HubState(hub=HUB.public, ledger=empty_ledger())
         self._seq = dict.fromkeys(DEVICES, 0)
         for each in enrolled(*DEVICES):
             self._take(each)
@@ -56,7 +56,7 @@ class Hub:
             device, self._seq[device], replicas=replicas, **changes
         )
         self._take(signed(report))
-        self.state.hear(report, self.now, None)
+        self.state.add_report(report, self.now, None)
 
     def run(self, number: int, *devices: Device, **changes: Any) -> None:
         """Hear devices say that they run a version of what they are assigned."""
@@ -94,23 +94,23 @@ class Hub:
         """Let the broker say that a device is back."""
         self.state.presence[device.id] = Presence(is_online=True, at=self.now)
 
-    def decide(self, after: float = 1.0) -> Decision:
+    def decide(self, after: float = 1.0) -> SchedulingDecision:
         """Let time pass; decide, sign and remember."""
         self.now += after
         made = decision.decide(self.state, self.now)
-        documents = [decision.sign(each, HUB) for each in made.documents]
+        documents = [decision.sign_document(each, HUB) for each in made.documents]
         decision.apply(self.state, made, documents)
         return made
 
     @property
-    def course(self) -> Course:
+    def course(self) -> RolloutState:
         """The rollout of ``web`` as it was last decided."""
-        return self.state.courses["web"]
+        return self.state.rollout_states["web"]
 
     @property
     def phase(self) -> str:
         """How it stands."""
-        return self.course.stage.memory.phase
+        return self.course.step.memory.phase
 
     def assigned(self) -> dict[str, dict[str, int]]:
         """What each device is assigned: replica and version."""
@@ -132,14 +132,14 @@ class Hub:
     def _take(self, data: bytes) -> None:
         verdict = judge(data, self.state.ledger, self.now)
         assert isinstance(verdict, Accepted), verdict
-        self.state.take(verdict)
+        self.state.add_document(verdict)
 
 
 class NewHub(Hub):
     """One whose devices read all that this release can say."""
 
     def report(self, device: Device, *replicas: ReplicaStatus, **changes: Any) -> None:
-        reads = schemas.said(schemas.newest())
+        reads = schemas.encode_capabilities(schemas.newest_schema())
         super().report(device, *replicas, schemas=reads, **changes)
 
 

@@ -3,10 +3,10 @@
 from typing import Any
 
 from edge.api.deployments import ControlRow
-from edge.ctl.hub.answers import Stage, Unit
+from edge.ctl.hub.rollout_views import RolloutView, UnitView
 
 
-def unit(number: int = 1, **changes: Any) -> Unit:
+def unit(number: int = 1, **changes: Any) -> UnitView:
     """Return ``web.<number>`` on its device, still at version 1; n1 is the canary."""
     parts: dict[str, Any] = {
         "slot": f"web/web.{number}",
@@ -18,15 +18,15 @@ def unit(number: int = 1, **changes: Any) -> Unit:
         "state": "running",
         "healthy": True,
     }
-    return Unit(**{**parts, **changes})
+    return UnitView(**{**parts, **changes})
 
 
-def proved(number: int = 1, **changes: Any) -> Unit:
+def proved(number: int = 1, **changes: Any) -> UnitView:
     """Return a replica that proved version 2."""
     return unit(number, **{"version": 2, "wanted": 2, "proved": True, **changes})
 
 
-def bad(number: int = 1, **changes: Any) -> Unit:
+def bad(number: int = 1, **changes: Any) -> UnitView:
     """Return a replica where version 2 failed; it runs version 1 again."""
     parts = {
         "bad": True,
@@ -36,7 +36,7 @@ def bad(number: int = 1, **changes: Any) -> Unit:
     return unit(number, **{**parts, **changes})
 
 
-def stage(*units: Unit, **changes: Any) -> Stage:
+def stage(*units: UnitView, **changes: Any) -> RolloutView:
     """Return a rollout in its first wave."""
     parts: dict[str, Any] = {
         "name": "web",
@@ -49,7 +49,7 @@ def stage(*units: Unit, **changes: Any) -> Stage:
         "allowed": 1,
         "units": units or (unit(1, wanted=2), unit(2), unit(3)),
     }
-    return Stage(**{**parts, **changes})
+    return RolloutView(**{**parts, **changes})
 
 
 def word(action: str, target: int = 2) -> ControlRow:

@@ -9,7 +9,7 @@ from edge.trust import Accepted, judge
 from hub.fleet.devices import Presence
 from hub.intake import decision, decision_events
 from hub.placement import moves
-from hub.store.state import State
+from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, signed
 from tests.support.fleets import heard
@@ -38,14 +38,14 @@ class Fleet:
     def __init__(self, *, reports_volumes=True, image_volumes=()):
         """``image_volumes`` names the workloads whose image declares a VOLUME."""
         self.devices = {name: Device(name) for name in ("n1", "n2", "n3")}
-        self.state = State(hub=HUB.public, ledger=builders.empty_ledger())
+        self.state = HubState(hub=HUB.public, ledger=builders.empty_ledger())
         self.stored = {name: {} for name in self.devices}
         self.reports_volumes, self.image_volumes = reports_volumes, image_volumes
         self.claims = dict.fromkeys(self.devices, ())
         self.events, self._versions = [], {}
         for each in builders.enrolled(*self.devices.values()):
             self._take(each)
-        self.settle()
+        self.expire()
 
     def deploy(self, *workloads, name="notes", **changes):
         """Sign the next revision, and let the hub and the devices act on it."""
@@ -65,14 +65,14 @@ class Fleet:
         """Connect or disconnect a device."""
         presence = Presence(is_online=is_online, at=NOW)
         self.state.presence[self.devices[name].id] = presence
-        self.settle()
+        self.expire()
 
     def take_over(self, slot, name):
         """Have a neighbour report a slot in the next term, as after a failover."""
         version = self.state.ledger.deployments[deployment_of(slot)].version
-        term = self.state.holdings[slot].term + 1
+        term = self.state.slot_owners[slot].term + 1
         self.claims[name] = (builders.status(slot, version, term=term),)
-        self.settle()
+        self.expire()
         self.claims[name] = ()
 
     def crowd(self, name):
@@ -90,13 +90,13 @@ class Fleet:
         """Return the names of the volumes that the hub calls left behind."""
         return [each.name for each in self.state.left_behind]
 
-    def settle(self):
+    def expire(self):
         """Report and decide until nothing changes."""
         for _ in range(5):
             self._report()
             made = decision.decide(self.state, NOW)
-            self.events += decision_events.of(self.state, made)
-            own = [decision.sign(each, HUB) for each in made.plan.assignments]
+            self.events += decision_events.for_decision(self.state, made)
+            own = [decision.sign_document(each, HUB) for each in made.plan.assignments]
             decision.apply(self.state, made, own)
             if not made.plan.assignments:
                 return
@@ -108,19 +108,19 @@ class Fleet:
             for place in assignment.replicas if assignment else ():
                 self._create_volumes(name, place.slot)
             stored = tuple(self.stored[name].values()) if self.reports_volumes else None
-            self.state.heard[device.id] = heard(
+            self.state.reports[device.id] = heard(
                 device, schemas=("10",), volumes=stored, replicas=self.claims[name]
             )
 
     def _create_volumes(self, node, slot):
-        asked = moves.workload_of(self.state.ledger.deployments, slot)
+        asked = moves.spec_for(self.state.ledger.deployments, slot)
         if asked is None:
             return
         deployment, workload = asked
-        for name in volumes.named(workload):
+        for name in volumes.named_volumes(workload):
             new = VolumeStatus(deployment=deployment.name, volume=name)
             known = self.stored[node].setdefault((deployment.name, name), new)
-            if workload in volumes.owners(deployment.workloads, name):
+            if workload in volumes.volume_owners(deployment.workloads, name):
                 self.stored[node][deployment.name, name] = replace(known, slot=slot)
         if workload_of(slot) in self.image_volumes:
             name = slot.partition("/")[2].replace(".", "-")
@@ -134,9 +134,9 @@ class Fleet:
 
     def _sign(self, document):
         self._take(signed(document))
-        self.settle()
+        self.expire()
 
     def _take(self, envelope):
         verdict = judge(envelope, self.state.ledger, NOW)
         assert isinstance(verdict, Accepted), verdict
-        self.state.take(verdict)
+        self.state.add_document(verdict)

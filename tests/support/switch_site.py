@@ -1,6 +1,6 @@
 """A site in virtual time whose devices replace their copies of one deployment.
 
-What decides is real: `node.rollout.permits`, with what it says encoded and decoded.
+What decides is real: `node.rollout.update_permits`, with what it says encoded and decoded.
 The mesh around it delays, loses, repeats and reorders; partitions and power cuts come
 as asked.
 """
@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from edge.names import Slot
 from edge.rollout.shapes import Limit, Rollout, Wave
-from netmesh.view import NEVER, Peer, Roster, RosterEntry, View
-from node.rollout import permit_messages
-from node.rollout.permit import ONE
-from node.rollout.permits import Around, Copy, Switches
+from netmesh.view import NEVER, MeshView, Peer, Roster, RosterEntry
+from node.rollout import budget_messages
+from node.rollout.disruption_budget import DEFAULT_LIMIT
+from node.rollout.update_permits import LocalReplica, PermitInput, UpdatePermits
 
 NAME = "web"
 OLD = 1
@@ -35,7 +35,7 @@ class Weather:
     devices: int = 3
     copies: int = 1
     """Of each device."""
-    limit: Limit = ONE
+    limit: Limit = DEFAULT_LIMIT
     group_by: str = ""
     patience: float = 1e9
     loss: float = 0.0
@@ -66,12 +66,12 @@ class Device:
     """One machine: what runs on it, and its daemon while it is on."""
 
     name: str
-    copies: dict[Slot, Copy]
-    machine: Switches | None = None
+    copies: dict[Slot, LocalReplica]
+    machine: UpdatePermits | None = None
     rumours: dict[tuple[str, str], Rumour] = field(default_factory=dict)
     """By device and key: all it heard, and what it said."""
     peers: dict[str, Peer] = field(default_factory=dict)
-    mail: list[tuple[str, permit_messages.Message]] = field(default_factory=list)
+    mail: list[tuple[str, budget_messages.BudgetMessage]] = field(default_factory=list)
     stopped: dict[Slot, float] = field(default_factory=dict)
     """Copies that were stopped by a grant and are not healthy again."""
     wants: dict[Slot, int] = field(default_factory=dict)
@@ -144,7 +144,7 @@ class SwitchSite:
         if device.machine is not None:
             return
         device.starts += 1
-        device.machine = Switches(me=name, name=name, started_at=self.now)
+        device.machine = UpdatePermits(me=name, name=name, started_at=self.now)
         device.rumours = {}
         device.peers = {}
         for other in self.devices:
@@ -186,10 +186,10 @@ class SwitchSite:
             name=name,
             done=dict.fromkeys(slots, 0),
             copies={
-                slot: Copy(
+                slot: LocalReplica(
                     deployment=NAME,
                     version=OLD,
-                    serves=OLD,
+                    healthy_revision=OLD,
                     can_move=self.weather.can_move,
                 )
                 for slot in slots
@@ -244,7 +244,7 @@ class SwitchSite:
         device, machine = self.devices[name], self.devices[name].machine
         if machine is None:
             return
-        machine.want(device.wants)
+        machine.set_pending(device.wants)
         mail, device.mail = device.mail, []
         outcome = machine.step(self._around(device), mail, self.now)
         for key, body in outcome.intents.items():
@@ -254,7 +254,7 @@ class SwitchSite:
                 device.rumours[name, key] = rumour
                 self._spread(name, rumour)
         for to, message in outcome.messages:
-            self._tell(name, to, permit_messages.encode_message(message))
+            self._tell(name, to, budget_messages.encode_message(message))
         if outcome.wake_at is not None:
             self._wake(name, max(outcome.wake_at, self.now + 0.001))
         for slot in sorted(outcome.granted.keys() & device.wants.keys()):
@@ -326,14 +326,14 @@ class SwitchSite:
         self._put(device, slot, version=device.copies[slot].version, serves=version)
 
     def _put(self, device: Device, slot: Slot, *, version: int, serves: int) -> None:
-        device.copies[slot] = Copy(
+        device.copies[slot] = LocalReplica(
             deployment=NAME,
             version=version,
-            serves=serves,
+            healthy_revision=serves,
             can_move=self.weather.can_move,
         )
 
-    def _around(self, device: Device) -> Around:
+    def _around(self, device: Device) -> PermitInput:
         said: dict[str, dict[str, bytes]] = {name: {} for name in self.devices}
         for each in device.rumours.values():
             said[each.about][each.key] = each.body
@@ -355,10 +355,10 @@ class SwitchSite:
             name: device.peers.get(name, Peer(device=name, name=name, since=NEVER))
             for name in said
         }
-        return Around(
-            copies=dict(device.copies),
+        return PermitInput(
+            replicas=dict(device.copies),
             roster=self.roster,
-            view=View(at=self.now, peers=peers, rumours=said),
+            view=MeshView(at=self.now, peers=peers, gossip=said),
             owners=owners,
             rollouts={NAME: rollout},
         )
@@ -377,7 +377,7 @@ class SwitchSite:
 
     def _tell(self, name: str, to: str, body: bytes) -> None:
         def arrive() -> None:
-            message = permit_messages.decode_message(body)
+            message = budget_messages.decode_message(body)
             assert message is not None
             self.devices[to].mail.append((name, message))
             self._turn(to)

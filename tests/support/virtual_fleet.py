@@ -13,8 +13,8 @@ import msgspec
 from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.waves import allowed, wave_of
-from hub.rollouts import rollout
-from hub.rollouts.shapes import Fleet, Memory, Stage, Unit
+from hub.rollouts import state_machine
+from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep, RolloutUnit
 from tests.support import builders
 
 NAME, OLD, NEW = "web", 1, 2
@@ -81,7 +81,7 @@ class Box:
         self.runs, self.begun_at, self.well_since = version, now, 0.0
         self.proved = False
 
-    def unit(self, now: float) -> Unit:
+    def unit(self, now: float) -> RolloutUnit:
         """What the hub sees of it."""
         is_well, is_here = bool(self.well_since), now >= self.returns_at
         shown = (self.runs, self.assigned, is_well, self.proved, self.bad, is_here)
@@ -89,13 +89,13 @@ class Box:
             self._shown = (shown, self._unit(is_well, is_here))
         return self._shown[1]
 
-    def _unit(self, is_well: bool, is_here: bool) -> Unit:
-        return Unit(
+    def _unit(self, is_well: bool, is_here: bool) -> RolloutUnit:
+        return RolloutUnit(
             slot=f"{NAME}/{NAME}@{self.node}",
             node=self.node,
             site=self.site,
             wave=self.wave,
-            has=self.runs,
+            running=self.runs,
             assigned=self.assigned,
             state="running" if is_well else "starting",
             healthy=is_well,
@@ -120,7 +120,7 @@ class World:
     leaves: float = 0.0
     """How likely a device goes offline in a tick, for a while."""
     now: float = START
-    memory: Memory | None = None
+    memory: RolloutMemory | None = None
     control: Control | None = None
     is_aborted: bool = False
     problems: list[str] = field(default_factory=list)
@@ -134,9 +134,9 @@ class World:
             return count
         return max(1, allowed(self.rollout.max_unavailable, count))
 
-    def fleet(self) -> Fleet:
+    def fleet(self) -> RolloutScope:
         """What a step is made from."""
-        return Fleet(
+        return RolloutScope(
             deployment=NAME,
             version=NEW,
             fallback=OLD,
@@ -153,10 +153,10 @@ class World:
         )
         self.is_aborted = self.is_aborted or action == "abort"
 
-    def step(self) -> Stage:
+    def step(self) -> RolloutStep:
         """Let the hub look once, and the devices hear of it."""
         fleet, before = self.fleet(), self.memory
-        stage = rollout.step(self.rollout, before, fleet, self.now)
+        stage = state_machine.step(self.rollout, before, fleet, self.now)
         self.steps += 1
         self._check(before, stage, fleet)
         for box, unit in zip(self.boxes, fleet.units, strict=True):
@@ -176,7 +176,7 @@ class World:
             box.act(self.now, self.rollout.healthy_for)
         self._check_harm()
 
-    def play(self, ticks: int = 5_000) -> Stage:
+    def play(self, ticks: int = 5_000) -> RolloutStep:
         """Go on until there is a verdict, and nothing moves any more."""
         stage = self.step()
         for _ in range(ticks):
@@ -187,7 +187,7 @@ class World:
         self.problems.append(f"no verdict: {stage.memory.phase} {stage.memory.reason}")
         return stage
 
-    def settle(self, ticks: int = 200) -> Stage:
+    def settle(self, ticks: int = 200) -> RolloutStep:
         """Go on for a while after the verdict: everybody comes back."""
         for _ in range(ticks):
             self.tick()
@@ -202,8 +202,10 @@ class World:
         if self.rollout.group_by == "site" and len(set(sites)) < len(sites):
             self.problems.append(f"two of one site hurt at {self.now}")
 
-    def _check(self, before: Memory | None, stage: Stage, fleet: Fleet) -> None:
-        memory, excused = stage.memory, stage.memory.excused
+    def _check(
+        self, before: RolloutMemory | None, stage: RolloutStep, fleet: RolloutScope
+    ) -> None:
+        memory, excused = stage.memory, stage.memory.ignored_slots
         is_promoted = self.control is not None and self.control.action == "promote"
         if before and memory.wave > before.wave and not is_promoted:
             late = [
@@ -216,8 +218,8 @@ class World:
                 self.problems.append(f"wave {memory.wave} opened before {late}")
         for unit in fleet.units:
             is_new = stage.versions[unit.slot] == NEW
-            was = NEW in {unit.assigned, unit.has}
-            if is_new and not was and memory.is_back:
+            was = NEW in {unit.assigned, unit.running}
+            if is_new and not was and memory.is_rollback:
                 self.problems.append(f"{unit.node} got the new version after the end")
             if is_new and not was and unit.wave > memory.wave:
                 self.problems.append(f"{unit.node} of wave {unit.wave} before its turn")

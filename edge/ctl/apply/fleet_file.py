@@ -6,13 +6,13 @@ from msgspec import Struct, field
 
 from edge.ctl.failover.voters import VOTERS_MAX
 from edge.errors import ManifestError
-from edge.manifest import parts, reading, scalars
-from edge.manifest.fields import Place, Source, Table, content_of, converted
+from edge.manifest import converters, parser, scalars
+from edge.manifest.fields import Place, Source, TomlTable, convert_at, expect_table
 from edge.names import FACT_PREFIX
 
-NAME = "fleet.toml"
+FILE_NAME = "fleet.toml"
 NODES_MAX = 10_000
-KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
+TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
 NODE_KEYS = {
     "labels": "",
     "site": "a device's site is set by its join token; remove it",
@@ -34,31 +34,35 @@ class FleetFile(Struct, frozen=True, kw_only=True):
     """The staging folder whose images are promoted to this one; a relative path."""
 
 
-def parse(text: str, *, file: str = NAME) -> FleetFile:
+def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
     """Parse ``fleet.toml``; raise `ManifestError` with a line number."""
     place = Place(source=Source(text=text, file=file))
-    root = Table(content=reading.load(place), place=place)
-    root.allow(KEYS)
+    root = TomlTable(content=parser.load_toml(place), place=place)
+    root.check_keys(TOP_LEVEL_KEYS)
     labels = {
-        converted(name, parts.name, at): _labels(content_of(value, at), at)
-        for name, value, at in root.pairs("node", NODES_MAX)
+        convert_at(name, converters.parse_name, at): _labels(
+            expect_table(value, at), at
+        )
+        for name, value, at in root.read_entries("node", NODES_MAX)
     }
     return FleetFile(
-        fleet=root.read("fleet", parts.name, ""),
-        set=root.read("set", parts.name, ""),
+        fleet=root.read("fleet", converters.parse_name, ""),
+        set=root.read("set", converters.parse_name, ""),
         labels=labels,
         voters={
-            converted(name, parts.name, at): _voters(content_of(value, at), at)
-            for name, value, at in root.pairs("site", NODES_MAX)
+            convert_at(name, converters.parse_name, at): _voters(
+                expect_table(value, at), at
+            )
+            for name, value, at in root.read_entries("site", NODES_MAX)
         },
-        images_from=root.read("images_from", scalars.text, ""),
+        images_from=root.read("images_from", scalars.parse_text, ""),
     )
 
 
 def _voters(content: dict[str, object], place: Place) -> tuple[str, ...]:
-    table = Table(content=content, place=place)
-    table.allow({"voters": ""})
-    names = table.items("voters", parts.name)
+    table = TomlTable(content=content, place=place)
+    table.check_keys({"voters": ""})
+    names = table.read_list("voters", converters.parse_name)
     if not 0 < len(names) <= VOTERS_MAX:
         problem = f"cannot have {len(names)} voters: list 1 to {VOTERS_MAX} devices"
         raise place.at("voters").error(problem)
@@ -66,18 +70,18 @@ def _voters(content: dict[str, object], place: Place) -> tuple[str, ...]:
 
 
 def _labels(content: dict[str, object], place: Place) -> dict[str, str]:
-    table, labels = Table(content=content, place=place), {}
-    table.allow(NODE_KEYS)
-    for key, value, at in table.pairs("labels"):
-        text = f"{key}={converted(value, scalars.text, at)}"
-        converted(text, parts.label, at)
+    table, labels = TomlTable(content=content, place=place), {}
+    table.check_keys(NODE_KEYS)
+    for key, value, at in table.read_entries("labels"):
+        text = f"{key}={convert_at(value, scalars.parse_text, at)}"
+        convert_at(text, converters.parse_label, at)
         if key.startswith(FACT_PREFIX):
             raise at.error(f"cannot set {key}: facts are reported by the device")
         labels[key] = text.partition("=")[2]
     return labels
 
 
-def refuse_other(settings: FleetFile, fleet: str, *, file: str) -> None:
+def check_fleet(settings: FleetFile, fleet: str, *, file: str) -> None:
     """Raise if the folder is meant for another fleet."""
     if settings.fleet not in {"", fleet}:
         problem = f"cannot use this folder for fleet {fleet!r}: it is for"

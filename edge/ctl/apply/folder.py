@@ -16,44 +16,46 @@ from edge.errors import ManifestError
 from edge.manifest import Manifest
 
 MANIFESTS_MAX = 1000
-WORKLOAD = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
-SHOWN = 10
+WORKLOAD_HEADER = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
+MAX_ERRORS_SHOWN = 10
 
 
-class Folder(Struct, frozen=True, kw_only=True):
+class ManifestFolder(Struct, frozen=True, kw_only=True):
     """The manifests and fleet settings in one folder."""
 
     manifests: tuple[Manifest, ...]
     """Sorted by file name."""
     fleet: FleetFile
     path: str
-    others: tuple[str, ...] = ()
+    other_yaml: tuple[str, ...] = ()
     """The names of the YAML files that are not Compose files."""
 
 
-def read(path: Path) -> Folder:
+def read_folder(path: Path) -> ManifestFolder:
     """Read a folder, and apply its ``images.lock`` if it sets ``images_from``."""
-    folder, file = as_written(path), path / pins.NAME
+    folder, file = read_unpinned(path), path / pins.FILE_NAME
     if not folder.fleet.images_from:
         return folder
     text = (
-        contexts.read(file, manifests.SIZE_MAX, ManifestError) if file.exists() else ""
+        contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
+        if file.exists()
+        else ""
     )
-    digests = pins.parse(text, file=str(file))
+    digests = pins.parse_lock_file(text, file=str(file))
     return replace(
-        folder, manifests=tuple(pins.pinned(e, digests) for e in folder.manifests)
+        folder, manifests=tuple(pins.apply_pins(e, digests) for e in folder.manifests)
     )
 
 
-def refuse_alone(file: Path, fleet: str) -> None:
+def check_single_deploy(file: Path, fleet: str) -> None:
     """Raise if deploying one file would bypass its folder's ``fleet.toml``."""
-    text = contexts.read(
-        file.with_name(fleet_file.NAME), manifests.SIZE_MAX, ManifestError
+    text = contexts.read_text(
+        file.with_name(fleet_file.FILE_NAME), manifests.MAX_FILE_BYTES, ManifestError
     )
-    if WORKLOAD.search(text):  # a manifest that happens to have that file name
+    if WORKLOAD_HEADER.search(text):  # a manifest that happens to have that file name
         return
     settings = _fleet(file.parent)
-    fleet_file.refuse_other(settings, fleet, file=str(file))
+    fleet_file.check_fleet(settings, fleet, file=str(file))
     if settings.images_from:
         problem = "cannot deploy it alone: the images of its folder are pinned"
         raise ManifestError(
@@ -62,11 +64,13 @@ def refuse_alone(file: Path, fleet: str) -> None:
         )
 
 
-def as_written(path: Path) -> Folder:
+def read_unpinned(path: Path) -> ManifestFolder:
     """Read a folder without applying pins; raise one `ManifestError` for all errors."""
     files = sorted(file for file in path.glob("[!.]*") if file.is_file())
-    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.NAME]
-    composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML])
+    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FILE_NAME]
+    composed, others = _split_yaml(
+        [e for e in files if e.suffix in manifests.YAML_SUFFIXES]
+    )
     paths = sorted([*paths, *composed])
     if len(paths) > MANIFESTS_MAX:
         problem = f"cannot read {len(paths)} manifests: at most {MANIFESTS_MAX}"
@@ -81,7 +85,7 @@ def as_written(path: Path) -> Folder:
     failed: dict[Path, str] = {}
     for file in paths:
         try:
-            parsed.append(manifests.read(file))
+            parsed.append(manifests.load_manifest(file))
         except ManifestError as error:
             failed[file] = str(error)
     # A file that a workload mounts is data, even if it looks like a Compose file.
@@ -90,13 +94,17 @@ def as_written(path: Path) -> Folder:
     errors = [why for file, why in failed.items() if file not in others]
     errors += _duplicate_names(parsed)
     if errors:
-        more = [f"and {len(errors) - SHOWN} more"] if len(errors) > SHOWN else []
-        raise ManifestError("\n".join([*errors[:SHOWN], *more]))
-    return Folder(
+        more = (
+            [f"and {len(errors) - MAX_ERRORS_SHOWN} more"]
+            if len(errors) > MAX_ERRORS_SHOWN
+            else []
+        )
+        raise ManifestError("\n".join([*errors[:MAX_ERRORS_SHOWN], *more]))
+    return ManifestFolder(
         manifests=tuple(parsed),
         fleet=_fleet(path),
         path=str(path),
-        others=tuple(file.name for file in others),
+        other_yaml=tuple(file.name for file in others),
     )
 
 
@@ -104,19 +112,21 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
     """Return the Compose files that are deployments, and the other YAML files."""
     if not files:
         return [], []
-    from edge.compose import kinds  # imports the YAML parser: 50 ms
+    from edge.ctl.compose import detection  # imports the YAML parser: 50 ms
 
     texts = {
-        each: contexts.read(each, manifests.SIZE_MAX, ManifestError)
+        each: contexts.read_text(each, manifests.MAX_FILE_BYTES, ManifestError)
         for each in files
         if not each.stem.endswith(
             ".override"
         )  # Compose override files are not deployments
     }
-    compose = {e.name: e for e, text in texts.items() if kinds.is_compose(text, e.name)}
+    compose = {
+        e.name: e for e, text in texts.items() if detection.is_compose(text, e.name)
+    }
     composed = []
     for name, each in compose.items():
-        parts, has_more = kinds.included(texts[each], name)
+        parts, has_more = detection.included_files(texts[each], name)
         repeated = parts & compose.keys() - {name}
         if not repeated:
             composed.append(each)
@@ -129,11 +139,11 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
 
 
 def _fleet(path: Path) -> FleetFile:
-    file = path / fleet_file.NAME
+    file = path / fleet_file.FILE_NAME
     if not file.exists():
         return FleetFile()
-    text = contexts.read(file, manifests.SIZE_MAX, ManifestError)
-    return fleet_file.parse(text, file=str(file))
+    text = contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
+    return fleet_file.parse_fleet_file(text, file=str(file))
 
 
 def _duplicate_names(parsed: list[Manifest]) -> Iterator[str]:

@@ -10,34 +10,39 @@ from collections.abc import Iterable, Mapping
 from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
-from edge.manifest import Manifest, reading, scalars
-from edge.manifest.fields import Place, Source, Table, converted
+from edge.manifest import Manifest, parser, scalars
+from edge.manifest.fields import Place, Source, TomlTable, convert_at
 from edge.registry import access
 
-NAME = "images.lock"
+FILE_NAME = "images.lock"
 IMAGES_MAX = 5000
-Pins = Mapping[str, str]
+ImagePins = Mapping[str, str]
 """``registry/name:tag`` → digest."""
 
 
-def parse(text: str, *, file: str = NAME) -> Pins:
+def parse_lock_file(text: str, *, file: str = FILE_NAME) -> ImagePins:
     """Parse ``images.lock``; raise `ManifestError` with a line number."""
     place = Place(source=Source(text=text, file=file))
-    root = Table(content=reading.load(place), place=place)
-    root.allow({"images": ""})
+    root = TomlTable(content=parser.load_toml(place), place=place)
+    root.check_keys({"images": ""})
     digests = {}
-    for name, value, at in root.pairs("images", IMAGES_MAX):
-        reference = f"{name}@{converted(value, scalars.text, at)}"
-        digests[name] = converted(reference, manifest.reference, at).digest
+    for name, value, at in root.read_entries("images", IMAGES_MAX):
+        reference = f"{name}@{convert_at(value, scalars.parse_text, at)}"
+        digests[name] = convert_at(reference, manifest.reference, at).digest
     return digests
 
 
-def text(pins: Pins) -> str:
-    lines = (f"{toml.text(name)} = {toml.text(pins[name])}" for name in sorted(pins))
+def format_lock_file(pins: ImagePins) -> str:
+    lines = (
+        f"{toml.format_value(name)} = {toml.format_value(pins[name])}"
+        for name in sorted(pins)
+    )
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
-def taken(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> Pins:
+def pins_from_deployments(
+    wanted: Iterable[Manifest], staged: Iterable[Deployment]
+) -> ImagePins:
     """Return the digests that ``staged`` deployments run for the manifests' tags."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
@@ -55,14 +60,16 @@ def taken(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> Pins:
     return digests_by_tag
 
 
-def pinned(written: Manifest, pins: Pins) -> Manifest:
+def apply_pins(written: Manifest, pins: ImagePins) -> Manifest:
     """Return the manifest with a digest added to each tag; raise if one is unpinned."""
 
     def pin(name: str) -> str:
         if not name or not (tag := _tag(name)):
             return name
         if tag not in pins:
-            problem = f"cannot use {tag}: it is not in {NAME}; run `edgectl pin` first"
+            problem = (
+                f"cannot use {tag}: it is not in {FILE_NAME}; run `edgectl pin` first"
+            )
             raise manifest.image_error(written, name, problem)
         return f"{tag}@{pins[tag]}"
 

@@ -9,7 +9,7 @@ from edge.api.alerts import AlertRow
 from edge.ctl import listing
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.listing import Listing
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 
 FIELDS = (
@@ -27,9 +27,9 @@ FIELDS = (
 
 @click.command()
 @click.option("--all", "-a", "is_all", is_flag=True, help="Include resolved alerts.")
-@listing.WATCH
-@shared
-def alerts(opts: Chosen, *, is_all: bool, is_watched: bool) -> None:
+@listing.WATCH_OPTION
+@with_global_options
+def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
     """List active alerts, with their age and a suggested action."""
     with open_fleet(opts.context) as fleet:
 
@@ -39,28 +39,30 @@ def alerts(opts: Chosen, *, is_all: bool, is_watched: bool) -> None:
                 return None, etag
             rows = (*reversed(reply.ended), *reply.alerts) if is_all else reply.alerts
             if not rows and not last_etag:
-                terminal.tell("No active alerts.")
+                terminal.print_message("No active alerts.")
             return rows, etag
 
         view = Listing(
-            ask=fetch,
-            data=lambda row: tables.picked(row, FIELDS),
-            table=lambda rows: table(rows, time.time()),
+            fetch=fetch,
+            data=lambda row: tables.pick_fields(row, FIELDS),
+            table=lambda rows: format_alerts(rows, time.time()),
             key=("id",),
         )
         listing.show(opts, view, is_watched=is_watched)
 
 
-def table(rows: Iterable[AlertRow], now: float) -> str:
+def format_alerts(rows: Iterable[AlertRow], now: float) -> str:
     """Format alerts as a table, with when they started and how long they lasted."""
     lines = (
         (
             row.kind,
-            tables.age(row.began_at, now),
-            f"after {tables.age(row.began_at, row.ended_at)}" if row.ended_at else "",
+            tables.format_age(row.began_at, now),
+            f"after {tables.format_age(row.began_at, row.ended_at)}"
+            if row.ended_at
+            else "",
             row.text,
             row.advice,
         )
         for row in rows
     )
-    return tables.table(("ALERT", "AGE", "RESOLVED", "SUMMARY", "ACTION"), lines)
+    return tables.format_table(("ALERT", "AGE", "RESOLVED", "SUMMARY", "ACTION"), lines)

@@ -6,13 +6,18 @@ from pathlib import Path
 import click
 
 from edge import files
-from edge.ctl.apply import applying, promoting, written
-from edge.ctl.apply.folder import read
-from edge.ctl.commands.plan import EXIT_CODE, ended, tested
-from edge.ctl.deploy import data_warnings, delivery, evictions
+from edge.ctl.apply import changeset, export, promotion
+from edge.ctl.apply.folder import read_folder
+from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_with_1, exit_if_changed
+from edge.ctl.deploy import data_warnings, evictions, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
@@ -29,10 +34,10 @@ from edge.errors import ConfigError
     is_flag=True,
     help="Succeed even if some replicas cannot be scheduled.",
 )
-@EXIT_CODE
-@shared
+@EXIT_CODE_OPTION
+@with_global_options
 def apply(  # noqa: PLR0913 - its options
-    chosen: Chosen,
+    chosen: GlobalOptions,
     *,
     folder: Path,
     prune: bool,
@@ -48,36 +53,40 @@ def apply(  # noqa: PLR0913 - its options
     device labels and site voters. With --prune, deployments of the same set that are no
     longer in FOLDER are deleted.
     """
-    manifest_folder = read(folder)
-    with tested(is_test=is_test), open_fleet(chosen.context) as opened:
-        opened.ask_ahead(*paths.planning(opened.trust.version))
-        change = applying.compare(opened, manifest_folder, is_pruned=prune, is_yes=yes)
-        terminal.tell_lines(applying.table(change))
+    manifest_folder = read_folder(folder)
+    with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
+        opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version))
+        change = changeset.compute_changes(
+            opened, manifest_folder, is_pruned=prune, is_yes=yes
+        )
+        terminal.print_lines(changeset.format_changes(change))
         fleet = opened.context.fleet
-        if not adopt and (why := applying.foreign(change, manifest_folder)):
+        if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
             raise ConfigError(f"cannot apply {folder} to fleet {fleet!r}: {why}")
-        for draft in change.new:
-            delivery.refuse_hopeless(draft, allow_unplaced=allow_unplaced)
+        for draft in change.changed_drafts:
+            submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge"
-            delivery.refuse_unchosen(draft, is_yes=yes, advice=advice)
-            if warning := data_warnings.replaced_project(
+            submission.confirm_data_location(draft, is_yes=yes, advice=advice)
+            if warning := data_warnings.replacement_warning(
                 draft.before, draft.deployment
             ):
-                terminal.tell(warning)
+                terminal.print_message(warning)
             for warning in draft.plan.warnings:
-                terminal.tell(f"warning: {draft.plan.name}: {warning}")
-        for warning in evictions.by_labels(opened, change.nodes):
-            terminal.tell(f"warning: {warning}")
-        applying.confirm(change, fleet, is_yes=yes)
-        applying.hand_in(opened, change, timeout)
-        applying.follow(opened, change.new, timeout, is_patient=allow_unplaced)
-    ended(is_test=is_test, is_changed=bool(change.count))
+                terminal.print_message(f"warning: {draft.plan.name}: {warning}")
+        for warning in evictions.label_eviction_warnings(opened, change.nodes):
+            terminal.print_message(f"warning: {warning}")
+        changeset.confirm(change, fleet, is_yes=yes)
+        changeset.submit_changes(opened, change, timeout)
+        changeset.watch_deployments(
+            opened, change.changed_drafts, timeout, allow_unplaced=allow_unplaced
+        )
+    exit_if_changed(is_test=is_test, is_changed=bool(change.count))
 
 
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@shared
-def pin(chosen: Chosen, folder: Path) -> None:
+@with_global_options
+def pin(chosen: GlobalOptions, folder: Path) -> None:
     """Pin FOLDER's images to the digests that are healthy in staging.
 
     The digests are written to images.lock. Staging is the folder that images_from names
@@ -85,37 +94,41 @@ def pin(chosen: Chosen, folder: Path) -> None:
     `edgectl apply FOLDER`.
     """
     with open_fleet(chosen.context) as opened:
-        digests = promoting.pin(opened, folder)
-    listed = tables.table(("IMAGE", "DIGEST"), sorted(digests.items()))
-    terminal.show(chosen.data(digests) if chosen.is_json else listed)
-    terminal.tell(f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`")
+        digests = promotion.pin_images(opened, folder)
+    listed = tables.format_table(("IMAGE", "DIGEST"), sorted(digests.items()))
+    terminal.print_data(chosen.format_data(digests) if chosen.is_json else listed)
+    terminal.print_message(
+        f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`"
+    )
 
 
 @click.command("show")
-@click.argument("name", shell_complete=DEPLOYMENTS)
+@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option(
     "--into",
     type=click.Path(path_type=Path, file_okay=False),
     help="Write the manifest and its files to this folder.",
 )
-@shared
-def show(chosen: Chosen, name: str, into: Path | None) -> None:
+@with_global_options
+def show(chosen: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(chosen.context) as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
-        opened.warn()
+        opened.print_warnings()
         deployment = opened.ledger.deployments.get(name)
     if deployment is None:
         problem = f"cannot show {name!r}: there is no such deployment"
         raise not_found(f"{problem}; see `edgectl get deployments`")
-    exported = written.manifest(deployment)
+    exported = export.export_manifest(deployment)
     if into is None:
-        terminal.show(exported.text.rstrip())
+        terminal.print_data(exported.text.rstrip())
         for file_name in exported.files:
-            terminal.tell(f"note: use --into FOLDER to also get the file {file_name}")
+            terminal.print_message(
+                f"note: use --into FOLDER to also get the file {file_name}"
+            )
         return
     into.mkdir(parents=True, exist_ok=True)
     for file, text in {f"{name}.toml": exported.text, **exported.files}.items():
         files.create(into / file, text.encode())
-        terminal.tell(f"{into / file}")
+        terminal.print_message(f"{into / file}")

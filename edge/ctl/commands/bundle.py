@@ -14,15 +14,15 @@ from msgspec import Struct
 from edge import __version__, files
 from edge.ctl.commands import doctor
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import NODES, Chosen, shared
+from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
 from edge.ctl.output import bundle_fields, scrub, tables, terminal
-from edge.ctl.remote import inquiry
-from edge.ctl.remote.inquiry import Inquiry
+from edge.ctl.remote import fanout
+from edge.ctl.remote.fanout import FanoutResult
 from edge.errors import EdgeError, Unreachable
 
-CONTENTS = "CONTENTS.txt"
+CONTENTS_FILE = "CONTENTS.txt"
 DEPLOYMENTS = "deployments.json"
-WORD_LEFT_OUT = ("ca", "box")
+OMITTED_HUB_FIELDS = ("ca", "box")
 """Fields of the hub's self-description that are long and not useful."""
 
 
@@ -30,8 +30,8 @@ class BundleFile(Struct, frozen=True, kw_only=True):
     """A file in the bundle: its name, its description and how to collect it."""
 
     name: str
-    what: str
-    ask: Callable[[], object]
+    description: str
+    collect: Callable[[], object]
 
 
 @click.group()
@@ -50,11 +50,11 @@ def bundle() -> None:
     "--node",
     "nodes",
     multiple=True,
-    shell_complete=NODES,
-    help=f"Query this device; repeatable (default: up to {inquiry.DEVICES_MAX}).",
+    shell_complete=COMPLETE_NODES,
+    help=f"Query this device; repeatable (default: up to {fanout.DEVICES_MAX}).",
 )
-@shared
-def support(opts: Chosen, path: Path | None, nodes: tuple[str, ...]) -> None:
+@with_global_options
+def support(opts: GlobalOptions, path: Path | None, nodes: tuple[str, ...]) -> None:
     """Write an archive of diagnostics, with secrets removed.
 
     Review it before sharing: it names your devices, sites and addresses.
@@ -64,18 +64,20 @@ def support(opts: Chosen, path: Path | None, nodes: tuple[str, ...]) -> None:
             _render((*_local_files(fleet, opts), *_hub_files(fleet, nodes)))
         )
         now = fleet.now()
-        stamp = tables.moment(now).translate({45: None, 58: None, 32: "-"})
+        stamp = tables.format_time(now).translate({45: None, 58: None, 32: "-"})
         name = f"tutti-support-{fleet.context.fleet}-{stamp}"
     path = path or Path(f"{name}.tar.gz")
     files.create(path, _pack(name, contents, int(now)))
     if opts.is_json:
-        terminal.show(opts.data({"file": str(path), "contents": list(contents)}))
+        terminal.print_data(
+            opts.format_data({"file": str(path), "contents": list(contents)})
+        )
     else:
-        terminal.show(contents[CONTENTS])
-        terminal.tell(f"wrote {path}; review it before sharing")
+        terminal.print_data(contents[CONTENTS_FILE])
+        terminal.print_message(f"wrote {path}; review it before sharing")
 
 
-def _local_files(fleet: Fleet, opts: Chosen) -> Iterator[BundleFile]:
+def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
     """Yield the files that do not need the hub."""
     machine = {
         "edgectl": __version__,
@@ -85,11 +87,13 @@ def _local_files(fleet: Fleet, opts: Chosen) -> Iterator[BundleFile]:
         "hub": fleet.context.hub,
         "trust": fleet.trust.version,
     }
-    yield BundleFile(name="edgectl.json", what="this machine", ask=lambda: machine)
+    yield BundleFile(
+        name="edgectl.json", description="this machine", collect=lambda: machine
+    )
     yield BundleFile(
         name="doctor.json",
-        what="output of `edgectl doctor`",
-        ask=lambda: doctor.examined(opts),
+        description="output of `edgectl doctor`",
+        collect=lambda: doctor.diagnose(opts),
     )
 
 
@@ -97,12 +101,14 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
     """Yield the files from the hub, and from devices through the hub."""
 
     def hub_info() -> object:
-        info = msgspec.to_builtins(fleet.hub.word())
-        return {key: each for key, each in info.items() if key not in WORD_LEFT_OUT}
+        info = msgspec.to_builtins(fleet.hub.info())
+        return {
+            key: each for key, each in info.items() if key not in OMITTED_HUB_FIELDS
+        }
 
     def rollouts() -> object:
         rows, _ = fleet.hub.deployments_since("", 0.0)
-        return {row.name: fleet.hub.sealed_stage(row.name) for row in rows or ()}
+        return {row.name: fleet.hub.sealed_rollout(row.name) for row in rows or ()}
 
     def signed() -> object:
         fleet.sync_trust()
@@ -126,10 +132,10 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         (
             "devices.json",
             "reports from devices: status, Podman, recent events",
-            lambda: inquiry.ask(fleet, nodes),
+            lambda: fanout.describe_devices(fleet, nodes),
         ),
     ):
-        yield BundleFile(name=name, what=what, ask=ask)
+        yield BundleFile(name=name, description=what, collect=ask)
 
 
 def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
@@ -137,7 +143,7 @@ def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]
     unreachable = None
     for part in parts:
         try:
-            yield part.name, unreachable or part.ask()
+            yield part.name, unreachable or part.collect()
         except EdgeError as error:
             unreachable = error if isinstance(error, Unreachable) else None
             yield part.name, error
@@ -155,21 +161,21 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         answer = answers[part.name]
         if isinstance(answer, EdgeError):
             lines.append(
-                f"{part.name:18} is missing: {scrub.text(str(answer), quoted)}"
+                f"{part.name:18} is missing: {scrub.redact(str(answer), quoted)}"
             )
             continue
-        lines.append(f"{part.name:18} {part.what}")
-        if isinstance(answer, Inquiry):
-            for node, reason in answer.missing.items():
-                lines.append(f"  without {node}: {scrub.text(reason, quoted)}")
-            answer = answer.told
+        lines.append(f"{part.name:18} {part.description}")
+        if isinstance(answer, FanoutResult):
+            for node, reason in answer.errors.items():
+                lines.append(f"  without {node}: {scrub.redact(reason, quoted)}")
+            answer = answer.responses
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
     lines.append(
         f"\nFields that may hold a secret or container output read {scrub.REMOVED}."
     )
-    yield CONTENTS, "\n".join(lines)
+    yield CONTENTS_FILE, "\n".join(lines)
 
 
 def _manifest_values(deployments: object) -> tuple[str, ...]:
@@ -187,6 +193,6 @@ def _pack(folder: str, contents: dict[str, str], now: int) -> bytes:
         for name, text in contents.items():
             content = text.encode()
             entry = tarfile.TarInfo(f"{folder}/{name}")
-            entry.size, entry.mtime, entry.mode = len(content), now, files.PRIVATE
+            entry.size, entry.mtime, entry.mode = len(content), now, files.PRIVATE_MODE
             archive.addfile(entry, io.BytesIO(content))
     return buffer.getvalue()

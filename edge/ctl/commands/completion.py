@@ -21,4 +21,4 @@ def completion(shell: str) -> None:
     kind = shell_completion.get_completion_class(shell)
     assert kind is not None  # noqa: S101 - click has all three
     script = kind(click.Command("edgectl"), {}, "edgectl", "_EDGECTL_COMPLETE").source()
-    terminal.show(script.rstrip("\n"))
+    terminal.print_data(script.rstrip("\n"))

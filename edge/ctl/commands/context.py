@@ -8,14 +8,14 @@ import click
 import msgspec
 
 from edge import names, tls
-from edge.ctl.fleet.fleet import PORT
-from edge.ctl.home import contexts, last_seen
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
+from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
-from edge.ctl.hub import web
-from edge.ctl.hub.api import Hub
-from edge.ctl.options import Chosen, completed, shared
+from edge.ctl.hub import http_client
+from edge.ctl.hub.api import HubClient
+from edge.ctl.options import GlobalOptions, completer, with_global_options
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import first_call
+from edge.ctl.output.exits import hint_if_unreachable
 from edge.errors import ConfigError
 
 
@@ -25,8 +25,8 @@ def context() -> None:
 
 
 @context.command("list")
-@shared
-def list_contexts(opts: Chosen) -> None:
+@with_global_options
+def list_contexts(opts: GlobalOptions) -> None:
     """List contexts; * marks the current one."""
     stored = contexts.load()
     rows = [
@@ -39,29 +39,31 @@ def list_contexts(opts: Chosen) -> None:
         for name, each in sorted(stored.contexts.items())
     ]
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
         return
     lines = (
         ("*" if name == stored.current else "", name, each.fleet, each.hub)
         for name, each in sorted(stored.contexts.items())
     )
-    terminal.show(tables.table(("", "NAME", "FLEET", "HUB"), lines))
+    terminal.print_data(tables.format_table(("", "NAME", "FLEET", "HUB"), lines))
 
 
 @context.command()
-@click.argument("name", shell_complete=completed("contexts"))
+@click.argument("name", shell_complete=completer("contexts"))
 def use(name: str) -> None:
     """Switch to context NAME."""
     contexts.use(name)
-    if (selected := contexts.meant(contexts.load())) != name:
-        terminal.tell(f"warning: {contexts.CHOICE}={selected} overrides this; unset it")
+    if (selected := contexts.selected_name(contexts.load())) != name:
+        terminal.print_message(
+            f"warning: {contexts.CONTEXT_VARIABLE}={selected} overrides this; unset it"
+        )
         return
-    terminal.tell(f"switched to context {name}")
+    terminal.print_message(f"switched to context {name}")
 
 
 @context.command()
-@shared
-def show(opts: Chosen) -> None:
+@with_global_options
+def show(opts: GlobalOptions) -> None:
     """Show the current context and where its files are."""
     name, current = contexts.get(opts.context)
     folder = contexts.context_folder(name)
@@ -74,15 +76,15 @@ def show(opts: Chosen) -> None:
         "folder": str(folder),
     }
     if opts.is_json:
-        terminal.show(opts.data(row))
+        terminal.print_data(opts.format_data(row))
         return
     for key, value in row.items():
         text = ", ".join(value) if isinstance(value, tuple) else value
-        terminal.show(f"{key:20} {text or tables.NOTHING}")
+        terminal.print_data(f"{key:20} {text or tables.EMPTY_CELL}")
 
 
 @context.command()
-@click.argument("name", shell_complete=completed("contexts"))
+@click.argument("name", shell_complete=completer("contexts"))
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 def remove(name: str, *, yes: bool) -> None:
     """Delete context NAME and its keys.
@@ -95,7 +97,7 @@ def remove(name: str, *, yes: bool) -> None:
             f"Permanently delete context {name} and its keys?", abort=True, err=True
         )
     contexts.remove(name)
-    terminal.tell(f"removed {name}")
+    terminal.print_message(f"removed {name}")
 
 
 @context.command()
@@ -111,10 +113,13 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
-    address = web.address(url, port=PORT)
+    address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     added = Context(fleet=fleet, anchor=root, hub=str(address))
-    with first_call(), web.Connection(address, tls.unverified_context()) as connection:
-        envelopes = Hub(connection).trust_since(0)
+    with (
+        hint_if_unreachable(),
+        http_client.HubConnection(address, tls.unverified_context()) as connection,
+    ):
+        envelopes = HubClient(connection).trust_since(0)
     folder = contexts.create_context(name, added)
     try:
         _init_trust_store(folder, added, envelopes)
@@ -122,15 +127,15 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
         contexts.remove(name)
         raise
     contexts.use(name)
-    terminal.tell(f"switched to context {name}")
+    terminal.print_message(f"switched to context {name}")
 
 
 def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) -> None:
     """Create the trust store from the chain that the root fingerprint verifies."""
-    store = last_seen.load(folder, added.fleet, added.anchor)
+    store = trust_store.load(folder, added.fleet, added.anchor)
     for data in envelopes:
-        verdict = store.take(data, time.time())
-        last_seen.demand(verdict, f"the trust document of {added.hub}")
+        verdict = store.verify_and_record(data, time.time())
+        trust_store.require_valid(verdict, f"the trust document of {added.hub}")
     if store.ledger.trust is None:
         raise ConfigError(f"cannot add the fleet: {added.hub} was not adopted yet")
     store.save()
@@ -139,8 +144,8 @@ def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) 
 @context.command("insecure-registry")
 @click.argument("registry")
 @click.option("--remove", "is_removal", is_flag=True, help="Require TLS again.")
-@shared
-def insecure_registry(opts: Chosen, registry: str, *, is_removal: bool) -> None:
+@with_global_options
+def insecure_registry(opts: GlobalOptions, registry: str, *, is_removal: bool) -> None:
     """Access REGISTRY (host:port) without TLS.
 
     This applies to this context only.
@@ -148,6 +153,6 @@ def insecure_registry(opts: Chosen, registry: str, *, is_removal: bool) -> None:
     name, current = contexts.get(opts.context)
     others = set(current.insecure_registries) - {registry}
     registries = tuple(sorted(others if is_removal else others | {registry}))
-    contexts.change(
+    contexts.update(
         name, msgspec.structs.replace(current, insecure_registries=registries)
     )

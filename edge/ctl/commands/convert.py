@@ -5,33 +5,35 @@ from pathlib import Path
 
 import click
 
-from edge.compose.picking import Picked
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import manifests
-from edge.ctl.options import Chosen, picked, shared
+from edge.ctl.options import GlobalOptions, with_compose_options, with_global_options
 from edge.ctl.output import terminal, toml
 
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@picked
-@shared
-def convert(chosen: Chosen, *, file: Path, picked: Picked) -> None:
+@with_compose_options
+@with_global_options
+def convert(chosen: GlobalOptions, *, file: Path, picked: ComposeOptions) -> None:
     """Convert the Compose file FILE and print the manifest.
 
     Ignored keys and differences in behaviour are reported on stderr. No fleet is
     needed.
     """
-    result = manifests.converted(file, picked)
+    result = manifests.convert_compose(file, picked)
     if chosen.is_json:
-        terminal.show(chosen.data(result.content))
+        terminal.print_data(chosen.format_data(result.content))
     else:
-        terminal.show(toml.manifest(result.content).rstrip())
-    for notice in result.remarks:
-        terminal.tell(notice)
+        terminal.print_data(toml.format_manifest(result.content).rstrip())
+    for notice in result.notices:
+        terminal.print_message(notice)
     for entry in {notice.name: notice for notice in result.secrets}.values():
         secret = f"{result.content['name']}/{entry.name}"
         source = shlex.quote(str(entry.file or "-"))
         command = f"edgectl secret set {secret} --from-file {source}"
-        terminal.tell(f"the manifest needs the secret {secret}; run: {command}")
+        terminal.print_message(
+            f"the manifest needs the secret {secret}; run: {command}"
+        )
     for name in result.files:
-        terminal.tell(f"save the content of config {name} as the file {name}")
+        terminal.print_message(f"save the content of config {name} as the file {name}")

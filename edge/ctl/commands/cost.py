@@ -2,22 +2,23 @@
 
 import click
 
+from edge import units
 from edge.api.cost import CostRow, Costs, WorkloadCost
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import NODES, Chosen, shared
-from edge.ctl.output import tables, terminal, units
+from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
+from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 
 MONTH = 30 * 24 * 3600.0
-SHORTEST = 600.0
+PROJECTION_MIN_SECONDS = 600.0
 """The least data to project from: a device's first minutes are not typical."""
 TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
 
 @click.command()
-@click.argument("node", default="", shell_complete=NODES)
-@shared
-def cost(opts: Chosen, node: str) -> None:
+@click.argument("node", default="", shell_complete=COMPLETE_NODES)
+@with_global_options
+def cost(opts: GlobalOptions, node: str) -> None:
     """Show each device's network traffic and disk writes in the last day.
 
     With NODE, break them down by workload and show Tutti's own traffic.
@@ -31,12 +32,12 @@ def cost(opts: Chosen, node: str) -> None:
         now = fleet.now()
     rows = [each for each in costs.nodes if node in {"", each.node}]
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
     elif node:
-        terminal.show(_format_device(rows[0], costs, now))
+        terminal.print_data(_format_device(rows[0], costs, now))
     else:
         lines = [(row.node, row.site, *_cells(row, row.measured_for)) for row in rows]
-        terminal.show(tables.table(("NODE", "SITE", *TITLES), lines))
+        terminal.print_data(tables.format_table(("NODE", "SITE", *TITLES), lines))
 
 
 def _format_device(row: CostRow, costs: Costs, now: float) -> str:
@@ -46,29 +47,37 @@ def _format_device(row: CostRow, costs: Costs, now: float) -> str:
         (each.workload, *_cells(each, row.measured_for)) for each in row.workloads
     )
     lines = (total, *workloads)
-    measured = units.span(row.measured_for)
-    parts = [f"measured over {measured}", tables.table(("", *TITLES), lines)]
+    measured = units.format_duration(row.measured_for)
+    parts = [f"measured over {measured}", tables.format_table(("", *TITLES), lines)]
     counted_for = now - costs.counted_at
     if row.features:
         features = [
-            (name, units.rough(size), _monthly(size, counted_for))
+            (name, units.format_size(size), _monthly(size, counted_for))
             for name, size in row.features.items()
         ]
-        title = f"traffic between hub and device in the last {units.span(counted_for)}"
-        parts += ["", title, tables.table(("FEATURE", "BYTES", "PER MONTH"), features)]
+        title = f"traffic between hub and device in the last {units.format_duration(counted_for)}"
+        parts += [
+            "",
+            title,
+            tables.format_table(("FEATURE", "BYTES", "PER MONTH"), features),
+        ]
     return "\n".join(parts)
 
 
 def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]:
     return (
-        units.rough(cost.received),
-        units.rough(cost.sent),
+        units.format_size(cost.received),
+        units.format_size(cost.sent),
         _monthly(cost.received + cost.sent, measured_for),
-        units.rough(cost.written),
+        units.format_size(cost.written),
         _monthly(cost.written, measured_for),
     )
 
 
 def _monthly(size: float, measured_for: float) -> str:
     """Project a size to a month; "" if the measurement is too short."""
-    return units.rough(size * MONTH / measured_for) if measured_for >= SHORTEST else ""
+    return (
+        units.format_size(size * MONTH / measured_for)
+        if measured_for >= PROJECTION_MIN_SECONDS
+        else ""
+    )

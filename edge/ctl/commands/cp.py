@@ -7,24 +7,29 @@ from pathlib import Path, PurePosixPath
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.remote import archive, calling, targets, volumes
-from edge.ctl.remote.stream import Stream
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import archive, call_client, targets, volumes
+from edge.ctl.remote.stream import CallStream
 from edge.remote import bodies
-from edge.remote.bodies import CopyIn, CopyOut, CopyVolume, Landing
+from edge.remote.bodies import (
+    CopyInRequest,
+    CopyOutRequest,
+    CopyTarget,
+    CopyVolumeRequest,
+)
 
-CONTENT = ("/.", "/./")
+CONTENTS_SUFFIXES = ("/.", "/./")
 """After a folder, these mean its contents, as with `cp` and `docker cp`."""
-REMOTE = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
+REMOTE_PATH = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 
 
 @click.command()
 @click.argument("source")
 @click.argument("target")
-@shared
-def cp(opts: Chosen, source: str, target: str) -> None:
+@with_global_options
+def cp(opts: GlobalOptions, source: str, target: str) -> None:
     """Copy SOURCE to TARGET; one of them is WORKLOAD:/PATH.
 
     Folders are copied recursively. If TARGET is a folder, the copy is placed inside it;
@@ -35,7 +40,9 @@ def cp(opts: Chosen, source: str, target: str) -> None:
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):
-        raise Ended(Exit.USAGE, "cannot copy: write one side as WORKLOAD:/PATH")
+        raise CommandExit(
+            ExitCode.USAGE, "cannot copy: write one side as WORKLOAD:/PATH"
+        )
     with open_fleet(opts.context) as fleet:
         if start is not None:
             _download(fleet, *start, Path(target))
@@ -45,27 +52,36 @@ def cp(opts: Chosen, source: str, target: str) -> None:
 
 def _parse_remote(text: str) -> tuple[str, str] | None:
     """Return the workload and the path, or None for a local path."""
-    match = REMOTE.fullmatch(text)
+    match = REMOTE_PATH.fullmatch(text)
     if match is None or Path(text).exists():
         return None
     if not match[2].startswith("/"):
         problem = f"cannot copy {text!r}: use an absolute path"
-        raise Ended(Exit.USAGE, f"{problem}: {match[1]}:/{match[2]}")
+        raise CommandExit(ExitCode.USAGE, f"{problem}: {match[1]}:/{match[2]}")
     return match[1], match[2]
 
 
-def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[Stream, str]:
+def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStream, str]:
     """Open the stream of a copy; also return the remote side's name for messages."""
     if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
-        volume, node = volumes.named(name)
-        node = node or volumes.one(volumes.ask(fleet, (), has_sizes=False), volume).node
-        copy = CopyVolume(deployment=volume.deployment, volume=volume.volume, path=path)
+        volume, node = volumes.parse_reference(name)
+        node = (
+            node
+            or volumes.find_volume(
+                volumes.list_volumes(fleet, (), has_sizes=False), volume
+            ).node
+        )
+        copy = CopyVolumeRequest(
+            deployment=volume.deployment, volume=volume.volume, path=path
+        )
         call = "volume-in" if is_in else "volume-out"
-        return calling.call(fleet, node, call, copy), f"{volume.title} on {node}"
-    row = targets.one(calling.replicas(fleet, name), name)
-    call, body_type = ("copy-in", CopyIn) if is_in else ("copy-out", CopyOut)
+        return call_client.call(fleet, node, call, copy), f"{volume.title} on {node}"
+    row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name)
+    call, body_type = (
+        ("copy-in", CopyInRequest) if is_in else ("copy-out", CopyOutRequest)
+    )
     body = body_type(slot=row.slot, path=path)
-    return calling.call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
+    return call_client.call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
 
 
 def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
@@ -74,22 +90,22 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     stream, remote_name = _call(fleet, remote, path, is_in=False)
     with stream:
         for skipped in archive.unpack(stream, destination):
-            terminal.tell(f"skipped {skipped}")
+            terminal.print_message(f"skipped {skipped}")
         while stream.take() is not None:
             pass  # padding of the last tar block
-    terminal.tell(f"copied {path} of {remote_name} to {destination}")
+    terminal.print_message(f"copied {path} of {remote_name} to {destination}")
 
 
 def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
     source = Path(source_text)
     stream, remote_name = _call(fleet, remote, path, is_in=True)
     with stream:
-        landing = bodies.read(stream.take() or b"", Landing)
+        landing = bodies.decode_body(stream.take() or b"", CopyTarget)
         name = source.resolve().name if landing.is_folder else PurePosixPath(path).name
-        if source_text.endswith(CONTENT) and landing.is_folder:
+        if source_text.endswith(CONTENTS_SUFFIXES) and landing.is_folder:
             name = "."
         archive.pack(source, name, stream)
         stream.finish()
         while stream.take() is not None:
             pass
-    terminal.tell(f"copied {source} to {path} of {remote_name}")
+    terminal.print_message(f"copied {source} to {path} of {remote_name}")

@@ -8,19 +8,19 @@ from pathlib import Path
 import click
 
 from edge import files
-from edge.api.links import LinkWish, Shows
+from edge.api.links import LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME, Chosen, shared
+from edge.ctl.options import LIFETIME, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, RequestError
 
 NOT_FOUND = 404
-SCREENS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
+DISPLAY_VARIABLES = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """Without one of these, only a text browser could start, taking over the terminal."""
-SHOWS: dict[str, Shows] = {"wall": "wall", "phone": "all"}
+VIEW_BY_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 """The kind of a link → the pages that it shows."""
 DAY = 24 * 3600.0
-LASTS = {"wall": 365 * DAY, "phone": 30 * DAY}
+DEFAULT_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
 @click.group(invoke_without_command=True)
@@ -35,9 +35,9 @@ LASTS = {"wall": 365 * DAY, "phone": 30 * DAY}
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the link (default: wall or phone).")
 @click.option("--for", "lasts", type=LIFETIME, help="How long the link is valid.")
-@shared
+@with_global_options
 def dashboard(  # noqa: PLR0913 - one parameter for each option
-    opts: Chosen,
+    opts: GlobalOptions,
     *,
     no_browser: bool,
     port: int | None,
@@ -60,51 +60,55 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         if kind:
-            _new_link(opts, fleet, kind, name or kind, lasts or LASTS[kind])
+            _new_link(opts, fleet, kind, name or kind, lasts or DEFAULT_LIFETIMES[kind])
         else:
             _serve(fleet, port, link_file, opens=not no_browser)
 
 
 @dashboard.command("links")
-@shared
-def list_links(opts: Chosen) -> None:
+@with_global_options
+def list_links(opts: GlobalOptions) -> None:
     """List the wall and phone links."""
     from edge.ctl.output import tables
 
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.links()
     if opts.is_json:
-        terminal.show(opts.data(links))
+        terminal.print_data(opts.format_data(links))
         return
     rows = (
-        (each.name, each.shows, each.operator, tables.moment(each.ends_at))
+        (each.name, each.shows, each.operator, tables.format_time(each.ends_at))
         for each in links
     )
-    terminal.show(tables.table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows))
+    terminal.print_data(
+        tables.format_table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows)
+    )
 
 
 @dashboard.command()
 @click.argument("name")
-@shared
-def revoke(opts: Chosen, name: str) -> None:
+@with_global_options
+def revoke(opts: GlobalOptions, name: str) -> None:
     """Revoke link NAME; anyone using it loses access."""
     with open_fleet(opts.context) as fleet:
         fleet.hub.revoke_link(name)
-    terminal.tell(f"revoked the link {name}")
+    terminal.print_message(f"revoked the link {name}")
 
 
-def _new_link(opts: Chosen, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
+def _new_link(
+    opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float
+) -> None:
     """Create a link on the hub and print it."""
     from edge.ctl.output import tables
 
-    request = LinkWish(name=name, shows=SHOWS[kind], lasts=lasts)
-    link = fleet.hub.make_link(request)
+    request = LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts)
+    link = fleet.hub.create_link(request)
     if opts.is_json:
-        terminal.show(opts.data(link))
+        terminal.print_data(opts.format_data(link))
         return
-    terminal.show(link.url)
-    until = f"valid until {tables.moment(link.ends_at)}"
-    terminal.tell(f"{until}; to revoke it: edgectl dashboard revoke {name}")
+    terminal.print_data(link.url)
+    until = f"valid until {tables.format_time(link.ends_at)}"
+    terminal.print_message(f"{until}; to revoke it: edgectl dashboard revoke {name}")
 
 
 def _serve(
@@ -118,14 +122,14 @@ def _serve(
             files.write(link_file, f"{link}\n".encode())
 
     _check(fleet)
-    opens = opens and any(os.environ.get(each) for each in SCREENS)
+    opens = opens and any(os.environ.get(each) for each in DISPLAY_VARIABLES)
     allowed_uid = os.getuid() if opens else None
-    proxy = server.listen(port, fleet.another_hub, write_link, allowed_uid)
+    proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
     with proxy, suppress(KeyboardInterrupt):
         if not (opens and webbrowser.open(proxy.link)):
-            proxy.gate.only = None  # any user who reads the link here may use it
-            terminal.show(proxy.link)
-        terminal.tell("serving the dashboard; press Ctrl-C to stop")
+            proxy.gate.allowed_uid = None  # any user who reads the link here may use it
+            terminal.print_data(proxy.link)
+        terminal.print_message("serving the dashboard; press Ctrl-C to stop")
         proxy.serve_forever()
 
 

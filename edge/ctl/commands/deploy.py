@@ -10,13 +10,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from edge.ctl.fleet import early
+from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
-from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, picked, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION,
+    GlobalOptions,
+    with_compose_options,
+    with_global_options,
+)
 from edge.ctl.output import terminal
 
 if TYPE_CHECKING:
-    from edge.compose.picking import Picked
+    from edge.ctl.compose.selection import ComposeOptions
 
 
 @click.command()
@@ -32,13 +38,13 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Succeed even if some replicas cannot be scheduled.",
 )
-@picked
-@shared
+@with_compose_options
+@with_global_options
 def deploy(  # noqa: PLR0913 - its options
-    chosen: Chosen,
+    chosen: GlobalOptions,
     *,
     file: Path,
-    picked: "Picked",
+    picked: "ComposeOptions",
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
@@ -52,72 +58,76 @@ def deploy(  # noqa: PLR0913 - its options
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    begun = early.begin_deploy(chosen.context)
+    begun = prefetch.start_for_deploy(chosen.context)
     from edge.ctl.fleet.fleet import open_fleet
 
     with open_fleet(chosen.context) as opened:
-        opened.ask_ahead(*paths.planning(opened.trust.version), begun=begun)
-        from edge.ctl.deploy import delivery, manifests
+        opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version), begun=begun)
+        from edge.ctl.deploy import manifests, submission
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
-            folder.refuse_alone(file, opened.context.fleet)
-        draft = manifests.drafted(opened, file, picked, is_dry=False, is_yes=yes)
+            folder.check_single_deploy(file, opened.context.fleet)
+        draft = manifests.draft_from_file(
+            opened, file, picked, is_dry=False, is_yes=yes
+        )
         for note in draft.plan.secrets:
-            terminal.tell(note)
-        delivery.refuse_hopeless(draft, allow_unplaced=allow_unplaced)
-        delivery.refuse_unchosen(draft, is_yes=yes, advice="choose one with --on NODE")
-        delivery.confirm(draft, is_yes=yes)
-        delivery.hand_in(opened, draft)
+            terminal.print_message(note)
+        submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
+        submission.confirm_data_location(
+            draft, is_yes=yes, advice="choose one with --on NODE"
+        )
+        submission.confirm(draft, is_yes=yes)
+        submission.submit_draft(opened, draft)
         deployment = draft.deployment
         from edge.ctl.deploy import watch
 
-        status = watch.until_there(
+        status = watch.wait_until_deployed(
             opened, deployment, timeout, allow_unplaced=allow_unplaced
         )
     if chosen.is_json:
         from edge.ctl.output import tables
 
-        rows = [tables.replica(row) for row in status.replicas]
+        rows = [tables.replica_data(row) for row in status.replicas]
         result = {
             "name": deployment.name,
             "version": deployment.version,
             "replicas": rows,
         }
-        terminal.show(chosen.data(result))
+        terminal.print_data(chosen.format_data(result))
 
 
 @click.command()
-@click.argument("name", shell_complete=DEPLOYMENTS)
+@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--timeout", type=DURATION, default=120.0, help="How long to watch.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@shared
-def delete(chosen: Chosen, name: str, *, timeout: float, yes: bool) -> None:
+@with_global_options
+def delete(chosen: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.
 
     On a terminal, it shows the effects and asks for confirmation first.
     """
-    from edge.ctl.deploy import calls, watch
+    from edge.ctl.deploy import network_policy, watch
     from edge.ctl.fleet.fleet import open_fleet
     from edge.ctl.output.exits import not_found
-    from edge.ctl.rollout import draining
+    from edge.ctl.rollout import drain_status
 
     with open_fleet(chosen.context) as opened:
         opened.sync_trust()
         opened.fetch("deployment/")
-        opened.warn()
+        opened.print_warnings()
         deployments = opened.ledger.deployments
         before = deployments.get(name)
         if before is None:
             problem = f"cannot delete {name!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        effects = draining.ending(before, opened.hub.replicas(name))
-        for line in (*effects, *calls.ending(deployments, name)):
-            terminal.tell(f"  {line}")
+        effects = drain_status.describe_deletion(before, opened.hub.replicas(name))
+        for line in (*effects, *network_policy.calls_lost_by_delete(deployments, name)):
+            terminal.print_message(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)
-        tombstone = opened.end_of(name)
+        tombstone = opened.tombstone(name)
         opened.submit(tombstone)
-        watch.until_gone(opened.hub, name, tombstone.version, timeout)
-    terminal.tell(f"{name}: deleted")
+        watch.wait_until_deleted(opened.hub, name, tombstone.version, timeout)
+    terminal.print_message(f"{name}: deleted")

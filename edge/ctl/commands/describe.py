@@ -5,11 +5,16 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import click
 
+from edge import revision_diff
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.deploy import difference
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DEPLOYMENTS, NODES, Chosen, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    COMPLETE_NODES,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Deployment
@@ -22,9 +27,9 @@ def describe() -> None:
 
 
 @describe.command()
-@click.argument("name", shell_complete=NODES)
-@shared
-def node(opts: Chosen, name: str) -> None:
+@click.argument("name", shell_complete=COMPLETE_NODES)
+@with_global_options
+def node(opts: GlobalOptions, name: str) -> None:
     """Show the details of device NAME."""
     with open_fleet(opts.context) as fleet:
         matches = [row for row in fleet.hub.nodes() if row.name == name]
@@ -32,21 +37,21 @@ def node(opts: Chosen, name: str) -> None:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
         replicas = [row for row in fleet.hub.replicas() if row.node == name]
     if opts.is_json:
-        runs = [tables.replica(row) for row in replicas]
-        terminal.show(opts.data({"node": matches[0], "replicas": runs}))
+        runs = [tables.replica_data(row) for row in replicas]
+        terminal.print_data(opts.format_data({"node": matches[0], "replicas": runs}))
     else:
-        terminal.show(_format_node(matches[0], replicas, time.time()))
+        terminal.print_data(_format_node(matches[0], replicas, time.time()))
 
 
 @describe.command()
-@click.argument("name", shell_complete=DEPLOYMENTS)
-@shared
-def deployment(opts: Chosen, name: str) -> None:
+@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@with_global_options
+def deployment(opts: GlobalOptions, name: str) -> None:
     """Show the configuration and status of deployment NAME."""
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         fleet.fetch(f"deployment/{name}")
-        fleet.warn()
+        fleet.print_warnings()
         signed = fleet.ledger.deployments.get(name)
         if signed is None:
             problem = f"cannot find deployment {name!r}"
@@ -56,18 +61,18 @@ def deployment(opts: Chosen, name: str) -> None:
         keys = fleet.ledger.signed.get(signed.stream, frozenset())
         signers = sorted(fleet.ledger.operators[key].name for key in keys)
     if opts.is_json:
-        runs = [tables.replica(row) for row in status.replicas]
+        runs = [tables.replica_data(row) for row in status.replicas]
         unplaced = [each.problem for each in status.unplaced]
         summary = {"deployment": signed, "operators": signers, "replicas": runs}
-        terminal.show(opts.data({**summary, "unplaced": unplaced}))
+        terminal.print_data(opts.format_data({**summary, "unplaced": unplaced}))
     else:
-        terminal.show(_format_deployment(signed, signers, status, time.time()))
+        terminal.print_data(_format_deployment(signed, signers, status, time.time()))
 
 
 def _format_deployment(
     signed: Deployment, signers: Sequence[str], status: Status, now: float
 ) -> str:
-    signature = f"{tables.moment(signed.issued_at)} by {', '.join(signers)}"
+    signature = f"{tables.format_time(signed.issued_at)} by {', '.join(signers)}"
     rollout = signed.rollout.strategy if signed.rollout else ""
     lines = [
         *_pairs(
@@ -80,15 +85,15 @@ def _format_deployment(
         *(line for each in signed.workloads for line in _workload_lines(each)),
         *(f"warning: {each.problem}" for each in status.unplaced),
     ]
-    return "\n".join((*lines, "", tables.replicas(status.replicas, now)))
+    return "\n".join((*lines, "", tables.format_replicas(status.replicas, now)))
 
 
 def _workload_lines(workload: Workload) -> Iterator[str]:
     """Yield a workload's image and every field that differs from its default."""
-    image = difference.image(workload.disk or workload.image)
+    image = revision_diff.format_image(workload.disk or workload.image)
     yield f"workload {workload.name}: {image}"
     bare = Workload(name=workload.name, image=workload.image, disk=workload.disk)
-    for field in difference.fields(bare, workload):
+    for field in revision_diff.diff_fields(bare, workload):
         yield f"  {field.path} = {field.after or 'nothing'}"
 
 
@@ -97,26 +102,26 @@ def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
 
 
 def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
-    seen = f"{tables.age(row.last_seen, now)} ago" if row.last_seen else "never"
+    seen = f"{tables.format_age(row.last_seen, now)} ago" if row.last_seen else "never"
     pairs = [
         ("name", row.name),
         ("id", row.id),
         ("state", f"{row.state} ({row.reason})" if row.reason else row.state),
         ("site", row.site),
-        ("labels", tables.labels(row.labels)),
+        ("labels", tables.format_labels(row.labels)),
         ("scheduling", row.scheduling),
         ("approved", "by an operator" if row.node_version else _by_token(row)),
         ("join token", row.voucher),
         ("address", row.address),
         ("last seen", seen),
-        ("hardware", tables.hardware(row)),
+        ("hardware", tables.format_hardware(row)),
         ("edge-node", row.version),
         ("secrets", ", ".join(row.sealed)),
         ("alarm", row.alarm),
     ]
     lines = [*_pairs(*pairs)]
     if replicas:
-        lines += ["", tables.replicas(replicas, now)]
+        lines += ["", tables.format_replicas(replicas, now)]
     return "\n".join(lines)
 
 

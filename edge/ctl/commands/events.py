@@ -6,17 +6,17 @@ from collections.abc import Iterator, Mapping, Sequence
 import click
 
 from edge.api.hub import Event
-from edge.ctl.commands.show import LABELS
+from edge.ctl.commands.show import LABEL_OPTION
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DURATION, Chosen, shared
+from edge.ctl.options import DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import RequestError, Unreachable
-from edge.events.sought import Sought, merged
+from edge.events.query import EventFilter, sort_chronologically
 
-WAIT = 20.0  # seconds of one long poll
-PAUSE = 1.0  # seconds between polls that fail or return at once
-BROKEN = 500
+POLL_TIMEOUT = 20.0  # seconds of one long poll
+POLL_PAUSE = 1.0  # seconds between polls that fail or return at once
+SERVER_ERROR = 500
 Labels = Sequence[Mapping[str, str]]
 
 
@@ -24,27 +24,34 @@ Labels = Sequence[Mapping[str, str]]
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
 @click.option("--after", default="", metavar="ID", help="Only events after this id.")
 @click.option("--since", type=DURATION, help="Only recent events: 10m, 2h, 7d.")
-@LABELS
-@shared
+@LABEL_OPTION
+@with_global_options
 def events(
-    opts: Chosen, after: str, since: float | None, labels: Labels, *, follow: bool
+    opts: GlobalOptions,
+    after: str,
+    since: float | None,
+    labels: Labels,
+    *,
+    follow: bool,
 ) -> None:
     """List events, oldest first; with -o json, one on each line."""
     with open_fleet(opts.context) as fleet:
-        query = Sought(site=_site(labels), since=time.time() - since if since else 0.0)
+        query = EventFilter(
+            site=_site(labels), since=time.time() - since if since else 0.0
+        )
         nodes = _nodes(fleet, labels)
         if since and not after:
             after = "0"  # start at the oldest, or only the newest thousand are returned
         for batch in _batches(fleet, after, query, follow=follow):
-            for event in merged(batch):
+            for event in sort_chronologically(batch):
                 if nodes is not None and not nodes & {event.node, event.peer}:
                     continue
-                line = tables.event(event, is_wide=opts.is_wide)
-                terminal.show(opts.line(event) if opts.is_json else line)
+                line = tables.format_event(event, is_wide=opts.is_wide)
+                terminal.print_data(opts.format_line(event) if opts.is_json else line)
 
 
 def _batches(
-    fleet: Fleet, after: str, query: Sought, *, follow: bool
+    fleet: Fleet, after: str, query: EventFilter, *, follow: bool
 ) -> Iterator[Sequence[Event]]:
     """Yield all existing events as one batch, then new ones if ``follow``."""
     backlog: list[Event] = []
@@ -58,23 +65,23 @@ def _batches(
         try:
             # Without a cursor, the hub returns the newest events at once, even if there
             # are none.
-            wait = WAIT if after else 0.0
+            wait = POLL_TIMEOUT if after else 0.0
             batch = fleet.hub.events(after, wait, _filters(query)).events
         except (Unreachable, RequestError) as error:
-            if isinstance(error, RequestError) and error.status < BROKEN:
+            if isinstance(error, RequestError) and error.status < SERVER_ERROR:
                 raise
             if str(error) != last_error:
-                terminal.tell(f"  {error}; retrying")
+                terminal.print_message(f"  {error}; retrying")
             batch, last_error = (), str(error)
         else:
             last_error = ""
         after = str(batch[-1].id) if batch else after
         yield [each for each in batch if query.matches(each)]
         if not batch:
-            time.sleep(max(0.0, PAUSE - (time.monotonic() - started)))
+            time.sleep(max(0.0, POLL_PAUSE - (time.monotonic() - started)))
 
 
-def _filters(query: Sought) -> dict[str, str]:
+def _filters(query: EventFilter) -> dict[str, str]:
     since = str(int(query.since)) if query.since else ""
     params = {"site": query.site, "since": since}
     return {key: value for key, value in params.items() if value}
@@ -89,5 +96,5 @@ def _nodes(fleet: Fleet, labels: Labels) -> frozenset[str] | None:
     pairs = [pair for each in labels for pair in each.items()]
     if all(key == "site" for key, _ in pairs):
         return None
-    rows = device_rows.labelled(fleet.hub.nodes(), pairs)
+    rows = device_rows.filter_by_labels(fleet.hub.nodes(), pairs)
     return frozenset(row.name for row in rows)

@@ -9,21 +9,21 @@ import click
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
-from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.remote import calling, console, targets
-from edge.machines import CONSOLE
-from edge.remote.bodies import Execute
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import call_client, console, targets
+from edge.remote.bodies import ExecRequest
+from edge.virtual_machines import CONSOLE_PROGRAM
 
 
 @click.command("exec", context_settings={"allow_interspersed_args": False})
 @click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass stdin to it.")
 @click.option("--tty", "-t", "has_terminal", is_flag=True, help="Allocate a terminal.")
-@click.argument("workload", shell_complete=DEPLOYMENTS)
+@click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.argument("command", nargs=-1, metavar="-- COMMAND…")
-@shared
+@with_global_options
 def execute(
-    opts: Chosen,
+    opts: GlobalOptions,
     workload: str,
     command: tuple[str, ...],
     *,
@@ -38,28 +38,30 @@ def execute(
     """
     if has_terminal and not (sys.stdin.isatty() and has_input):
         problem = "cannot allocate a terminal: -t needs -i and a terminal on stdin"
-        raise Ended(Exit.USAGE, problem)
+        raise CommandExit(ExitCode.USAGE, problem)
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
-        fleet.ask_ahead(*paths.reaching(workload), calls=1)
-        row = targets.one(calling.replicas(fleet, workload), workload)
+        fleet.prefetch(*paths.remote_prefetch_paths(workload), calls=1)
+        row = targets.pick_replica(
+            call_client.candidate_replicas(fleet, workload), workload
+        )
         if not argv:
             _check_console(fleet, row)
-            argv, has_input, has_terminal = (CONSOLE,), True, sys.stdin.isatty()
-        body = Execute(
+            argv, has_input, has_terminal = (CONSOLE_PROGRAM,), True, sys.stdin.isatty()
+        body = ExecRequest(
             slot=row.slot,
             command=argv,
-            terminal=console.size() if has_terminal else None,
+            terminal=console.terminal_size() if has_terminal else None,
             kind=os.environ.get("TERM", "") if has_terminal else "",
             has_input=has_input,
         )
-        with calling.call(fleet, row.node, "exec", body) as stream:
+        with call_client.call(fleet, row.node, "exec", body) as stream:
             if has_terminal:
-                console.follow_size(stream)
-            with console.raw() if has_terminal else nullcontext():
+                console.forward_resizes(stream)
+            with console.raw_mode() if has_terminal else nullcontext():
                 if has_input:
-                    console.feed(stream)
-                return console.show(stream, is_raw=has_terminal)
+                    console.forward_stdin(stream)
+                return console.print_output(stream, is_raw=has_terminal)
 
 
 def _check_console(fleet: Fleet, row: ReplicaRow) -> None:
@@ -70,4 +72,4 @@ def _check_console(fleet: Fleet, row: ReplicaRow) -> None:
     if not any(each.disk for each in workloads if each.name == row.workload):
         problem = f"cannot open a console of {row.slot}: it is not a virtual machine"
         advice = f"name a command, as in `edgectl exec -it {row.slot} -- sh`"
-        raise Ended(Exit.USAGE, f"{problem}; {advice}")
+        raise CommandExit(ExitCode.USAGE, f"{problem}; {advice}")

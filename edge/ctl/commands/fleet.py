@@ -4,11 +4,11 @@ import time
 
 import click
 
-from edge.ctl.fleet import founding, trust_chain
+from edge.ctl.fleet import creation, trust_chain
+from edge.ctl.fleet.creation import NewFleet
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.fleet.founding import Founding
 from edge.ctl.home import keys
-from edge.ctl.options import LIFETIME, NAME, Chosen, shared
+from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Scope
 from edge.errors import EdgeError
@@ -26,7 +26,7 @@ def fleet() -> None:
 @click.option(
     "--expires",
     type=LIFETIME,
-    default=trust_chain.OPERATOR_FOR,
+    default=trust_chain.OPERATOR_LIFETIME,
     help="Lifetime of the operator's key (default: 365d).",
 )
 @click.option("--hub", help="Also adopt the hub at this URL.")
@@ -38,9 +38,9 @@ def fleet() -> None:
     default=1,
     help="How many devices may join (default: 1).",
 )
-@shared
+@with_global_options
 def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
-    opts: Chosen,
+    opts: GlobalOptions,
     name: str,
     operator: str,
     expires: float,
@@ -58,13 +58,13 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     """
     _check_together(opts, hub, fingerprint, site)
     context = opts.context or name
-    founding.check_free(context)
+    creation.check_name_available(context)
     passphrase = None
     if not no_passphrase:
         passphrase = keys.new_passphrase("the root and operator keys")
     now = time.time()
-    created = founding.create(
-        Founding(
+    created = creation.create(
+        NewFleet(
             fleet=name,
             context=context,
             operator=operator,
@@ -76,23 +76,23 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     with open_fleet(context) as fleet:
         folder = fleet.folder
     if no_passphrase:
-        terminal.tell(f"warning: the keys in {folder} have no passphrase")
+        terminal.print_message(f"warning: the keys in {folder} have no passphrase")
     backup = f"keep a copy of {folder / 'root.key'} off this machine"
-    terminal.tell(f"created fleet {name}; {backup}")
+    terminal.print_message(f"created fleet {name}; {backup}")
     if hub and fingerprint:
-        with keys.said_once(passphrase):
+        with keys.reuse_passphrase(passphrase):
             _adopt_and_invite(context, hub, fingerprint, site, uses)
         return
-    terminal.tell("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
+    terminal.print_message("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
     if opts.is_json:
         summary = {"fleet": name, "context": context, "root": created.anchor}
-        terminal.show(opts.data({**summary, "folder": str(folder)}))
+        terminal.print_data(opts.format_data({**summary, "folder": str(folder)}))
     else:
-        terminal.show(created.anchor)
+        terminal.print_data(created.anchor)
 
 
 def _check_together(
-    opts: Chosen, hub: str | None, fingerprint: str | None, site: str | None
+    opts: GlobalOptions, hub: str | None, fingerprint: str | None, site: str | None
 ) -> None:
     """Reject incomplete hub options before any key is created."""
     if bool(hub) != bool(fingerprint) or (site and not hub):
@@ -117,13 +117,15 @@ def _adopt_and_invite(
             arguments = ("--site", site, "--uses", str(uses), "--print-join-command")
             create.main([*arguments, *at], standalone_mode=False)
     except EdgeError:
-        terminal.tell(f"the fleet was created; continue with `edgectl {next_command}`")
+        terminal.print_message(
+            f"the fleet was created; continue with `edgectl {next_command}`"
+        )
         raise
 
 
 @fleet.command()
-@shared
-def show(opts: Chosen) -> None:
+@with_global_options
+def show(opts: GlobalOptions) -> None:
     """Show the fleet's root fingerprint and its hub."""
     with open_fleet(opts.context) as fleet:
         trust = fleet.trust
@@ -145,8 +147,8 @@ def trust() -> None:
 
 
 @trust.command("show")
-@shared
-def show_trust(opts: Chosen) -> None:
+@with_global_options
+def show_trust(opts: GlobalOptions) -> None:
     """Show the newest trust document on this machine."""
     with open_fleet(opts.context) as fleet:
         document = fleet.trust
@@ -162,7 +164,7 @@ def show_trust(opts: Chosen) -> None:
                 "name": operator.name,
                 "key": operator.key,
                 "expires_at": operator.expires_at,
-                "scope": tables.scope(operator.scope),
+                "scope": tables.format_scope(operator.scope),
             }
             for operator in document.operators
         ],
@@ -172,24 +174,24 @@ def show_trust(opts: Chosen) -> None:
         ],
     }
     if opts.is_json:
-        terminal.show(opts.data(row))
+        terminal.print_data(opts.format_data(row))
         return
-    issued = tables.moment(document.issued_at)
-    terminal.show(f"fleet {document.fleet}, version {document.version}, {issued}")
+    issued = tables.format_time(document.issued_at)
+    terminal.print_data(f"fleet {document.fleet}, version {document.version}, {issued}")
     for key in document.root.keys:
-        terminal.show(f"root      {key}")
+        terminal.print_data(f"root      {key}")
     for operator in document.operators:
-        until = tables.moment(operator.expires_at)
-        terminal.show(f"operator  {operator.key}  {operator.name}, until {until}")
+        until = tables.format_time(operator.expires_at)
+        terminal.print_data(f"operator  {operator.key}  {operator.name}, until {until}")
         if operator.scope != Scope():
-            terminal.show(f"          {tables.scope(operator.scope)}")
+            terminal.print_data(f"          {tables.format_scope(operator.scope)}")
     for hub in document.hubs:
-        terminal.show(f"hub       {hub.key}  {hub.url}, broker {hub.broker}")
+        terminal.print_data(f"hub       {hub.key}  {hub.url}, broker {hub.broker}")
 
 
-def _print(opts: Chosen, row: dict[str, object]) -> None:
+def _print(opts: GlobalOptions, row: dict[str, object]) -> None:
     if opts.is_json:
-        terminal.show(opts.data(row))
+        terminal.print_data(opts.format_data(row))
         return
     for key, value in row.items():
-        terminal.show(f"{key:10} {value or tables.NOTHING}")
+        terminal.print_data(f"{key:10} {value or tables.EMPTY_CELL}")

@@ -12,29 +12,33 @@ import edge
 from edge.ctl.commands.image_flash import flash_image
 from edge.ctl.commands.image_machines import push_disk, qemu
 from edge.ctl.commands.image_run import run
-from edge.ctl.fleet.fleet import PORT
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
 from edge.ctl.home import contexts
-from edge.ctl.hub import web
-from edge.ctl.options import Chosen, shared
-from edge.ctl.output import bar, tables, terminal
+from edge.ctl.hub import http_client
+from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.output import progress_bar, tables, terminal
 from edge.errors import ConfigError
 from edge.image import build as building
 from edge.image import disk
 from edge.image.content import recipe
-from edge.image.content.parts import Wishes
-from edge.image.disk import Change
+from edge.image.content.parts import BuildOptions
+from edge.image.disk import CardUpdate
 from edge.image.layout import card
-from edge.image.layout.card import Card
+from edge.image.layout.card import CardContents
 from edge.joinfile import JOIN_MAX
-from edge.legible import counted
 from edge.networkfile import FILE_MAX
+from edge.text_utils import pluralise
 
-CLONE = Path(edge.__file__).parents[1] / "firmware-images"
-RECIPES = CLONE if CLONE.is_dir() else Path(edge.__file__).parent / "image" / "recipes"
+CLONE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
+RECIPES = (
+    CLONE_RECIPES
+    if CLONE_RECIPES.is_dir()
+    else Path(edge.__file__).parent / "image" / "recipes"
+)
 """Next to the packages in a git clone; inside a package in an installation."""
 KEY_MAX = 16 * 1024
 """Bytes; the longest public key in use has less than a thousand."""
-KEY_KINDS = ("ssh-", "ecdsa-", "sk-")
+SSH_KEY_PREFIXES = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
 PATH = click.Path(path_type=Path)
 RECIPES_OPTION = click.option(
@@ -62,16 +66,20 @@ image.add_command(push_disk)
 
 @image.command("list")
 @RECIPES_OPTION
-@shared
-def list_recipes(opts: Chosen, *, recipes: Path) -> None:
+@with_global_options
+def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the image recipes."""
-    available = [recipe.read(recipes, name) for name in recipe.names(recipes)]
+    available = [recipe.read(recipes, name) for name in recipe.list_recipes(recipes)]
     if opts.is_json:
         fields = ("name", "title", "architecture", "suite")
-        terminal.show(opts.data([tables.picked(each, fields) for each in available]))
+        terminal.print_data(
+            opts.format_data([tables.pick_fields(each, fields) for each in available])
+        )
         return
     lines = ((each.name, each.architecture, each.title) for each in available)
-    terminal.show(tables.table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines))
+    terminal.print_data(
+        tables.format_table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines)
+    )
 
 
 @image.command()
@@ -102,18 +110,25 @@ def build(  # noqa: PLR0913 - one parameter for each option
     can add devices to the fleet.
     """
     selected = recipe.read(recipes.resolve(), name)
-    settings = Card(
-        join=card.join_text(text_of(join, JOIN_MAX), addresses(hubs), time.time()),
-        network=card.network_text(
-            text_of(network, FILE_MAX) or card.NO_NETWORK, text_of(wifi, FILE_MAX)
+    settings = CardContents(
+        join=card.prepare_join_file(
+            read_optional(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
+        ),
+        network=card.prepare_network_file(
+            read_optional(network, FILE_MAX) or card.NETWORK_TEMPLATE,
+            read_optional(wifi, FILE_MAX),
         ),
     )
-    extras = Wishes(ssh_key=public_key(ssh_key), has_firmware=firmware)
-    building.check(output)
-    with bar.shown("building") as report:
+    extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
+    building.check_output_path(output)
+    with progress_bar.show_progress("building") as report:
         built = building.build(selected, extras, settings, output, report)
-    terminal.tell(f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {terms(settings)}")
-    terminal.tell(f"also wrote: {', '.join(each.name for each in built.beside)}")
+    terminal.print_message(
+        f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_terms(settings)}"
+    )
+    terminal.print_message(
+        f"also wrote: {', '.join(each.name for each in built.sidecar_files)}"
+    )
 
 
 @image.command()
@@ -136,45 +151,47 @@ def configure(
     """
     if not (join or network or wifi or hubs):
         raise click.UsageError("name what to change: --join, --network, --wifi, --hub")
-    change = Change(
-        join=text_of(join, JOIN_MAX) if join else None,
-        network=text_of(network, FILE_MAX) if network else None,
-        wifi=text_of(wifi, FILE_MAX),
-        hubs=addresses(hubs),
+    change = CardUpdate(
+        join=read_optional(join, JOIN_MAX) if join else None,
+        network=read_optional(network, FILE_MAX) if network else None,
+        wifi=read_optional(wifi, FILE_MAX),
+        hubs=normalise_hub_urls(hubs),
     )
-    with bar.shown("configuring") as report:
+    with progress_bar.show_progress("configuring") as report:
         settings = disk.configure(file, change, time.time(), report)
-    if building.beside(file, building.CHECKSUM).exists():
+    if building.sidecar_path(file, building.CHECKSUM_SUFFIX).exists():
         building.write_checksum(file)
-    terminal.tell(f"configured {file}: {terms(settings)}")
+    terminal.print_message(f"configured {file}: {describe_join_terms(settings)}")
 
 
-def terms(settings: Card) -> str:
+def describe_join_terms(settings: CardContents) -> str:
     """Describe how many devices may join with an image, where and until when."""
-    if (voucher := settings.terms) is None:
+    if (voucher := settings.voucher) is None:
         return "without a join file"
-    until = tables.moment(voucher.closes_at)
-    return f"for {counted(voucher.uses, 'device')} at {voucher.site} until {until}"
+    until = tables.format_time(voucher.closes_at)
+    return f"for {pluralise(voucher.uses, 'device')} at {voucher.site} until {until}"
 
 
-def text_of(path: Path | None, at_most: int) -> str:
+def read_optional(path: Path | None, at_most: int) -> str:
     """Return the text of a file, or "" if no path was given."""
-    return contexts.read(path, at_most) if path else ""
+    return contexts.read_text(path, at_most) if path else ""
 
 
-def addresses(hubs: tuple[str, ...]) -> tuple[str, ...]:
+def normalise_hub_urls(hubs: tuple[str, ...]) -> tuple[str, ...]:
     """Return hub URLs in the form that join files use."""
-    return tuple(str(web.address(each, port=PORT)) for each in hubs)
+    return tuple(
+        str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs
+    )
 
 
-def public_key(path: Path | None) -> str:
+def read_ssh_key(path: Path | None) -> str:
     """Return the public SSH key in a file.
 
     Raises:
         ConfigError: the file contains anything else, such as a private key.
     """
-    text = text_of(path, KEY_MAX).strip()
-    if path is not None and (not text.startswith(KEY_KINDS) or "\n" in text):
+    text = read_optional(path, KEY_MAX).strip()
+    if path is not None and (not text.startswith(SSH_KEY_PREFIXES) or "\n" in text):
         problem = "it is not one public SSH key; name the file that ends in .pub"
         raise ConfigError(f"cannot use {path}: {problem}")
     return text

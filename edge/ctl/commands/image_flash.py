@@ -4,16 +4,16 @@ from pathlib import Path
 
 import click
 
-from edge.ctl.output import bar, terminal
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import ImageError
 from edge.image import disk, flash, target
-from edge.image.build import between, workshop
-from edge.image.layout import packing
-from edge.image.target import Target
+from edge.image.build import scale_progress, work_directory
+from edge.image.layout import compression
+from edge.image.target import BlockDevice
 
 PATH = click.Path(path_type=Path)
-UNPACKED = 0.15
+UNPACK_SHARE = 0.15
 """The share of the progress bar for decompressing the image."""
 
 
@@ -25,31 +25,33 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
     """Erase DEVICE, such as /dev/sdb, and write IMAGE to it."""
     if not file.is_file():
         raise ImageError(f"cannot read {file}: there is no such file")
-    drive = flash.look(device)
+    drive = flash.inspect_disk(device)
     # Check before prompting or unpacking: most errors do not depend on the image.
     _check(drive, 0)
     _confirm(drive, device, yes_erase)
-    with workshop() as folder, bar.shown("flashing") as report:
+    with work_directory() as folder, progress_bar.show_progress("flashing") as report:
         raw = file
-        if packing.is_packed(file):
+        if compression.is_compressed(file):
             raw = folder / "raw.img"
-            packing.unpack(file, raw, between(report, 0.0, UNPACKED))
-        disk.read_table(raw)
+            compression.decompress(file, raw, scale_progress(report, 0.0, UNPACK_SHARE))
+        disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
-        flash.flash(raw, device, between(report, UNPACKED, 1.0))
-    terminal.tell(f"wrote and verified {file.name} on {drive.path}; you can remove it")
+        flash.flash(raw, device, scale_progress(report, UNPACK_SHARE, 1.0))
+    terminal.print_message(
+        f"wrote and verified {file.name} on {drive.path}; you can remove it"
+    )
 
 
-def _check(drive: Target, size: int) -> None:
-    if reason := target.refusal(drive, size):
+def _check(drive: BlockDevice, size: int) -> None:
+    if reason := target.refusal_reason(drive, size):
         raise ImageError(f"cannot write an image to {drive.title}: {reason}")
 
 
-def _confirm(drive: Target, device: Path, yes_erase: str | None) -> None:
+def _confirm(drive: BlockDevice, device: Path, yes_erase: str | None) -> None:
     """Prompt twice, the second time for the name, unless ``--yes-erase`` gives it."""
-    terminal.tell(drive.title)
-    for line in drive.holds or ("no recognised data",):
-        terminal.tell(f"  contains {line}")
+    terminal.print_message(drive.title)
+    for line in drive.contents or ("no recognised data",):
+        terminal.print_message(f"  contains {line}")
     if yes_erase is not None:
         if yes_erase != str(device):
             problem = f"--yes-erase names {yes_erase}"
@@ -58,4 +60,4 @@ def _confirm(drive: Target, device: Path, yes_erase: str | None) -> None:
     click.confirm(f"Erase all of {drive.title}?", abort=True, err=True)
     typed = click.prompt("Type the name of the device to continue", err=True)
     if typed != str(device):
-        raise Ended(Exit.FAILURE, f"cannot continue: {typed} is not {device}")
+        raise CommandExit(ExitCode.FAILURE, f"cannot continue: {typed} is not {device}")

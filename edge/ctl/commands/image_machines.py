@@ -11,18 +11,18 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.ctl.deploy import images
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import terminal
 from edge.ctl.registry import lookup
 from edge.ctl.secrets import registry_logins
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable
-from edge.image.machines import pushing
+from edge.image.machines import oci
 from edge.image.machines import qemu as content
 from edge.manifest import Reference
 from edge.registry import access
-from edge.registry.client import Client
+from edge.registry.client import RegistryClient
 
-ARCHITECTURES = click.Choice(sorted(content.PROCESSORS))
+ARCHITECTURES = click.Choice(sorted(content.TARGETS))
 FILE = click.Path(path_type=Path, exists=True, dir_okay=False)
 QCOW2, BOOTABLE, SECTOR = b"QFI\xfb", b"\x55\xaa", 512
 
@@ -37,8 +37,8 @@ QCOW2, BOOTABLE, SECTOR = b"QFI\xfb", b"\x55\xaa", 512
     default=ARCHITECTURES.choices,
     help="Build only for this architecture; repeatable.",
 )
-@shared
-def qemu(opts: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
+@with_global_options
+def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> None:
     """Build the QEMU image for virtual machines; push it as IMAGE.
 
     It is built from Debian packages. Manifests expect it next to their disk image, as
@@ -48,12 +48,14 @@ def qemu(opts: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
     with _open_registry(opts, target) as registry, TemporaryDirectory() as folder:
         layers = {}
         for architecture in sorted(set(architectures)):
-            terminal.tell(f"fetching Debian's packages for {architecture}")
+            terminal.print_message(f"fetching Debian's packages for {architecture}")
             root = Path(folder, architecture)
-            content.unpack(architecture, root)
-            files = content.files(architecture, root) | content.licences(root)
-            layers[architecture] = pushing.pack(files, root.with_suffix(".layer"))
-        _show(opts, target, pushing.push(registry, target, layers, content.START))
+            content.unpack_packages(architecture, root)
+            files = content.collect_files(
+                architecture, root
+            ) | content.collect_licences(root)
+            layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
+        _show(opts, target, oci.push(registry, target, layers, content.ENTRYPOINT))
 
 
 @click.command("disk")
@@ -66,8 +68,8 @@ def qemu(opts: Chosen, name: str, *, architectures: tuple[str, ...]) -> None:
     show_default=True,
     help="Architecture of the guest system.",
 )
-@shared
-def push_disk(opts: Chosen, file: Path, name: str, *, architecture: str) -> None:
+@with_global_options
+def push_disk(opts: GlobalOptions, file: Path, name: str, *, architecture: str) -> None:
     """Push FILE, a raw or qcow2 virtual machine disk, as IMAGE."""
     target = _target(name)
     with file.open("rb") as disk_file:
@@ -76,8 +78,8 @@ def push_disk(opts: Chosen, file: Path, name: str, *, architecture: str) -> None
         problem = f"cannot boot {file}: it is neither qcow2 nor a bootable raw disk"
         raise ConfigError(f"{problem}; unpack it, or use `qemu-img convert -O qcow2`")
     with _open_registry(opts, target) as registry, TemporaryDirectory() as folder:
-        layer = pushing.pack({"disk/disk.img": file}, Path(folder, "layer"))
-        _show(opts, target, pushing.push(registry, target, {architecture: layer}))
+        layer = oci.pack_layer({"disk/disk.img": file}, Path(folder, "layer"))
+        _show(opts, target, oci.push(registry, target, {architecture: layer}))
 
 
 def _target(name: str) -> Reference:
@@ -91,28 +93,32 @@ def _target(name: str) -> Reference:
 
 
 @contextmanager
-def _open_registry(opts: Chosen, target: Reference) -> Iterator[Client]:
+def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryClient]:
     """Open a registry, preferring the local login: the fleet's may be read-only."""
     with open_fleet(opts.context) as fleet:
-        login = images.desk(fleet).enter(target.registry, target.repository)
-        registry_logins.learn(fleet, [target.name])
-        fleets = access.chosen(target.name, registry_logins.known(fleet).get)
+        login = images.image_resolver(fleet).local_access(
+            target.registry, target.repository
+        )
+        registry_logins.fetch_logins(fleet, [target.name])
+        fleets = access.select_access(
+            target.name, registry_logins.decrypt_logins(fleet).get
+        )
     if fleets:
         ca = login.ca or fleets.ca
         is_plain = fleets.is_plain or (login.is_plain and not ca)
         login = replace(login if login.has_login else fleets, ca=ca, is_plain=is_plain)
     try:
-        with Client(target.registry, login) as registry:
-            registry.check()  # fail before minutes of work
+        with RegistryClient(target.registry, login) as registry:
+            registry.check_login()  # fail before minutes of work
             yield registry
     except (RequestError, TrustError, Unreachable) as error:
         if isinstance(error, RequestError) and error.reason.startswith("login"):
             problem = f"cannot push {target.name} without a login with write access"
             advice = f"run `podman login {target.registry}`, or `docker login`"
             raise ConfigError(f"{problem}: {advice}") from error
-        raise lookup.explained(target, error) from None
+        raise lookup.explain_registry_error(target, error) from None
 
 
-def _show(opts: Chosen, target: Reference, digest: str) -> None:
+def _show(opts: GlobalOptions, target: Reference, digest: str) -> None:
     name = f"{target.name}:{target.tag}@{digest}"
-    terminal.show(opts.data({"image": name}) if opts.is_json else name)
+    terminal.print_data(opts.format_data({"image": name}) if opts.is_json else name)

@@ -15,21 +15,21 @@ from pathlib import Path
 
 import click
 
-from edge.ctl.output import bar, terminal
+from edge.ctl.output import progress_bar, terminal
 from edge.errors import LabError
-from edge.image import disk, machine
-from edge.image.layout import gpt, packing
-from edge.image.machine import Hardware
-from edge.image.run import OFF_WITHIN, Guest
+from edge.image import disk, qemu_command
+from edge.image.layout import compression, gpt
+from edge.image.qemu_command import VmHardware
+from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import layout, state
 from edge.lab.network import guests
-from edge.lab.network.guests import Cable
-from edge.legible import plain
+from edge.lab.network.guests import GuestPort
+from edge.text_utils import replace_unprintable
 
-MOST = 16
-LOOK_EVERY = 0.2
-FOLDER = ".run"
-CONTROL = re.compile("\x1b\\[[0-9;=?]*[A-Za-z]")
+NODES_MAX = 16
+POLL_INTERVAL = 0.2
+FOLDER_SUFFIX = ".run"
+ESCAPE_SEQUENCE = re.compile("\x1b\\[[0-9;=?]*[A-Za-z]")
 """Cursor and colour sequences (ECMA-48), which firmware and consoles print."""
 PATH = click.Path(path_type=Path)
 
@@ -38,7 +38,7 @@ PATH = click.Path(path_type=Path)
 @click.argument("file", metavar="IMAGE", type=PATH)
 @click.option(
     "--nodes",
-    type=click.IntRange(1, MOST),
+    type=click.IntRange(1, NODES_MAX),
     default=1,
     help="Number of devices (default: 1).",
 )
@@ -46,7 +46,7 @@ PATH = click.Path(path_type=Path)
 @click.option(
     "--memory",
     type=click.IntRange(256, 65536),
-    default=machine.NODE_MEMORY,
+    default=qemu_command.DEFAULT_MEMORY_MIB,
     help="Memory of each device in MiB (default: 512).",
 )
 @click.option("--kvm", is_flag=True, help="Use KVM (same architecture only).")
@@ -64,14 +64,14 @@ def run(  # noqa: PLR0913 - one parameter for each option
 
     Without --lab, the devices get their own network, in which this machine is 10.0.2.2.
     """
-    folder = file.with_name(file.name + FOLDER)
+    folder = file.with_name(file.name + FOLDER_SUFFIX)
     if fresh:
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
-    architecture = gpt.architecture_of(disk.read_table(raw))
+    architecture = gpt.detect_architecture(disk.read_partition_table(raw))
     cables = [_attach_to_lab(lab_name, number) for number in range(1, nodes + 1)]
     machines = [
-        Guest(
+        QemuGuest(
             raw,
             folder / f"g{number}",
             replace(
@@ -79,7 +79,7 @@ def run(  # noqa: PLR0913 - one parameter for each option
                 memory=memory,
                 accelerators=("kvm",) if kvm else ("tcg",),
             ),
-            cable.enter if cable else (),
+            cable.command_prefix if cable else (),
         )
         for number, cable in enumerate(cables, 1)
     ]
@@ -89,28 +89,31 @@ def run(  # noqa: PLR0913 - one parameter for each option
 
 def _raw(file: Path, folder: Path) -> Path:
     """Return the path of the raw image, unpacking it if necessary."""
-    if not file.is_file() or not packing.is_packed(file):
+    if not file.is_file() or not compression.is_compressed(file):
         return file
     raw = folder / "raw.img"
     if raw.exists() and raw.stat().st_mtime >= file.stat().st_mtime:
         return raw
     folder.mkdir(exist_ok=True)
-    with bar.shown("unpacking") as report, packing.replacing(raw) as part:
-        packing.unpack(file, part, report)
+    with (
+        progress_bar.show_progress("unpacking") as report,
+        compression.atomic_output(raw) as part,
+    ):
+        compression.decompress(file, part, report)
     return raw
 
 
-def _attach_to_lab(lab_name: str | None, number: int) -> Cable | None:
+def _attach_to_lab(lab_name: str | None, number: int) -> GuestPort | None:
     if lab_name is None:
         return None
-    lab = state.load(lab_name, layout.homes(os.environ))
+    lab = state.load(lab_name, layout.labs_dir(os.environ))
     if lab is None:
         raise LabError(f"cannot find lab {lab_name}: bring it up with `edgectl lab up`")
     return guests.attach(lab, number)
 
 
-def _hardware(architecture: str, number: int, cable: Cable | None) -> Hardware:
-    return Hardware(
+def _hardware(architecture: str, number: int, cable: GuestPort | None) -> VmHardware:
+    return VmHardware(
         architecture=architecture,
         serial=f"tutti-g{number}",
         mac=cable.mac if cable else f"52:54:00:00:00:{number:02x}",
@@ -119,17 +122,17 @@ def _hardware(architecture: str, number: int, cable: Cable | None) -> Hardware:
 
 
 @contextmanager
-def _powered(machines: list[Guest]) -> Iterator[None]:
+def _powered(machines: list[QemuGuest]) -> Iterator[None]:
     """Start the machines; on Ctrl-C shut all down, then wait for them."""
     try:
         for guest in machines:
             guest.start()
         yield
     except KeyboardInterrupt:
-        terminal.tell("shutting down; press Ctrl-C again to force power off")
+        terminal.print_message("shutting down; press Ctrl-C again to force power off")
         for guest in machines:
-            guest.press()
-        end = time.monotonic() + OFF_WITHIN
+            guest.press_power_button()
+        end = time.monotonic() + SHUTDOWN_TIMEOUT
         for guest in machines:
             guest.power_off(max(0.0, end - time.monotonic()))
     finally:
@@ -137,7 +140,7 @@ def _powered(machines: list[Guest]) -> Iterator[None]:
             guest.kill()
 
 
-def _print_consoles(machines: list[Guest]) -> None:
+def _print_consoles(machines: list[QemuGuest]) -> None:
     """Print the consoles' output line by line, until every machine is off."""
     printed = [0] * len(machines)
     is_running = True
@@ -148,7 +151,7 @@ def _print_consoles(machines: list[Guest]) -> None:
             # The last line is incomplete while the machine is running.
             whole = lines[:-1] if guest.is_running else lines
             for line in whole[printed[number] :]:
-                if text := plain(CONTROL.sub("", line)).rstrip():
+                if text := replace_unprintable(ESCAPE_SEQUENCE.sub("", line)).rstrip():
                     click.echo(f"{guest.folder.name} │ {text}")
             printed[number] = max(printed[number], len(whole))
-        time.sleep(LOOK_EVERY)
+        time.sleep(POLL_INTERVAL)

@@ -9,17 +9,17 @@ import click
 from msgspec import structs
 
 from edge import files
-from edge.ctl.fleet import viewing
+from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.integrations import prometheus
-from edge.ctl.options import NAME, Chosen, shared
+from edge.ctl.options import NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Integration
 
 TOKEN_BYTES = 32
 PROMETHEUS, HOME_ASSISTANT = "prometheus", "home-assistant"
-BESIDE = Path(prometheus.__file__).parent
+ASSETS_FOLDER = Path(prometheus.__file__).parent
 """The folder with the files that are copied unchanged."""
 
 
@@ -37,8 +37,8 @@ def integrations() -> None:
     default=Path(),
     help="Folder for the generated files.",
 )
-@shared
-def enable(opts: Chosen, kind: str, name: str | None, folder: Path) -> None:
+@with_global_options
+def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> None:
     """Give a program read-only access and write its config files.
 
     Run this again for a new token or certificate.
@@ -53,13 +53,15 @@ def enable(opts: Chosen, kind: str, name: str | None, folder: Path) -> None:
             _write_for_prometheus(fleet, folder, token)
         else:
             fleet.submit(_document(fleet, integration_name, kind))
-            _print_home_assistant_steps(viewing.let_in(fleet, integration_name, folder))
+            _print_home_assistant_steps(
+                mqtt_certificates.issue_certificate(fleet, integration_name, folder)
+            )
 
 
 @integrations.command()
 @click.argument("name")
-@shared
-def disable(opts: Chosen, name: str) -> None:
+@with_global_options
+def disable(opts: GlobalOptions, name: str) -> None:
     """Disable integration NAME and invalidate its token."""
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
@@ -69,21 +71,21 @@ def disable(opts: Chosen, name: str) -> None:
             problem = f"cannot disable {name!r}: there is no such integration"
             raise not_found(f"{problem}; see `edgectl integrations list`")
         fleet.submit(_document(fleet, name, kind, is_on=False))
-    terminal.tell(f"disabled {name}")
+    terminal.print_message(f"disabled {name}")
     if kind == HOME_ASSISTANT:
         # Revoked at once, it would miss the messages that remove its devices.
         advice = f"revoke it with `edgectl mqtt revoke {name}`"
-        terminal.tell(f"its MQTT certificate is not revoked by this; {advice}")
+        terminal.print_message(f"its MQTT certificate is not revoked by this; {advice}")
 
 
 @integrations.command("list")
-@shared
-def listed(opts: Chosen) -> None:
+@with_global_options
+def list_integrations(opts: GlobalOptions) -> None:
     """List integrations."""
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         fleet.fetch("integration/")
-        fleet.warn()
+        fleet.print_warnings()
         revoked = fleet.hub.revoked_integrations()
         entries = [
             structs.replace(each, is_on=False) if name in revoked else each
@@ -91,21 +93,23 @@ def listed(opts: Chosen) -> None:
         ]
     for name in revoked:
         advice = "`edgectl integrations enable` creates a new one"
-        terminal.tell(f"the token of {name} was revoked by the hub; {advice}")
+        terminal.print_message(f"the token of {name} was revoked by the hub; {advice}")
     if opts.is_json:
         fields = ("name", "kind", "is_on", "issued_at")
-        terminal.show(opts.data([tables.picked(each, fields) for each in entries]))
+        terminal.print_data(
+            opts.format_data([tables.pick_fields(each, fields) for each in entries])
+        )
         return
     rows = [
         (
             each.name,
             each.kind,
             "on" if each.is_on else "off",
-            tables.moment(each.issued_at),
+            tables.format_time(each.issued_at),
         )
         for each in entries
     ]
-    terminal.show(tables.table(("NAME", "KIND", "STATE", "SINCE"), rows))
+    terminal.print_data(tables.format_table(("NAME", "KIND", "STATE", "SINCE"), rows))
 
 
 def _kind(fleet: Fleet, name: str) -> str | None:
@@ -115,7 +119,9 @@ def _kind(fleet: Fleet, name: str) -> str | None:
     saw before a restore, or signed by a removed operator. It can still be disabled.
     """
     stream = f"integration/{name}"
-    known = fleet.ledger.integrations.get(name) or viewing.hub_copy(fleet, stream)
+    known = fleet.ledger.integrations.get(name) or mqtt_certificates.hub_copy(
+        fleet, stream
+    )
     if isinstance(known, Integration):
         return known.kind
     if fleet.ledger.head(stream) is None:
@@ -131,7 +137,7 @@ def _document(
         fleet=fleet.context.fleet,
         name=name,
         kind="prometheus" if kind == PROMETHEUS else "home-assistant",
-        version=fleet.memory.next_version(f"integration/{name}"),
+        version=fleet.store.next_version(f"integration/{name}"),
         issued_at=fleet.now(),
         is_on=is_on,
         token=f"sha256:{digest}" if token else "",
@@ -139,26 +145,40 @@ def _document(
 
 
 def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
-    viewing.write_authority(fleet, folder)
-    config = prometheus.config(fleet.trust.hubs[0].url, viewing.CA)
-    files.write(folder / prometheus.TOKEN, token.encode())
-    files.write(folder / prometheus.CONFIG, config.encode(), mode=viewing.READABLE)
+    mqtt_certificates.write_ca(fleet, folder)
+    config = prometheus.render_config(
+        fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE
+    )
+    files.write(folder / prometheus.TOKEN_FILE, token.encode())
+    files.write(
+        folder / prometheus.CONFIG_FILE,
+        config.encode(),
+        mode=mqtt_certificates.PUBLIC_FILE_MODE,
+    )
     for name in (prometheus.RULES, prometheus.DASHBOARD):
-        content = (BESIDE / name).read_bytes()
-        files.write(folder / name, content, mode=viewing.READABLE)
-    terminal.tell(f"wrote {folder / prometheus.CONFIG} and the files that it refers to")
-    terminal.tell(f"import {folder / prometheus.DASHBOARD} into Grafana")
-    terminal.tell(f"keep {folder / prometheus.TOKEN} secret: it grants read access")
+        content = (ASSETS_FOLDER / name).read_bytes()
+        files.write(folder / name, content, mode=mqtt_certificates.PUBLIC_FILE_MODE)
+    terminal.print_message(
+        f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
+    )
+    terminal.print_message(f"import {folder / prometheus.DASHBOARD} into Grafana")
+    terminal.print_message(
+        f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access"
+    )
 
 
-def _print_home_assistant_steps(issued: viewing.Viewer) -> None:
+def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> None:
     broker = urlsplit(issued.broker)
     key = issued.certificate.with_suffix(".key")
-    terminal.tell("in Home Assistant, turn on Advanced mode in your profile")
-    terminal.tell("then add the MQTT integration with these advanced options:")
-    terminal.tell(f"  broker {broker.hostname}, port {broker.port or 8883}")
-    authority = issued.certificate.with_name(viewing.CA)
-    terminal.tell(f"  client certificate {issued.certificate}, private key {key}")
-    terminal.tell(f"  broker certificate: custom, {authority}")
-    expiry = tables.moment(issued.ends_at)
-    terminal.tell(f"devices then appear there; the certificate expires {expiry}")
+    terminal.print_message("in Home Assistant, turn on Advanced mode in your profile")
+    terminal.print_message("then add the MQTT integration with these advanced options:")
+    terminal.print_message(f"  broker {broker.hostname}, port {broker.port or 8883}")
+    authority = issued.certificate.with_name(mqtt_certificates.CA_FILE)
+    terminal.print_message(
+        f"  client certificate {issued.certificate}, private key {key}"
+    )
+    terminal.print_message(f"  broker certificate: custom, {authority}")
+    expiry = tables.format_time(issued.expires_at)
+    terminal.print_message(
+        f"devices then appear there; the certificate expires {expiry}"
+    )

@@ -6,31 +6,31 @@ from pathlib import Path
 
 import click
 
-from edge.ctl.commands import lab_dashboard
-from edge.ctl.commands.lab_fleet import LabFleet, check_context
 from edge.ctl.home import contexts
-from edge.ctl.options import Chosen, completed, shared
+from edge.ctl.lab import lab_dashboard
+from edge.ctl.lab.lab_fleet import LabFleet, check_context
+from edge.ctl.options import GlobalOptions, completer, with_global_options
 from edge.ctl.output import terminal
 from edge.errors import LabMissing
 from edge.lab import layout, state
-from edge.lab.faults import HOG_FOR
-from edge.lab.network import cables
+from edge.lab.controller import LabController
+from edge.lab.faults import HOG_SECONDS
+from edge.lab.network import switch
 from edge.lab.network.filters import Direction
 from edge.lab.registry import images
-from edge.lab.substrate import Substrate
 
 NAME_OPTION = click.option(
     "--name",
-    shell_complete=completed("labs"),
+    shell_complete=completer("labs"),
     help="Lab name (default: the current context's, or the only lab).",
 )
 EXACT_NAME_OPTION = click.option(
     "--name",
     default=layout.DEFAULT_NAME,
-    shell_complete=completed("labs"),
+    shell_complete=completer("labs"),
     help="Lab name (default: lab); several labs can run at once.",
 )
-MACHINE = click.argument("machine", shell_complete=completed("machines"))
+MACHINE = click.argument("machine", shell_complete=completer("machines"))
 
 
 @click.group()
@@ -55,9 +55,9 @@ def lab() -> None:
     help="The hub's Mosquitto (default), or a two-machine ejabberd cluster.",
 )
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
-@shared
+@with_global_options
 def up(  # noqa: PLR0913 - one parameter for each option
-    opts: Chosen,
+    opts: GlobalOptions,
     *,
     name: str,
     nodes: int | None,
@@ -74,17 +74,17 @@ def up(  # noqa: PLR0913 - one parameter for each option
     its missing parts are restarted and its layout is kept.
     """
     existing = state.load(name, _home())
-    places = layout.parse_places(nodes, sites)
+    places = layout.parse_nodes(nodes, sites)
     if existing and nodes is None and sites is None:
-        places = existing.places
+        places = existing.node_specs
     if subnet is None:
         subnet = str(existing.subnet) if existing else _free_subnet()
     servers = layout.parse_servers(1 if hubs is None else hubs, database, broker)
     if existing and not (hubs or database or broker):
         servers = existing.servers
-    planned = layout.plan(name, subnet, places, _home(), servers)
+    planned = layout.plan_lab(name, subnet, places, _home(), servers)
     check_context(planned)
-    fleet = LabFleet(Substrate(planned), _log)
+    fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
     _show(opts, fleet)
 
@@ -97,17 +97,17 @@ def down(name: str) -> None:
     Unlike the other lab commands, this one ignores the current context: without --name
     it removes the lab called `lab`.
     """
-    others = [each for each in state.known(_home()) if each != name]
+    others = [each for each in state.list_labs(_home()) if each != name]
     recovered = state.recover(name, _home())
-    LabFleet(Substrate(recovered), _log).down()
+    LabFleet(LabController(recovered), _log).down()
     remaining = f"; others stay: {', '.join(others)} (see --name)" if others else ""
     _log(f"lab {name} is removed{remaining}")
 
 
 @lab.command()
 @NAME_OPTION
-@shared
-def status(opts: Chosen, name: str | None) -> None:
+@with_global_options
+def status(opts: GlobalOptions, name: str | None) -> None:
     """Show a lab's machines, with their state and active faults."""
     _show(opts, _fleet(name or opts.context))
 
@@ -152,7 +152,7 @@ def cut(machine: str, name: str | None) -> None:
 
 @lab.command()
 @NAME_OPTION
-@click.argument("machine", default="", shell_complete=completed("machines"))
+@click.argument("machine", default="", shell_complete=completer("machines"))
 def heal(machine: str, name: str | None) -> None:
     """Clear the faults of one machine, or of all.
 
@@ -168,7 +168,7 @@ def heal(machine: str, name: str | None) -> None:
 @click.argument("share")
 def loss(machine: str, share: str, name: str | None) -> None:
     """Add packet loss to a machine, such as 20% each way."""
-    _fleet(name).substrate.lose(machine, layout.parse_percent(share))
+    _fleet(name).substrate.set_loss(machine, layout.parse_percent(share))
     _log(f"{machine} loses {share} of its packets")
 
 
@@ -230,7 +230,7 @@ def thaw(machine: str, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE
 @click.option("--loops", default=2, help="Number of busy processes (default: 2).")
-@click.option("--for", "seconds", default=HOG_FOR, help="Seconds (default: 30).")
+@click.option("--for", "seconds", default=HOG_SECONDS, help="Seconds (default: 30).")
 def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
     """Generate CPU load on a machine for a while."""
     _fleet(name).faults.hog(machine, loops, seconds)
@@ -247,7 +247,7 @@ def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
     `podman` there is the machine's own. All arguments after MACHINE belong to the
     command.
     """
-    trailing_name, command = own_option(command)
+    trailing_name, command = split_name_option(command)
     argv = _fleet(trailing_name or name).command(machine, command)
     sys.stdout.flush()
     os.execvp(argv[0], argv)  # noqa: S606 - becomes the command
@@ -268,11 +268,13 @@ def image(folder: Path, image: str, words: tuple[str, ...], name: str | None) ->
 
     FOLDER is the image's root file system.
     """
-    settings = images.Settings(command=words) if words else images.Settings()
+    settings = (
+        images.LabImageConfig(command=words) if words else images.LabImageConfig()
+    )
     click.echo(images.build(_fleet(name).lab, folder, image, settings))
 
 
-def own_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
+def split_name_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
     """Split a leading ``--name`` from the command of `lab exec`; return both.
 
     `--name` may follow the machine in every other command, and no program has that
@@ -291,7 +293,7 @@ def own_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]
 
 
 def _home() -> Path:
-    return layout.homes(os.environ)
+    return layout.labs_dir(os.environ)
 
 
 def _free_subnet() -> str:
@@ -299,30 +301,34 @@ def _free_subnet() -> str:
 
     A lab that has been down since a reboot has no route, but will reuse its subnet.
     """
-    others = state.subnets(_home())
-    return layout.free_subnet([*others, *(network for _, network in cables.routes())])
+    others = state.used_subnets(_home())
+    return layout.free_subnet(
+        [*others, *(network for _, network in switch.host_routes())]
+    )
 
 
 def _fleet(name: str | None) -> LabFleet:
     if name is None:
-        opts = click.get_current_context().find_object(Chosen) or Chosen()
-        name = state.meant(opts.context or contexts.meant(contexts.load()), _home())
+        opts = click.get_current_context().find_object(GlobalOptions) or GlobalOptions()
+        name = state.default_lab(
+            opts.context or contexts.selected_name(contexts.load()), _home()
+        )
     stored = state.load(name, _home())
     if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")
-    return LabFleet(Substrate(stored), _log)
+    return LabFleet(LabController(stored), _log)
 
 
-def _show(opts: Chosen, fleet: LabFleet) -> None:
+def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
     if opts.is_json:
-        terminal.show(opts.data(fleet.status()))
+        terminal.print_data(opts.format_data(fleet.status()))
         return
     spec = fleet.lab
     click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}")
-    if link := lab_dashboard.link(spec):
+    if link := lab_dashboard.current_link(spec):
         click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
-    faults = fleet.troubles()
-    for condition in fleet.substrate.conditions():
+    faults = fleet.active_faults()
+    for condition in fleet.substrate.statuses():
         machine = condition.machine
         power = "on" if condition.powered else "off"
         cable = "connected" if condition.connected else "cut"

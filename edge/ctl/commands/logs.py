@@ -9,14 +9,20 @@ import click
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import DEPLOYMENTS, DURATION, SELECTOR, Chosen, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION,
+    SELECTOR,
+    GlobalOptions,
+    with_global_options,
+)
 
-USUAL = 100
+DEFAULT_TAIL = 100
 """Lines for each container: a page or two, and few bytes on a metered link."""
 ALL = "all"
 
 
-class Count(click.ParamType[int]):
+class LineCountParam(click.ParamType[int]):
     """A number of lines; -1 is ``all``."""
 
     name = "lines"
@@ -34,13 +40,13 @@ class Count(click.ParamType[int]):
 
 
 @click.command()
-@click.argument("name", default="", shell_complete=DEPLOYMENTS)
+@click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--follow", "-f", is_flag=True, help="Stream new lines until Ctrl-C.")
 @click.option("--since", type=DURATION, help="Only recent lines: 5m, 24h.")
 @click.option(
     "--tail",
-    type=Count(),
-    help=f"Lines for each container, or {ALL} (default without --since: {USUAL}).",
+    type=LineCountParam(),
+    help=f"Lines for each container, or {ALL} (default without --since: {DEFAULT_TAIL}).",
 )
 @click.option(
     "--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC."
@@ -54,9 +60,9 @@ class Count(click.ParamType[int]):
     multiple=True,
     help="Select devices by label, site=… or name=…; repeatable.",
 )
-@shared
+@with_global_options
 def logs(
-    opts: Chosen,
+    opts: GlobalOptions,
     /,
     name: str,
     labels: tuple[Mapping[str, str], ...],
@@ -72,35 +78,39 @@ def logs(
     if not name and not labels:
         raise click.UsageError("name a workload or a device, or select devices with -l")
     if tail is None and since is None:
-        tail = USUAL
+        tail = DEFAULT_TAIL
     lines = None if tail is None or tail < 0 else tail
     pairs = [pair for each in labels for pair in each.items()]
     with open_fleet(opts.context) as fleet:
-        fleet.ask_ahead(*paths.reaching(name), calls=1)
-        from edge.ctl.logs import line_text, wanted
-        from edge.ctl.logs.line_text import Look
-        from edge.ctl.logs.lines import Line, Target
-        from edge.ctl.logs.showing import Showing
-        from edge.ctl.remote import calling
-        from edge.remote.bodies import ReadLogs
+        fleet.prefetch(*paths.remote_prefetch_paths(name), calls=1)
+        from edge.ctl.logs import formatting, selection
+        from edge.ctl.logs.formatting import LogFormatter
+        from edge.ctl.logs.lines import LogLine, LogTarget
+        from edge.ctl.logs.log_printer import LogPrinter
+        from edge.ctl.remote import call_client
+        from edge.remote.bodies import DeviceLogsRequest
 
-        request = ReadLogs(lines=lines, since=since, follow=flags["follow"])
+        request = DeviceLogsRequest(lines=lines, since=since, follow=flags["follow"])
 
-        def find(rows: tuple[ReplicaRow, ...]) -> tuple[Target, ...]:
-            return wanted.find(name, pairs, rows, fleet.hub.nodes)
+        def find(rows: tuple[ReplicaRow, ...]) -> tuple[LogTarget, ...]:
+            return selection.find_targets(name, pairs, rows, fleet.hub.nodes)
 
-        targets = find(calling.replicas(fleet, name) if name else ())
-        formatter = Look(
+        targets = find(call_client.candidate_replicas(fleet, name) if name else ())
+        formatter = LogFormatter(
             has_names=len(targets) > 1 or not targets[0].slot,
             has_times=flags["has_times"],
             has_colours=sys.stdout.isatty() and not os.environ.get("NO_COLOR"),
         )
 
-        def text(line: Line) -> bytes:
+        def text(line: LogLine) -> bytes:
             if opts.is_json:
-                return f"{opts.line(line_text.data(line))}\n".encode()
+                return f"{opts.format_line(formatting.line_data(line))}\n".encode()
             return (
-                line.text + b"\n" if flags["is_raw"] else formatter.text(line).encode()
+                line.text + b"\n"
+                if flags["is_raw"]
+                else formatter.format_line(line).encode()
             )
 
-        return Showing(opened=fleet, asked=request, text=text, find=find).run(targets)
+        return LogPrinter(
+            fleet=fleet, request=request, format_line=text, find_targets=find
+        ).run(targets)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME, NAME, Chosen, shared
+from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Maintenance
@@ -15,9 +15,13 @@ from edge.documents import Maintenance
 @click.argument("site_name", metavar="[SITE", type=NAME, required=False)
 @click.argument("duration", metavar="2h]", type=LIFETIME, required=False)
 @click.option("--end", "is_ended", is_flag=True, help="End the maintenance now.")
-@shared
+@with_global_options
 def maintenance(
-    opts: Chosen, site_name: str | None, duration: float | None, *, is_ended: bool
+    opts: GlobalOptions,
+    site_name: str | None,
+    duration: float | None,
+    *,
+    is_ended: bool,
 ) -> None:
     """Silence new alerts at SITE for a while; without SITE, list silences.
 
@@ -30,21 +34,23 @@ def maintenance(
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         fleet.fetch("maintenance/")
-        fleet.warn()
+        fleet.print_warnings()
         if site_name is not None:
             _sign(fleet, site_name, duration or 0.0)
         windows = fleet.ledger.quiet(fleet.now())
     if opts.is_json:
         rows = [{"site": site, "until": until} for site, until in windows.items()]
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
     else:
-        terminal.show("\n".join(sentences(windows)) or "no site is in maintenance")
+        terminal.print_data(
+            "\n".join(describe_windows(windows)) or "no site is in maintenance"
+        )
 
 
-def sentences(windows: Mapping[str, float]) -> tuple[str, ...]:
+def describe_windows(windows: Mapping[str, float]) -> tuple[str, ...]:
     """Return a message for each site that is in maintenance."""
     return tuple(
-        f"site {site}: maintenance until {tables.moment(until)} UTC, alerts silenced"
+        f"site {site}: maintenance until {tables.format_time(until)} UTC, alerts silenced"
         for site, until in sorted(windows.items())
     )
 
@@ -57,9 +63,9 @@ def _sign(fleet: Fleet, site: str, duration: float) -> None:
     document = Maintenance(
         fleet=fleet.context.fleet,
         site=site,
-        version=fleet.memory.next_version(f"maintenance/{site}"),
+        version=fleet.store.next_version(f"maintenance/{site}"),
         until=now + duration,
         issued_at=now,
-        scope=fleet.me.scope.name,
+        scope=fleet.own_operator.scope.name,
     )
     fleet.submit(document)

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import click
 
-from edge.ctl.fleet import viewing
+from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 
 
@@ -23,52 +23,58 @@ def mqtt() -> None:
     default=Path(),
     help="Folder for the three files.",
 )
-@shared
-def certificate(opts: Chosen, name: str, folder: Path) -> None:
+@with_global_options
+def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     """Issue a certificate for a read-only MQTT client.
 
     Writes NAME.crt, NAME.key and ca.crt. Run this again before the certificate expires;
     the files are replaced.
     """
-    viewing.check(name)
+    mqtt_certificates.check_name(name)
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        issued = viewing.let_in(fleet, name, folder)
-    terminal.tell(f"{issued.certificate} expires {tables.moment(issued.ends_at)}")
-    terminal.tell(f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt")
+        issued = mqtt_certificates.issue_certificate(fleet, name, folder)
+    terminal.print_message(
+        f"{issued.certificate} expires {tables.format_time(issued.expires_at)}"
+    )
+    terminal.print_message(
+        f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt"
+    )
 
 
 @mqtt.command("list")
-@shared
-def list_certificates(opts: Chosen) -> None:
+@with_global_options
+def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates that have not expired."""
     with open_fleet(opts.context) as fleet:
         certificates = fleet.hub.certificates()
     if opts.is_json:
-        terminal.show(opts.data(certificates))
+        terminal.print_data(opts.format_data(certificates))
         return
     rows = (
         (
             each.name,
             "revoked" if each.is_revoked else "valid",
             ", ".join(each.operators) or "unknown",
-            tables.moment(each.ends_at),
+            tables.format_time(each.ends_at),
         )
         for each in certificates
     )
-    terminal.show(tables.table(("NAME", "STATE", "OPERATOR", "EXPIRES"), rows))
+    terminal.print_data(
+        tables.format_table(("NAME", "STATE", "OPERATOR", "EXPIRES"), rows)
+    )
 
 
 @mqtt.command()
 @click.argument("name")
-@shared
-def revoke(opts: Chosen, name: str) -> None:
+@with_global_options
+def revoke(opts: GlobalOptions, name: str) -> None:
     """Revoke NAME's certificates and disconnect its client.
 
     An external broker must also load the hub's new revocation list.
     """
-    viewing.check(name)
+    mqtt_certificates.check_name(name)
     with open_fleet(opts.context) as fleet:
         fleet.hub.revoke_certificates(name)
-    terminal.tell(f"revoked the MQTT certificates of {name}")
-    terminal.tell(viewing.EXTERNAL_BROKER)
+    terminal.print_message(f"revoked the MQTT certificates of {name}")
+    terminal.print_message(mqtt_certificates.EXTERNAL_BROKER_HINT)

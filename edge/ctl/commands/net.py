@@ -5,17 +5,22 @@ from collections.abc import Mapping
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.net import links, ping, services, way
-from edge.ctl.options import DEPLOYMENTS, NODES, Chosen, shared
+from edge.ctl.net import connectivity, links, ping, services
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    COMPLETE_NODES,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import findings, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.ctl.remote import inquiry
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import fanout
 from edge.documents import Deployment
 
 LIST = "list"
 
 
-class Net(click.Group):
+class NetGroup(click.Group):
     """A click group that runs `list` if no subcommand is given."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -25,7 +30,7 @@ class Net(click.Group):
         return super().parse_args(ctx, args if is_named else [LIST, *args])
 
 
-@click.group(cls=Net)
+@click.group(cls=NetGroup)
 def net() -> None:
     """List services and test connectivity.
 
@@ -34,9 +39,9 @@ def net() -> None:
 
 
 @net.command(LIST)
-@click.argument("name", default="", shell_complete=DEPLOYMENTS)
-@shared
-def list_services(opts: Chosen, name: str) -> None:
+@click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
+@with_global_options
+def list_services(opts: GlobalOptions, name: str) -> None:
     """List services with their ports, health and allowed callers.
 
     NAME is a deployment, a workload, or the address of a service.
@@ -44,85 +49,97 @@ def list_services(opts: Chosen, name: str) -> None:
     with open_fleet(opts.context) as fleet:
         deployments = _fetch_deployments(fleet)
         replicas = fleet.hub.replicas()
-    rows = services.rows(deployments, replicas)
-    matches = [row for row in rows if services.is_meant(row, name)]
+    rows = services.service_rows(deployments, replicas)
+    matches = [row for row in rows if services.matches_name(row, name)]
     if name and not matches:
-        raise not_found(services.missing(deployments, name))
+        raise not_found(services.not_found_message(deployments, name))
     if opts.is_json:
-        terminal.show(opts.data(matches))
+        terminal.print_data(opts.format_data(matches))
     elif matches:
-        terminal.show(services.table(matches, is_wide=opts.is_wide))
+        terminal.print_data(services.format_services(matches, is_wide=opts.is_wide))
     else:
-        terminal.tell(f"there is no service yet: {services.ADVICE}")
+        terminal.print_message(f"there is no service yet: {services.SERVES_HINT}")
 
 
 @net.command()
 @click.argument("caller")
 @click.argument("service")
-@shared
-def why(opts: Chosen, caller: str, service: str) -> None:
+@with_global_options
+def why(opts: GlobalOptions, caller: str, service: str) -> None:
     """Explain whether CALLER can call SERVICE; exit with 1 if it cannot.
 
     Both are workloads such as shop/db. SERVICE may be the short name that CALLER uses.
     """
     with open_fleet(opts.context) as fleet:
         deployments = _fetch_deployments(fleet)
-        ends = way.ends(deployments, caller, service)
+        ends = connectivity.resolve_endpoints(deployments, caller, service)
         replicas, nodes = fleet.hub.replicas(), fleet.hub.nodes()
-        results = way.examine(deployments, replicas, nodes, ends)
-        callers = ping.callers(replicas, ends[0])
-        if callers and not findings.problems(results) and fleet.signs_unasked:
-            attempts = ping.ping(fleet, callers, ends[1])
-            results = (*results, ping.judged(attempts, ends[1]))
-    terminal.show(opts.data(results) if opts.is_json else findings.lines(results))
-    if findings.problems(results):
-        raise Ended(Exit.FAILURE, f"{ends[0]} cannot call {ends[1]}")
+        results = connectivity.check_connectivity(deployments, replicas, nodes, ends)
+        callers = ping.pick_callers(replicas, ends[0])
+        if callers and not findings.count_problems(results) and fleet.is_key_unlocked:
+            attempts = ping.ping_service(fleet, callers, ends[1])
+            results = (*results, ping.to_finding(attempts, ends[1]))
+    terminal.print_data(
+        opts.format_data(results) if opts.is_json else findings.format_findings(results)
+    )
+    if findings.count_problems(results):
+        raise CommandExit(ExitCode.FAILURE, f"{ends[0]} cannot call {ends[1]}")
 
 
 @net.command("ping")
 @click.argument("caller")
 @click.argument("service")
-@shared
-def try_calls(opts: Chosen, caller: str, service: str) -> None:
+@with_global_options
+def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
     """Test connections from CALLER to each replica of SERVICE.
 
     Exits with 1 if one fails. Both are workloads such as shop/db. SERVICE may be the
     short name that CALLER uses.
     """
     with open_fleet(opts.context) as fleet:
-        ends = way.ends(_fetch_deployments(fleet), caller, service)
-        callers = ping.callers(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
+        ends = connectivity.resolve_endpoints(
+            _fetch_deployments(fleet), caller, service
+        )
+        callers = ping.pick_callers(
+            fleet.hub.replicas(ends[0].partition("/")[0]), ends[0]
+        )
         if not callers:
-            raise Ended(Exit.FAILURE, f"{ends[0]} is not running")
-        results = ping.ping(fleet, callers, ends[1])
-    terminal.show(opts.data(results) if opts.is_json else ping.table(results))
+            raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")
+        results = ping.ping_service(fleet, callers, ends[1])
+    terminal.print_data(
+        opts.format_data(results) if opts.is_json else ping.format_results(results)
+    )
     if any(each.seconds is None for each in results):
-        raise Ended(Exit.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}")
+        raise CommandExit(
+            ExitCode.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}"
+        )
 
 
 @net.command("links")
-@click.argument("nodes", nargs=-1, shell_complete=NODES)
-@shared
-def show_links(opts: Chosen, nodes: tuple[str, ...]) -> None:
+@click.argument("nodes", nargs=-1, shell_complete=COMPLETE_NODES)
+@with_global_options
+def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """Show the tunnels of NODES (default: up to 20 devices)."""
     with open_fleet(opts.context) as fleet:
-        result = inquiry.ask(fleet, nodes)
-    for name, why in result.missing.items():
-        terminal.tell(f"{name}: {why}")
-    if result.missing and not result.told:
-        raise Ended(Exit.FAILURE, "no device answered")
-    rows = links.rows(result.told)
+        result = fanout.describe_devices(fleet, nodes)
+    for name, why in result.errors.items():
+        terminal.print_message(f"{name}: {why}")
+    if result.errors and not result.responses:
+        raise CommandExit(ExitCode.FAILURE, "no device answered")
+    rows = links.link_rows(result.responses)
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
     elif rows:
-        terminal.show(links.table(rows))
-    elif result.told:
-        terminal.tell("no tunnels: devices create them once a workload has `serves`")
+        terminal.print_data(links.format_links(rows))
+    elif result.responses:
+        terminal.print_message(
+            "no tunnels: devices create them once a workload has `serves`"
+        )
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:
     """Return the verified deployments by name."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
-    fleet.warn()
+    fleet.print_warnings()
     return fleet.ledger.deployments

@@ -6,24 +6,29 @@ from collections.abc import Callable
 import click
 
 from edge import trust
-from edge.ctl.commands.token import revocation
+from edge.ctl.commands.token import next_revocation
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
-from edge.ctl.fleet.approval import Device
-from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
-from edge.ctl.options import DURATION, NODES, Chosen, shared
+from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.options import (
+    COMPLETE_NODES,
+    DURATION,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.ctl.rollout import draining
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.rollout import drain_status
 from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
-from edge.legible import few
-from edge.registry import access, refusals
+from edge.registry import access, error_responses
+from edge.text_utils import join_some
 
-TIMEOUT = 120.0
-LEAVE = "use --leave-data to start it elsewhere with empty volumes"
+DRAIN_TIMEOUT = 120.0
+LEAVE_DATA_HINT = "use --leave-data to start it elsewhere with empty volumes"
 names = click.argument(
-    "names", nargs=-1, required=True, metavar="NAME...", shell_complete=NODES
+    "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
 
 
@@ -34,28 +39,33 @@ def node() -> None:
 
 @node.command()
 @names
-@shared
-def approve(opts: Chosen, names: tuple[str, ...]) -> None:
+@with_global_options
+def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Approve devices to run workloads and receive secrets."""
     with open_fleet(opts.context) as fleet:
         documents = []
         for device in _find(fleet, names):
             if _is_approved(fleet, device):
-                terminal.tell(f"{device.name} is approved already")
+                terminal.print_message(f"{device.name} is approved already")
                 continue
             _warn_if_suspicious(fleet, device)
-            documents.append(fleet.next_word(device))
+            documents.append(fleet.next_node_document(device))
         _submit(fleet, documents, lambda word: f"approved ({word.device})")
 
 
 @node.command()
-@click.argument("name", shell_complete=NODES)
+@click.argument("name", shell_complete=COMPLETE_NODES)
 @click.argument("labels", nargs=-1, metavar="KEY=VALUE|KEY-...")
 @click.option("--site", help="Label every device of this site; omit NAME.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@shared
+@with_global_options
 def label(
-    opts: Chosen, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
+    opts: GlobalOptions,
+    name: str,
+    labels: tuple[str, ...],
+    site: str | None,
+    *,
+    yes: bool,
 ) -> None:
     """Set (role=sensor) or remove (role-) a device's labels.
 
@@ -69,23 +79,27 @@ def label(
         devices = _approved_at_site(fleet, site) if site else _find(fleet, (name,))
         changed = []
         for device in devices:
-            document = approval.labelled(_next_document(fleet, device), labels)
+            document = approval.with_label_changes(
+                _next_document(fleet, device), labels
+            )
             if document.labels == device.labels:
-                terminal.tell(f"{device.name} already has these labels")
+                terminal.print_message(f"{device.name} already has these labels")
             else:
                 changed.append(document)
-        warnings = evictions.by_labels(fleet, changed)
+        warnings = evictions.label_eviction_warnings(fleet, changed)
         for warning in warnings:
-            terminal.tell(f"  warning: {warning}")
+            terminal.print_message(f"  warning: {warning}")
         if warnings and not yes and sys.stdin.isatty():
             click.confirm("Change the labels anyway?", abort=True, err=True)
-        _submit(fleet, changed, lambda doc: tables.labels(doc.labels) or "no labels")
+        _submit(
+            fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels"
+        )
 
 
 @node.command()
 @names
-@shared
-def cordon(opts: Chosen, names: tuple[str, ...]) -> None:
+@with_global_options
+def cordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices unschedulable; their replicas keep running."""
     with open_fleet(opts.context) as fleet:
         _set_scheduling(fleet, names, "cordoned")
@@ -93,8 +107,8 @@ def cordon(opts: Chosen, names: tuple[str, ...]) -> None:
 
 @node.command()
 @names
-@shared
-def uncordon(opts: Chosen, names: tuple[str, ...]) -> None:
+@with_global_options
+def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices schedulable again."""
     with open_fleet(opts.context) as fleet:
         _set_scheduling(fleet, names, "active")
@@ -103,15 +117,17 @@ def uncordon(opts: Chosen, names: tuple[str, ...]) -> None:
 @node.command()
 @names
 @click.option("--wait", is_flag=True, help="Wait until the devices are empty.")
-@click.option("--timeout", type=DURATION, default=TIMEOUT, help="How long to wait.")
+@click.option(
+    "--timeout", type=DURATION, default=DRAIN_TIMEOUT, help="How long to wait."
+)
 @click.option(
     "--leave-data",
     is_flag=True,
     help='Also move failover = "none" replicas; they start with empty volumes.',
 )
-@shared
+@with_global_options
 def drain(
-    opts: Chosen,
+    opts: GlobalOptions,
     names: tuple[str, ...],
     *,
     wait: bool,
@@ -130,36 +146,44 @@ def drain(
         fleet.fetch("deployment/")
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
         deployments = fleet.ledger.deployments
-        current = device_rows.current(rows, deployments.values())
-        views = draining.as_drained(
-            device_rows.nodes(node_rows, fleet.ledger), drained, leave_data=leave_data
+        current = device_rows.current_assignments(rows, deployments.values())
+        views = drain_status.as_drained(
+            device_rows.node_views(node_rows, fleet.ledger),
+            drained,
+            leave_data=leave_data,
         )
-        staying = draining.staying(views, current, deployments, drained)
+        staying = drain_status.slots_staying(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
-            problem = (
-                f"cannot drain: this hub would move {few(staying)} without its data"
+            problem = f"cannot drain: this hub would move {join_some(staying)} without its data"
+            raise CommandExit(
+                ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE_DATA_HINT}"
             )
-            raise Ended(Exit.ROLLOUT_FAILED, f"{problem}; upgrade it, or {LEAVE}")
         _set_scheduling(fleet, names, "drained", leave_data=leave_data)
-        data = draining.data_of(views, current)
-        for line in draining.expectations(rows, drained, deployments, data, staying):
-            terminal.tell(f"  {line}")
+        data = drain_status.volumes_by_slot(views, current)
+        for line in drain_status.describe_drain(
+            rows, drained, deployments, data, staying
+        ):
+            terminal.print_message(f"  {line}")
         if wait:
-            watch.until_left(fleet.hub, drained, timeout, staying)
+            watch.wait_until_drained(fleet.hub, drained, timeout, staying)
     if staying:
-        problem = f"{', '.join(names)} still runs {few(staying)}; {LEAVE}"
+        problem = (
+            f"{', '.join(names)} still runs {join_some(staying)}; {LEAVE_DATA_HINT}"
+        )
         if wait:
-            raise Ended(Exit.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
-        terminal.tell(problem)
+            raise CommandExit(
+                ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}"
+            )
+        terminal.print_message(problem)
     elif wait:
-        terminal.tell(f"{', '.join(names)}: drained")
+        terminal.print_message(f"{', '.join(names)}: drained")
 
 
 @node.command()
 @names
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@shared
-def revoke(opts: Chosen, names: tuple[str, ...], *, yes: bool) -> None:
+@with_global_options
+def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
 
     They could read the secrets that were sealed to them, so rotate those.
@@ -171,16 +195,18 @@ def revoke(opts: Chosen, names: tuple[str, ...], *, yes: bool) -> None:
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
         fleet.fetch("secret/")
         identities = tuple(devices.values())
-        fleet.submit(revocation(fleet, devices=identities))
+        fleet.submit(next_revocation(fleet, devices=identities))
         held = _secrets_held_by(fleet, set(identities))
-        logins = registry_logins.names(fleet, held)
+        logins = registry_logins.registries_in_secrets(fleet, held)
     for name in devices:
-        terminal.tell(f"{name}: revoked")
+        terminal.print_message(f"{name}: revoked")
     if held := [each for each in held if not access.is_secret_name(each)]:
-        terminal.tell(f"it held {', '.join(held)}: rotate these secrets")
+        terminal.print_message(f"it held {', '.join(held)}: rotate these secrets")
     for each in logins:
-        command = refusals.command(each)
-        terminal.tell(f"it held the login for {each}: change it there, then {command}")
+        command = error_responses.login_command(each)
+        terminal.print_message(
+            f"it held the login for {each}: change it there, then {command}"
+        )
 
 
 def _set_scheduling(
@@ -193,20 +219,20 @@ def _set_scheduling(
     documents = []
     for device in _find(fleet, names):
         document = _next_document(fleet, device)
-        document = approval.scheduled(document, scheduling, leave_data=leave_data)
+        document = approval.with_scheduling(document, scheduling, leave_data=leave_data)
         old = device.node
         if old and (old.scheduling, old.labels) == (scheduling, document.labels):
-            terminal.tell(f"{device.name} is {scheduling} already")
+            terminal.print_message(f"{device.name} is {scheduling} already")
         else:
             documents.append(document)
     _submit(fleet, documents, lambda document: document.scheduling)
 
 
-def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[Device, ...]:
+def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
     """Return the named devices from verified documents; raise if one is unknown."""
     fleet.sync_trust()
-    fleet.fetch(*DEVICES)
-    fleet.warn()
+    fleet.fetch(*DEVICE_STREAMS)
+    fleet.print_warnings()
     known = {device.name: device for device in approval.devices(fleet.ledger)}
     for name in names:
         if name in known:
@@ -218,7 +244,7 @@ def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[Device, ...]:
     return tuple(known[name] for name in dict.fromkeys(names))
 
 
-def _approved_at_site(fleet: Fleet, site: str) -> tuple[Device, ...]:
+def _approved_at_site(fleet: Fleet, site: str) -> tuple[MemberDevice, ...]:
     """Return the approved devices of a site; raise if the site has no device.
 
     Labelling a device also approves it, which must be done by name.
@@ -227,11 +253,13 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[Device, ...]:
     every = approval.devices(fleet.ledger)
     at_site = tuple(device for device in every if device.site == site)
     if not at_site:
-        known = few(sorted({device.site for device in every if device.site}))
+        known = join_some(sorted({device.site for device in every if device.site}))
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.tell(f"{device.name}: not approved yet; label it by its name")
+            terminal.print_message(
+                f"{device.name}: not approved yet; label it by its name"
+            )
     return tuple(device for device in at_site if device.node is not None)
 
 
@@ -242,7 +270,7 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     give a good device a bad one's name, so local knowledge takes precedence.
     """
     fleet.sync_trust()
-    fleet.fetch(*DEVICES)
+    fleet.fetch(*DEVICE_STREAMS)
     known = fleet.ledger.names
     rows = {row.name: row.id for row in fleet.hub.nodes() if row.name not in known}
     unverified = {
@@ -255,28 +283,28 @@ def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
     return {name: {**unverified, **verified}[name] for name in dict.fromkeys(names)}
 
 
-def _next_document(fleet: Fleet, device: Device) -> Node:
+def _next_document(fleet: Fleet, device: MemberDevice) -> Node:
     """Return a device's next node document; the first one also approves it."""
     if device.node is None:
         _warn_if_suspicious(fleet, device)
     if not _is_approved(fleet, device):
-        terminal.tell(f"{device.name}: this also approves it ({device.id})")
-    return fleet.next_word(device)
+        terminal.print_message(f"{device.name}: this also approves it ({device.id})")
+    return fleet.next_node_document(device)
 
 
-def _is_approved(fleet: Fleet, device: Device) -> bool:
+def _is_approved(fleet: Fleet, device: MemberDevice) -> bool:
     """Return whether another approval would add nothing, even for secrets."""
     scopes = trust.approvers(fleet.ledger, device.id)
     has_document = device.node and device.node.member == device.enrolled.digest
-    return bool(has_document and scopes & {"", fleet.me.scope.name})
+    return bool(has_document and scopes & {"", fleet.own_operator.scope.name})
 
 
-def _warn_if_suspicious(fleet: Fleet, device: Device) -> None:
-    seen = fleet.memory.first_seen
-    why = approval.refusal(device, fleet.ledger, seen, fleet.now())
+def _warn_if_suspicious(fleet: Fleet, device: MemberDevice) -> None:
+    seen = fleet.store.first_seen
+    why = approval.bulk_rejection_reason(device, fleet.ledger, seen, fleet.now())
     if why is None:
         return
-    terminal.tell(f"warning: {device.name} ({device.id}): {why}")
+    terminal.print_message(f"warning: {device.name} ({device.id}): {why}")
     if sys.stdin.isatty():
         click.confirm("Approve it anyway?", abort=True, err=True)
 
@@ -285,7 +313,7 @@ def _submit(fleet: Fleet, documents: list[Node], result: Callable[[Node], str]) 
     if documents:
         fleet.submit(*documents)
     for document in documents:
-        terminal.tell(f"{document.name}: {result(document)}")
+        terminal.print_message(f"{document.name}: {result(document)}")
 
 
 def _secrets_held_by(fleet: Fleet, devices: set[str]) -> list[str]:

@@ -9,24 +9,24 @@ import msgspec
 
 from edge import documents
 from edge.api.nodes import NodeRow
-from edge.ctl.commands.token import revocation
-from edge.ctl.fleet import approval, leftovers, trust_chain, viewing
-from edge.ctl.fleet.fleet import DEVICES, OPERATOR_KEY, Fleet, open_fleet
-from edge.ctl.fleet.leftovers import Leftovers
-from edge.ctl.options import LIFETIME, NAME, Chosen, shared
+from edge.ctl.commands.token import next_revocation
+from edge.ctl.fleet import approval, leftovers, mqtt_certificates, trust_chain
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, OPERATOR_KEY_FILE, Fleet, open_fleet
+from edge.ctl.fleet.leftovers import OperatorLeftovers
+from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Operator, Scope, Trust
 from edge.errors import ConfigError, EdgeError
-from edge.legible import counted
 from edge.sealing import SigningKey, can_seal, is_key
+from edge.text_utils import pluralise
 
 root_key = click.option(
     "--root-key", type=click.Path(path_type=Path), help="Path of the root key."
 )
 
 
-NOT_ENDED = (
+CLEANUP_IMPOSSIBLE = (
     "cannot clean up after an operator with its own removed key: run `edgectl token "
     "revoke` and `edgectl delete` as another operator"
 )
@@ -52,14 +52,14 @@ def operator() -> None:
 @click.option(
     "--expires",
     type=LIFETIME,
-    default=trust_chain.OPERATOR_FOR,
+    default=trust_chain.OPERATOR_LIFETIME,
     help="Lifetime of the key (default: 365d).",
 )
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @root_key
-@shared
+@with_global_options
 def add(  # noqa: PLR0913 - one parameter for each option
-    opts: Chosen,
+    opts: GlobalOptions,
     *,
     name: str,
     key: str,
@@ -98,19 +98,21 @@ def add(  # noqa: PLR0913 - one parameter for each option
         if host:
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
-        version = fleet.memory.next_version("trust")
+        version = fleet.store.next_version("trust")
         _publish(
             fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
         )
-    until = tables.moment(entry.expires_at)
-    terminal.tell(f"{name} may sign until {until} {tables.scope(limits)}".rstrip())
+    until = tables.format_time(entry.expires_at)
+    terminal.print_message(
+        f"{name} may sign until {until} {tables.format_scope(limits)}".rstrip()
+    )
 
 
 @operator.command()
 @click.argument("name")
 @root_key
-@shared
-def renew(opts: Chosen, name: str, root_key: Path | None) -> None:
+@with_global_options
+def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     """Renew operator NAME for 365 days, with the same key and scope."""
     now = time.time()
     with open_fleet(opts.context) as fleet:
@@ -118,13 +120,13 @@ def renew(opts: Chosen, name: str, root_key: Path | None) -> None:
         matches = [each for each in fleet.trust.operators if each.name == name]
         if not matches:
             raise ConfigError(f"cannot renew operator {name!r}: no such operator")
-        until = now + trust_chain.OPERATOR_FOR
+        until = now + trust_chain.OPERATOR_LIFETIME
         entry = msgspec.structs.replace(matches[0], expires_at=until)
-        version = fleet.memory.next_version("trust")
+        version = fleet.store.next_version("trust")
         _publish(
             fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
         )
-    terminal.tell(f"{name} may sign until {tables.moment(until)}")
+    terminal.print_message(f"{name} may sign until {tables.format_time(until)}")
 
 
 @operator.command()
@@ -132,9 +134,9 @@ def renew(opts: Chosen, name: str, root_key: Path | None) -> None:
 @click.option("--revoke-tokens", is_flag=True, help="Revoke its tokens and devices.")
 @click.option("--delete-deployments", is_flag=True, help="Delete its deployments.")
 @root_key
-@shared
+@with_global_options
 def remove(
-    opts: Chosen,
+    opts: GlobalOptions,
     name: str,
     *,
     revoke_tokens: bool,
@@ -150,25 +152,25 @@ def remove(
     """
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
-        version = fleet.memory.next_version("trust")
+        version = fleet.store.next_version("trust")
         document = trust_chain.without_operator(fleet.trust, name, version, time.time())
         removed = next(each for each in fleet.trust.operators if each.name == name)
         signed = _find_leftovers(fleet, removed.key)
         certificates = [] if signed is None else _certificate_lines(fleet, removed)
         _publish(fleet, document, signer)
-        terminal.tell(f"{name} may no longer sign")
+        terminal.print_message(f"{name} may no longer sign")
         if signed is None:
             if fleet.trust.hubs and (revoke_tokens or delete_deployments):
-                raise Ended(Exit.FAILURE, NOT_ENDED)
+                raise CommandExit(ExitCode.FAILURE, CLEANUP_IMPOSSIBLE)
             return
         for line in certificates:
-            terminal.tell(f"  {line}")
+            terminal.print_message(f"  {line}")
         for line in signed.lines():
-            terminal.tell(f"  it signed {line}")
+            terminal.print_message(f"  it signed {line}")
         _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
 
 
-def _find_leftovers(fleet: Fleet, key: str) -> Leftovers | None:
+def _find_leftovers(fleet: Fleet, key: str) -> OperatorLeftovers | None:
     """Return what a key signed, or None if the hub cannot be queried.
 
     Querying needs an operator key. Root needs none to remove a key, which may be
@@ -177,15 +179,15 @@ def _find_leftovers(fleet: Fleet, key: str) -> Leftovers | None:
     if not fleet.trust.hubs:
         return None
     why = "this needs another operator's key"
-    if (fleet.folder / OPERATOR_KEY).exists() and fleet.public != key:
+    if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.public_key != key:
         try:
-            fleet.fetch(*DEVICES, "deployment/")
-            fleet.warn()
-            return leftovers.of(fleet.ledger, key)
+            fleet.fetch(*DEVICE_STREAMS, "deployment/")
+            fleet.print_warnings()
+            return leftovers.signed_by(fleet.ledger, key)
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl token list` and `get deployments`"
-    terminal.tell(f"cannot list what it signed: {why}; {advice}")
+    terminal.print_message(f"cannot list what it signed: {why}; {advice}")
     return None
 
 
@@ -202,20 +204,22 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
         f"edgectl mqtt certificate {name}"
         for name in names
     ]
-    return [*lines, viewing.EXTERNAL_BROKER] if lines else []
+    return [*lines, mqtt_certificates.EXTERNAL_BROKER_HINT] if lines else []
 
 
-def _undo(fleet: Fleet, signed: Leftovers, *, tokens: bool, deployments: bool) -> None:
+def _undo(
+    fleet: Fleet, signed: OperatorLeftovers, *, tokens: bool, deployments: bool
+) -> None:
     """Revoke and delete as the options ask; prompt on a terminal for the rest."""
-    devices = counted(sum(map(len, signed.tokens.values())), "device")
+    devices = pluralise(sum(map(len, signed.tokens.values())), "device")
     question = f"Revoke these tokens, and {devices} that joined with them?"
     if signed.tokens and (tokens or _confirm(question)):
-        fleet.submit(revocation(fleet, vouchers=tuple(signed.tokens)))
-        terminal.tell(f"revoked {', '.join(signed.tokens)} and {devices}")
+        fleet.submit(next_revocation(fleet, vouchers=tuple(signed.tokens)))
+        terminal.print_message(f"revoked {', '.join(signed.tokens)} and {devices}")
     question = f"Delete {', '.join(signed.deployments)}?"
     if signed.deployments and (deployments or _confirm(question)):
-        fleet.submit(*map(fleet.end_of, signed.deployments))
-        terminal.tell(f"deleted {', '.join(signed.deployments)}")
+        fleet.submit(*map(fleet.tombstone, signed.deployments))
+        terminal.print_message(f"deleted {', '.join(signed.deployments)}")
 
 
 def _confirm(question: str) -> bool:
@@ -223,31 +227,42 @@ def _confirm(question: str) -> bool:
 
 
 @operator.command("list")
-@shared
-def list_operators(opts: Chosen) -> None:
+@with_global_options
+def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
         operators = fleet.trust.operators
     if opts.is_json:
         fields = ("name", "key", "seal", "expires_at", "scope")
-        terminal.show(opts.data([tables.picked(each, fields) for each in operators]))
+        terminal.print_data(
+            opts.format_data([tables.pick_fields(each, fields) for each in operators])
+        )
         return
     rows = (
-        (each.name, tables.moment(each.expires_at), tables.scope(each.scope), each.key)
+        (
+            each.name,
+            tables.format_time(each.expires_at),
+            tables.format_scope(each.scope),
+            each.key,
+        )
         for each in operators
     )
-    terminal.show(tables.table(("NAME", "EXPIRES", "SCOPE", "KEY"), rows))
+    terminal.print_data(tables.format_table(("NAME", "EXPIRES", "SCOPE", "KEY"), rows))
 
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
     """Reject --host if the hub or a device is too old; prompt about unknown ones."""
     if fleet.trust.hubs:
         fleet.sync_trust()
-        trust_chain.check_host(fleet.hub.word().schema, _devices(fleet))
+        trust_chain.check_host_scope_supported(fleet.hub.info().schema, _devices(fleet))
     needed = "the hub and every device must run this version of Tutti, or a later one"
-    terminal.tell(f"warning: --host: {needed};")
-    terminal.tell("  older ones reject all trust updates while an operator has --host;")
-    terminal.tell("  this includes devices that have never reported, or join later")
+    terminal.print_message(f"warning: --host: {needed};")
+    terminal.print_message(
+        "  older ones reject all trust updates while an operator has --host;"
+    )
+    terminal.print_message(
+        "  this includes devices that have never reported, or join later"
+    )
     if is_yes:
         return
     if not sys.stdin.isatty():
@@ -259,13 +274,13 @@ def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
 def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
     """Return the hub's device list, which needs an operator key, not the root key."""
     why = "this needs an operator's key"
-    if (fleet.folder / OPERATOR_KEY).exists():
+    if (fleet.folder / OPERATOR_KEY_FILE).exists():
         try:
             return fleet.hub.nodes()
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl get nodes -o wide`"
-    terminal.tell(f"cannot check whether a device is too old: {why}; {advice}")
+    terminal.print_message(f"cannot check whether a device is too old: {why}; {advice}")
     return ()
 
 
@@ -273,13 +288,13 @@ def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
     """Fetch the newest trust document and return the root key."""
     if fleet.trust.hubs:
         fleet.sync_trust()
-    return fleet.root(path)
+    return fleet.root_key(path)
 
 
 def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
     """Sign and submit a trust document, or store it locally if there is no hub yet."""
     sealed = documents.sign(document, signer)
     if fleet.trust.hubs:
-        fleet.hand_in([document], [sealed])
+        fleet.submit_signed([document], [sealed])
     else:
-        fleet.keep(sealed)
+        fleet.record_locally(sealed)

@@ -8,25 +8,25 @@ from contextlib import suppress
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.remote import calling, targets
-from edge.ctl.remote.stream import Stream
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import call_client, targets
+from edge.ctl.remote.stream import CallStream
 from edge.errors import ConfigError, EdgeError
-from edge.remote.bodies import Forward
+from edge.remote.bodies import PortForwardRequest
 
-HERE = "127.0.0.1"
-PORTS = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})")
+LOOPBACK = "127.0.0.1"
+PORTS_PATTERN = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})")
 PORT_MAX = 65535
-READ = 16 * 1024  # bytes
+READ_SIZE = 16 * 1024  # bytes
 
 
 @click.command("port-forward")
-@click.argument("workload", shell_complete=DEPLOYMENTS)
+@click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.argument("ports", metavar="[LOCAL:]PORT")
-@shared
-def port_forward(opts: Chosen, workload: str, ports: str) -> None:
+@with_global_options
+def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     """Forward a port on 127.0.0.1 to PORT of a WORKLOAD container.
 
     It runs until Ctrl-C. Only this machine can connect, and no port is opened on the
@@ -34,40 +34,46 @@ def port_forward(opts: Chosen, workload: str, ports: str) -> None:
     """
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:
-        row = targets.one(calling.replicas(fleet, workload), workload)
-        calling.device(fleet, row.node)
+        row = targets.pick_replica(
+            call_client.candidate_replicas(fleet, workload), workload
+        )
+        call_client.verified_member(fleet, row.node)
         fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
-        url = f"http://{HERE}:{listener.getsockname()[1]}"
-        terminal.tell(f"forwarding {url} to port {remote} of {row.slot} on {row.node}")
+        url = f"http://{LOOPBACK}:{listener.getsockname()[1]}"
+        terminal.print_message(
+            f"forwarding {url} to port {remote} of {row.slot} on {row.node}"
+        )
         while True:
             connection = listener.accept()[0]
-            body = Forward(slot=row.slot, port=remote)
+            body = PortForwardRequest(slot=row.slot, port=remote)
             work = (fleet, row.node, body, connection)
             threading.Thread(target=_serve, args=work, daemon=True).start()
 
 
 def _parse_ports(text: str) -> tuple[int, int]:
-    match = PORTS.fullmatch(text)
+    match = PORTS_PATTERN.fullmatch(text)
     if match:
         remote = int(match[2])
         local = int(match[1]) if match[1] else remote
         if local <= PORT_MAX and 0 < remote <= PORT_MAX:
             return local, remote
-    raise Ended(Exit.USAGE, f"cannot forward {text!r}: write 80, or 8080:80")
+    raise CommandExit(ExitCode.USAGE, f"cannot forward {text!r}: write 80, or 8080:80")
 
 
 def _listen(port: int) -> socket.socket:
     try:
-        return socket.create_server((HERE, port))
+        return socket.create_server((LOOPBACK, port))
     except OSError as error:
-        problem = f"cannot listen at {HERE}:{port}: {error.strerror}"
+        problem = f"cannot listen at {LOOPBACK}:{port}: {error.strerror}"
         raise ConfigError(f"{problem}; choose another, as 8080:80") from error
 
 
-def _serve(fleet: Fleet, node: str, body: Forward, connection: socket.socket) -> None:
+def _serve(
+    fleet: Fleet, node: str, body: PortForwardRequest, connection: socket.socket
+) -> None:
     """Proxy one connection until it closes."""
     try:
-        with calling.call(fleet, node, "port-forward", body) as stream:
+        with call_client.call(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(
                 target=_send, args=(connection, stream), daemon=True
@@ -76,15 +82,15 @@ def _serve(fleet: Fleet, node: str, body: Forward, connection: socket.socket) ->
                 while (piece := stream.take()) is not None:
                     connection.sendall(piece)
     except EdgeError as error:
-        terminal.tell(f"edgectl: {error}")
+        terminal.print_message(f"edgectl: {error}")
     finally:
         with connection, suppress(OSError):
             # close() alone has no effect while the other thread is blocked in recv().
             connection.shutdown(socket.SHUT_RDWR)
 
 
-def _send(connection: socket.socket, stream: Stream) -> None:
+def _send(connection: socket.socket, stream: CallStream) -> None:
     with suppress(OSError, EdgeError):
-        while content := connection.recv(READ):
+        while content := connection.recv(READ_SIZE):
             stream.send(content)
         stream.finish()

@@ -11,33 +11,38 @@ import click
 import msgspec
 
 from edge import files
-from edge.ctl.commands.secret import hand_in, prepared, yes_option
+from edge.ctl.commands.secret import prepare_sealing, submit_secrets, yes_option
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
-from edge.ctl.options import Chosen, shared
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
-from edge.ctl.registry.auth_files import HUB_NAMES
+from edge.ctl.registry.auth_files import DOCKER_HUB_NAMES
 from edge.ctl.secrets import registry_logins
-from edge.ctl.secrets.handout import Maker
-from edge.ctl.secrets.registry_logins import PREFIX
+from edge.ctl.secrets.distribution import SecretDistributor
+from edge.ctl.secrets.registry_logins import STREAM_PREFIX
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
-from edge.legible import decoded
 from edge.registry import access as accesses
 from edge.registry import mirrors
-from edge.registry.access import DOCKER_HUB, OWNER, Access, places
-from edge.registry.client import Client
+from edge.registry.access import (
+    DOCKER_HUB,
+    SECRET_OWNER,
+    RegistryAccess,
+    login_prefixes,
+)
+from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
+from edge.text_utils import decode_text
 
 CA_MAX = 32 * 1024  # bytes; a secret can hold twice as much
-DER = b"0"
+DER_PREFIX = b"0"
 """The first byte of a DER certificate (ASN.1 SEQUENCE), as Windows exports it."""
 PASSWORD_MAX = 16 * 1024  # bytes; tokens of cloud registries have some thousand
 HOST = re.compile(r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?")
 FOLDER = re.compile(r"[a-z0-9]+(?:[._/-]+[a-z0-9]+)*")
 
 
-class Registry(click.ParamType[str]):
+class RegistryParam(click.ParamType[str]):
     """A registry as image names give it: ``registry.example:5000``."""
 
     name = "registry"
@@ -50,10 +55,10 @@ class Registry(click.ParamType[str]):
         if not HOST.fullmatch(text):
             problem = f"{value!r} is not a registry; use host or host:port"
             self.fail(f"{problem}, as in image names", param, ctx)
-        return DOCKER_HUB if text.lower() in HUB_NAMES else text.lower()
+        return DOCKER_HUB if text.lower() in DOCKER_HUB_NAMES else text.lower()
 
 
-class RegistryPlace(Registry):
+class RegistryPathParam(RegistryParam):
     """A registry with an optional path: ``cache.example/docker-hub``."""
 
     name = "path"
@@ -75,7 +80,7 @@ def registry() -> None:
 
 
 @registry.command()
-@click.argument("host", type=RegistryPlace())
+@click.argument("host", type=RegistryPathParam())
 @click.option("--username", metavar="NAME", help="Registry user name.")
 @click.option(
     "--password-stdin", is_flag=True, help="Read the password or token from stdin."
@@ -88,9 +93,9 @@ def registry() -> None:
 )
 @click.option("--plain-http", is_flag=True, help="Connect without TLS.")
 @yes_option
-@shared
+@with_global_options
 def login(  # noqa: PLR0913 - one parameter for each option
-    opts: Chosen,
+    opts: GlobalOptions,
     *,
     host: str,
     username: str | None,
@@ -120,23 +125,25 @@ def login(  # noqa: PLR0913 - one parameter for each option
         changes["username"] = username or _prompt_username(host)
         changes["password"] = _password(from_stdin=password_stdin)
     with open_fleet(opts.context) as fleet:
-        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
+        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
         access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
         count = _distribute(fleet, maker, access)
-        holders = registry_logins.holders(fleet, host)
+        holders = registry_logins.login_holders(fleet, host)
     if count and not holders:
-        terminal.tell(f"no deployment uses {host} yet; devices get the login on deploy")
+        terminal.print_message(
+            f"no deployment uses {host} yet; devices get the login on deploy"
+        )
 
 
 @registry.command()
-@click.argument("host", type=Registry())
-@click.argument("place", metavar="[MIRROR]", type=RegistryPlace(), required=False)
+@click.argument("host", type=RegistryParam())
+@click.argument("place", metavar="[MIRROR]", type=RegistryPathParam(), required=False)
 @click.option("--remove", "is_removal", is_flag=True, help="Remove the mirror.")
 @yes_option
-@shared
+@with_global_options
 def mirror(
-    opts: Chosen, *, host: str, place: str | None, is_removal: bool, yes: bool
+    opts: GlobalOptions, *, host: str, place: str | None, is_removal: bool, yes: bool
 ) -> None:
     """Try MIRROR before HOST, on this machine and on all devices.
 
@@ -147,24 +154,28 @@ def mirror(
     if is_removal == bool(place):
         raise click.UsageError("name the mirror, or --remove")
     with open_fleet(opts.context) as fleet:
-        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
-        before = registry_logins.known(fleet).get(host, Access(registry=host))
+        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        before = registry_logins.decrypt_logins(fleet).get(
+            host, RegistryAccess(registry=host)
+        )
         access = msgspec.structs.replace(before, mirror=None)
         if place:
-            access = mirrors.behind(access, place, _mirror_login(fleet, place))
+            access = mirrors.with_mirror(access, place, _mirror_login(fleet, place))
         _distribute(fleet, maker, access)
         _save_mirror(fleet, access)
-    terminal.tell(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
+    terminal.print_message(
+        f"{host}: {f'{place} is tried first' if place else 'no mirror'}"
+    )
 
 
 @registry.command("list")
-@shared
-def list_registries(opts: Chosen) -> None:
+@with_global_options
+def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        fleet.fetch("voucher/", "revocation", "member/", PREFIX)
-        fleet.warn()
+        fleet.fetch("voucher/", "revocation", "member/", STREAM_PREFIX)
+        fleet.print_warnings()
         rows = [
             {
                 "registry": name,
@@ -172,109 +183,116 @@ def list_registries(opts: Chosen) -> None:
                 "own_ca": bool(access.ca),
                 "plain_http": access.is_plain,
                 "mirror": access.mirror.registry if access.mirror else "",
-                "nodes": list(registry_logins.holders(fleet, name)),
+                "nodes": list(registry_logins.login_holders(fleet, name)),
             }
-            for name, access in registry_logins.known(fleet).items()
+            for name, access in registry_logins.decrypt_logins(fleet).items()
         ]
     if opts.is_json:
-        terminal.show(tables.to_json(rows))
+        terminal.print_data(tables.to_json(rows))
         return
     lines = (
         (
             str(row["registry"]),
-            str(row["username"] or tables.NOTHING),
+            str(row["username"] or tables.EMPTY_CELL),
             "none" if row["plain_http"] else "own CA" if row["own_ca"] else "yes",
-            str(row["mirror"] or tables.NOTHING),
+            str(row["mirror"] or tables.EMPTY_CELL),
             ", ".join(map(str, row["nodes"])) if isinstance(row["nodes"], list) else "",
         )
         for row in rows
     )
-    terminal.show(
-        tables.table(("REGISTRY", "USERNAME", "TLS", "MIRROR", "NODES"), lines)
+    terminal.print_data(
+        tables.format_table(("REGISTRY", "USERNAME", "TLS", "MIRROR", "NODES"), lines)
     )
 
 
 @registry.command()
-@click.argument("host", type=RegistryPlace())
+@click.argument("host", type=RegistryPathParam())
 @yes_option
-@shared
-def logout(opts: Chosen, *, host: str, yes: bool) -> None:
+@with_global_options
+def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     """Remove the login for HOST from all devices.
 
     Containers keep running.
     """
     with open_fleet(opts.context) as fleet:
-        maker = prepared(fleet, prefix=f"{OWNER}/", yes=yes)
-        before = registry_logins.known(fleet).get(host, Access(registry=host))
-        access = Access(registry=host, mirror=before.mirror)
+        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        before = registry_logins.decrypt_logins(fleet).get(
+            host, RegistryAccess(registry=host)
+        )
+        access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
             problem = f"cannot log out of {host}: this fleet has no login there"
             raise not_found(f"{problem}; see `edgectl registry list`")
         _distribute(fleet, maker, access)
-    terminal.tell(f"logged out of {host}")
+    terminal.print_message(f"logged out of {host}")
 
 
-def _distribute(fleet: Fleet, maker: Maker, access: Access) -> int:
+def _distribute(fleet: Fleet, maker: SecretDistributor, access: RegistryAccess) -> int:
     """Seal a login for its devices, and reseal the registries that it mirrors.
 
     Returns the number of documents submitted.
     """
-    known = registry_logins.known(fleet).values()
-    mirrored = [new for old in known if (new := mirrors.renewed(old, access)) != old]
+    known = registry_logins.decrypt_logins(fleet).values()
+    mirrored = [
+        new for old in known if (new := mirrors.with_mirror_login(old, access)) != old
+    ]
     for entry in mirrored:
         _save_mirror(fleet, entry)
     deployments = fleet.own_deployments()
     return sum(
-        hand_in(fleet, registry_logins.renew(maker, entry, deployments))
+        submit_secrets(fleet, registry_logins.replace_login(maker, entry, deployments))
         for entry in (access, *mirrored)
     )
 
 
-def _mirror_login(fleet: Fleet, place: str) -> Access:
+def _mirror_login(fleet: Fleet, place: str) -> RegistryAccess:
     """Return the login for a mirror; raise if the mirror rejects it."""
     host = place.partition("/")[0]
     is_plain = host in fleet.context.insecure_registries
-    anonymous = Access(registry=host, is_plain=is_plain)
-    login = registry_logins.known(fleet).get(host, anonymous)
+    anonymous = RegistryAccess(registry=host, is_plain=is_plain)
+    login = registry_logins.decrypt_logins(fleet).get(host, anonymous)
     _check(host, login, f"run `edgectl registry login {host} {{}}` first")
     return login
 
 
-def _save_mirror(fleet: Fleet, access: Access) -> None:
+def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
     """Save a mirror in the context for edgectl's own use, without its password."""
     context = contexts.get(fleet.name)[1]
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:
-        known[access.registry] = Access(
+        known[access.registry] = RegistryAccess(
             registry=access.mirror.registry,
             ca=access.mirror.ca,
             is_plain=access.mirror.is_plain,
         )
-    contexts.change(fleet.name, msgspec.structs.replace(context, mirrors=known))
+    contexts.update(fleet.name, msgspec.structs.replace(context, mirrors=known))
 
 
-def _current_access(fleet: Fleet, host: str) -> Access:
+def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
     """Return the stored access for a host; a path inherits its registry's TLS setup."""
-    known = registry_logins.known(fleet)
-    inherited = next((known[each] for each in places(host) if each in known), Access())
+    known = registry_logins.decrypt_logins(fleet)
+    inherited = next(
+        (known[each] for each in login_prefixes(host) if each in known),
+        RegistryAccess(),
+    )
     if inherited.registry == host:
         return inherited
-    return Access(registry=host, ca=inherited.ca, is_plain=inherited.is_plain)
+    return RegistryAccess(registry=host, ca=inherited.ca, is_plain=inherited.is_plain)
 
 
-def _check(host: str, access: Access, option: str) -> None:
+def _check(host: str, access: RegistryAccess, option: str) -> None:
     """Raise if the registry rejects the login; only warn if it is unreachable here.
 
     ``option`` is the template of a hint that names the option that fixes the error.
     """
     try:
-        with Client(accesses.registry(host), access) as client:
-            client.check()
+        with RegistryClient(accesses.registry_of(host), access) as client:
+            client.check_login()
     except Unreachable as error:
         if isinstance(error, NoTls):
             advice = f"if plain HTTP is acceptable, {option.format('--plain-http')}"
             raise ConfigError(f"{error}; {advice}") from error
-        terminal.tell(f"warning: the login was not tested: {error}")
+        terminal.print_message(f"warning: the login was not tested: {error}")
     except TrustError as error:
         if access.ca:
             raise
@@ -286,7 +304,7 @@ def _certificate(path: Path) -> str:
     content = files.read(path, at_most=CA_MAX)
     if content is None:
         raise StoreError(f"cannot read the CA certificate: there is no {path}")
-    if content.startswith(DER):
+    if content.startswith(DER_PREFIX):
         text = ssl.DER_cert_to_PEM_cert(content)
     else:
         text = content.removeprefix(codecs.BOM_UTF8).decode("ascii", "replace")
@@ -307,7 +325,7 @@ def _password(*, from_stdin: bool) -> str:
     """Read a password from stdin or a prompt, where other users cannot see it."""
     if from_stdin:
         try:
-            text = decoded(sys.stdin.buffer.read(PASSWORD_MAX + 1))
+            text = decode_text(sys.stdin.buffer.read(PASSWORD_MAX + 1))
         except ValueError as error:
             raise ConfigError(f"cannot read the password: {error}") from error
         typed = text.rstrip("\r\n")

@@ -3,24 +3,26 @@
 import click
 
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
-from edge.ctl.remote import calling, targets
-from edge.remote.bodies import Restart
+from edge.ctl.remote import call_client, targets
+from edge.remote.bodies import RestartRequest
 
 
 @click.command()
-@click.argument("workload", shell_complete=DEPLOYMENTS)
-@shared
-def restart(opts: Chosen, workload: str) -> None:
+@click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
+@with_global_options
+def restart(opts: GlobalOptions, workload: str) -> None:
     """Restart the containers of WORKLOAD, one at a time.
 
     WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
     """
     with open_fleet(opts.context) as fleet:
-        for row in targets.matching(calling.replicas(fleet, workload), workload):
-            body = Restart(slot=row.slot)
-            with calling.call(fleet, row.node, "restart", body) as stream:
+        for row in targets.matching_replicas(
+            call_client.candidate_replicas(fleet, workload), workload
+        ):
+            body = RestartRequest(slot=row.slot)
+            with call_client.call(fleet, row.node, "restart", body) as stream:
                 while stream.take() is not None:
                     pass
-            terminal.tell(f"restarted {row.slot} on {row.node}")
+            terminal.print_message(f"restarted {row.slot} on {row.node}")

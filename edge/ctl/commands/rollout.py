@@ -8,20 +8,25 @@ from functools import partial
 import click
 import msgspec
 
-from edge.ctl.deploy import delivery, drafting, undo, watch
-from edge.ctl.deploy.drafting import Content, Draft
+from edge.ctl.deploy import planner, submission, undo, watch
+from edge.ctl.deploy.planner import DeployDraft, DeployRequest
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.hub.answers import Stage
-from edge.ctl.options import DEPLOYMENTS, DURATION, Chosen, shared
+from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import live, tables, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.ctl.rollout import control, old_versions, outcome, rollout_text
-from edge.ctl.rollout.control import Action
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
+from edge.ctl.rollout.control import RolloutAction
 from edge.documents import Control, Deployment
 from edge.placement import locality
 
-NAME = click.argument("name", shell_complete=DEPLOYMENTS)
-YES = click.option("--yes", is_flag=True, help="Skip confirmation.")
+NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
 
 
 @click.group()
@@ -30,24 +35,27 @@ def rollout() -> None:
 
 
 @rollout.command()
-@NAME
-@shared
-def status(opts: Chosen, name: str) -> None:
+@NAME_ARGUMENT
+@with_global_options
+def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout of NAME."""
     with open_fleet(opts.context) as fleet:
         stage = _stage(fleet, name)
     if opts.is_json:
-        terminal.show(opts.data(stage))
+        terminal.print_data(opts.format_data(stage))
         return
-    lines = (*rollout_text.picture(stage, time.time()), *rollout_text.trouble(stage))
-    terminal.show("\n".join(lines))
+    lines = (
+        *rollout_text.screen_lines(stage, time.time()),
+        *rollout_text.format_failures(stage),
+    )
+    terminal.print_data("\n".join(lines))
 
 
 @rollout.command("watch")
-@NAME
+@NAME_ARGUMENT
 @click.option("--timeout", type=DURATION, help="How long to wait (default: forever).")
-@shared
-def watch_it(opts: Chosen, name: str, timeout: float | None) -> None:
+@with_global_options
+def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None:
     """Watch the rollout of NAME until it ends.
 
     Ctrl-C only stops watching. Exits with 0 when it is done or awaits promotion, 6 when
@@ -56,34 +64,34 @@ def watch_it(opts: Chosen, name: str, timeout: float | None) -> None:
     """
     with open_fleet(opts.context) as fleet:
         newest = _newest(fleet, name)
-        ask: watch.Ask[Stage] = partial(fleet.hub.stage, name)
-        if not watch.is_staged(newest):
-            ask = watch.everywhere(fleet.hub, name, newest.workloads)
-        last = watch.until_over(
+        ask: watch.PollFunction[RolloutView] = partial(fleet.hub.rollout, name)
+        if not watch.has_staged_rollout(newest):
+            ask = watch.all_at_once_poller(fleet.hub, name, newest.workloads)
+        last = watch.watch_rollout(
             ask,
             name,
             newest.version,
-            live.view(),
+            live.create_view(),
             timeout=timeout,
             tell=_change_printer(opts),
         )
-    terminal.tell(outcome.ending(last))
+    terminal.print_message(outcome.format_success(last))
 
 
 @rollout.command()
-@NAME
-@YES
-@shared
-def pause(opts: Chosen, name: str, *, yes: bool) -> None:
+@NAME_ARGUMENT
+@YES_OPTION
+@with_global_options
+def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Pause the rollout of NAME; no more devices are updated."""
     _sign_action(opts, name, "pause", is_yes=yes)
 
 
 @rollout.command()
-@NAME
-@YES
-@shared
-def resume(opts: Chosen, name: str, *, yes: bool) -> None:
+@NAME_ARGUMENT
+@YES_OPTION
+@with_global_options
+def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Resume the paused rollout of NAME, skipping what failed.
 
     If too few devices remain to verify the new revision, the next wave starts
@@ -93,10 +101,10 @@ def resume(opts: Chosen, name: str, *, yes: bool) -> None:
 
 
 @rollout.command()
-@NAME
-@YES
-@shared
-def promote(opts: Chosen, name: str, *, yes: bool) -> None:
+@NAME_ARGUMENT
+@YES_OPTION
+@with_global_options
+def promote(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Start the next wave of NAME, or switch a blue-green rollout.
 
     The wave starts without waiting for the previous one to pass its health checks. A
@@ -107,22 +115,22 @@ def promote(opts: Chosen, name: str, *, yes: bool) -> None:
 
 
 @rollout.command()
-@NAME
-@YES
-@shared
-def abort(opts: Chosen, name: str, *, yes: bool) -> None:
+@NAME_ARGUMENT
+@YES_OPTION
+@with_global_options
+def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Abort the rollout of NAME and roll every device back."""
     _sign_action(opts, name, "abort", is_yes=yes)
 
 
 @rollout.command("undo")
-@NAME
+@NAME_ARGUMENT
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
 @click.option("--timeout", type=DURATION, help="How long to wait.")
-@YES
-@shared
-def take_back(
-    opts: Chosen, name: str, *, to: int | None, timeout: float | None, yes: bool
+@YES_OPTION
+@with_global_options
+def roll_back(
+    opts: GlobalOptions, name: str, *, to: int | None, timeout: float | None, yes: bool
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
 
@@ -130,86 +138,98 @@ def take_back(
     """
     with open_fleet(opts.context) as fleet:
         draft = _draft_rollback(fleet, name, to, is_yes=yes)
-        delivery.refuse_hopeless(draft, allow_unplaced=False)
-        delivery.confirm(draft, is_yes=yes, is_shown=True)
-        delivery.hand_in(fleet, draft)
+        submission.check_schedulable(draft, allow_unplaced=False)
+        submission.confirm(draft, is_yes=yes, is_shown=True)
+        submission.submit_draft(fleet, draft)
         deployed = draft.deployment
-        watch.until_there(fleet, deployed, timeout, allow_unplaced=False)
+        watch.wait_until_deployed(fleet, deployed, timeout, allow_unplaced=False)
     if opts.is_json:
-        terminal.show(opts.data({"name": name, "version": deployed.version}))
+        terminal.print_data(
+            opts.format_data({"name": name, "version": deployed.version})
+        )
 
 
 @rollout.command()
-@NAME
-@shared
-def history(opts: Chosen, name: str) -> None:
+@NAME_ARGUMENT
+@with_global_options
+def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""
     with open_fleet(opts.context) as fleet:
         rows = fleet.hub.revisions(name)
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
     else:
-        terminal.show(rollout_text.history(rows))
+        terminal.print_data(rollout_text.format_history(rows))
 
 
-def _sign_action(opts: Chosen, name: str, action: Action, *, is_yes: bool) -> None:
+def _sign_action(
+    opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool
+) -> None:
     """Sign a control action for the newest rollout, unless it would change nothing."""
     with open_fleet(opts.context) as fleet:
         newest = _newest(fleet, name)
         fleet.fetch(f"control/{name}")
-        fleet.warn()
+        fleet.print_warnings()
         stage = _stage(fleet, name)
-        is_kept = control.is_kept(stage, newest, fleet.now())
-        is_unproved = control.is_unproved(stage, newest)
-        refused = control.refusal(
+        is_kept = control.keeps_old_replicas(stage, newest, fleet.now())
+        is_unproved = control.lacks_health_proofs(stage, newest)
+        refused = control.rejection_reason(
             stage, action, newest.version, is_kept=is_kept, is_unproved=is_unproved
         )
         if refused:
-            raise Ended(Exit.FAILURE, refused)
-        terminal.tell(control.intent(stage, action, is_unproved=is_unproved))
+            raise CommandExit(ExitCode.FAILURE, refused)
+        terminal.print_message(
+            control.describe_intent(stage, action, is_unproved=is_unproved)
+        )
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
         document = _control(fleet, stage, action, is_unproved=is_unproved)
         fleet.submit(document)
-    terminal.tell(control.outcome(stage, action, is_unproved=is_unproved))
+    terminal.print_message(
+        control.describe_result(stage, action, is_unproved=is_unproved)
+    )
     if opts.is_json:
         fields = ("name", "version", "target", "action", "wave")
-        terminal.show(opts.data(tables.picked(document, fields)))
+        terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
 
 
-def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> Draft:
+def _draft_rollback(
+    fleet: Fleet, name: str, to: int | None, *, is_yes: bool
+) -> DeployDraft:
     """Draft the next revision with the content of an earlier one."""
     newest = _newest(fleet, name)
     rows = fleet.hub.revisions(name)
-    number = undo.target(newest, rows, to)
-    old = old_versions.version(fleet, newest, number, rows)
-    terminal.tell(f"{name}: rolling back from revision {newest.version} to {number}")
-    content = Content(
+    number = undo.undo_target(newest, rows, to)
+    old = old_revisions.fetch_revision(fleet, newest, number, rows)
+    terminal.print_message(
+        f"{name}: rolling back from revision {newest.version} to {number}"
+    )
+    content = DeployRequest(
         name=name,
         workloads=tuple(map(locality.without_moves, old.workloads)),
         together=old.together,
-        stage=lambda made, fleet, back: undo.staged(
+        apply_rollout=lambda made, fleet, back: undo.reapply_rollout(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
         ),
         is_forced=number == newest.version,
     )
-    inputs = drafting.learn(fleet, name, old.workloads)
-    return drafting.draft(fleet, content, inputs, is_dry=False, is_yes=is_yes)
+    inputs = planner.fetch_fleet_state(fleet, name, old.workloads)
+    return planner.draft_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
 
 
 def _control(
-    fleet: Fleet, stage: Stage, action: Action, *, is_unproved: bool
+    fleet: Fleet, stage: RolloutView, action: RolloutAction, *, is_unproved: bool
 ) -> Control:
     """Return the next control document for a rollout."""
     before = fleet.ledger.controls.get(stage.name)
     return Control(
         fleet=fleet.context.fleet,
         name=stage.name,
-        version=fleet.memory.next_version(f"control/{stage.name}"),
+        version=fleet.store.next_version(f"control/{stage.name}"),
         target=stage.version,
         action=action,
         issued_at=fleet.now(),
-        wave=control.wave(stage, action, before, is_unproved=is_unproved),
+        wave=control.wave_to_open(stage, action, before, is_unproved=is_unproved),
         scope=fleet.scope_of(stage.name),
     )
 
@@ -218,7 +238,7 @@ def _newest(fleet: Fleet, name: str) -> Deployment:
     """Return the newest verified revision of a deployment."""
     fleet.sync_trust()
     fleet.fetch(f"deployment/{name}")
-    fleet.warn()
+    fleet.print_warnings()
     deployment = fleet.ledger.deployments.get(name)
     if deployment is None:
         problem = f"cannot find deployment {name!r}"
@@ -226,14 +246,14 @@ def _newest(fleet: Fleet, name: str) -> Deployment:
     return deployment
 
 
-def _stage(fleet: Fleet, name: str) -> Stage:
-    stage, _ = fleet.hub.stage(name)
+def _stage(fleet: Fleet, name: str) -> RolloutView:
+    stage, _ = fleet.hub.rollout(name)
     assert stage is not None  # noqa: S101 - None needs an ETag in the request
     return stage
 
 
-def _change_printer(opts: Chosen) -> Callable[[Stage], None]:
+def _change_printer(opts: GlobalOptions) -> Callable[[RolloutView], None]:
     """Return a callback that prints each change as JSON, or nothing for tables."""
     if not opts.is_json:
         return lambda _: None
-    return lambda stage: terminal.show(opts.line(stage))
+    return lambda stage: terminal.print_data(opts.format_line(stage))

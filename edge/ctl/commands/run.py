@@ -11,21 +11,26 @@ from msgspec import structs
 from edge.api.hub import Event
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import DEPLOYMENTS, NODES, Chosen, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    COMPLETE_NODES,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.ctl.remote import calling, console, targets
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import call_client, console, targets
 from edge.errors import ConfigError
 from edge.model import MESSAGE_MAX
-from edge.remote.bodies import RunJob
+from edge.remote.bodies import RunJobRequest
 from edge.runs import history
 from edge.runs.history import RunRow
 
 
 @click.command()
-@click.argument("job", shell_complete=DEPLOYMENTS)
+@click.argument("job", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option(
-    "--on", "node", default="", metavar="NODE", shell_complete=NODES,
+    "--on", "node", default="", metavar="NODE", shell_complete=COMPLETE_NODES,
     help="Device to run on (default: any that has the job).",
 )  # fmt: skip
 @click.option(
@@ -36,9 +41,9 @@ from edge.runs.history import RunRow
     "--again", is_flag=True,
     help="Retry a function's failed run, given as JOB, with the same message.",
 )  # fmt: skip
-@shared
+@with_global_options
 def run(
-    opts: Chosen, job: str, node: str, message: BinaryIO | None, *, again: bool
+    opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool
 ) -> None:
     """Run JOB now and print its output; exit with 6 if it fails.
 
@@ -50,30 +55,34 @@ def run(
     payload = _read(message) if message is not None else None
     failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
     with open_fleet(opts.context) as fleet:
-        fleet.ask_ahead(*paths.reaching(job), calls=1)
+        fleet.prefetch(*paths.remote_prefetch_paths(job), calls=1)
         if failed_run:
             node = _node_of_run(fleet, failed_run, node)
-        candidates = calling.replicas(fleet, job)
+        candidates = call_client.candidate_replicas(fleet, job)
         on_node = [each for each in candidates if node in {"", each.node}]
         if candidates and not on_node:
             raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
-        row = targets.one(on_node, job)
-        body = RunJob(slot=row.slot, has_message=payload is not None, again=failed_run)
-        with calling.call(fleet, row.node, "run", body) as stream:
+        row = targets.pick_replica(on_node, job)
+        body = RunJobRequest(
+            slot=row.slot, has_message=payload is not None, again=failed_run
+        )
+        with call_client.call(fleet, row.node, "run", body) as stream:
             if payload is not None:
                 stream.send(payload)
                 stream.finish()
-            code = console.show(stream, is_raw=False)
+            code = console.print_output(stream, is_raw=False)
     if code:
         problem = f"{row.slot} on {row.node} exited with {code}"
-        raise Ended(Exit.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
+        raise CommandExit(
+            ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`"
+        )
 
 
 @click.command()
-@click.argument("name", default="", shell_complete=DEPLOYMENTS)
+@click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--failed", "is_failed", is_flag=True, help="Show only failed runs.")
-@shared
-def runs(opts: Chosen, name: str, *, is_failed: bool) -> None:
+@with_global_options
+def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
     """List job runs and their results, newest last.
 
     NAME is a deployment or one of its jobs: night, night/backup.
@@ -81,18 +90,18 @@ def runs(opts: Chosen, name: str, *, is_failed: bool) -> None:
     with open_fleet(opts.context) as fleet:
         rows = [
             row
-            for row in history.rows(_events(fleet, name))
+            for row in history.runs_from_events(_events(fleet, name))
             if (row.has_failed or not is_failed) and _matches(row, name)
         ]
     if opts.is_json:
-        terminal.show(opts.data([structs.asdict(row) for row in rows]))
+        terminal.print_data(opts.format_data([structs.asdict(row) for row in rows]))
         return
     if not rows:
-        terminal.tell("no runs found; `edgectl ps` shows when jobs are due")
-    terminal.show(table(rows, time.time()))
+        terminal.print_message("no runs found; `edgectl ps` shows when jobs are due")
+    terminal.print_data(format_runs(rows, time.time()))
 
 
-def table(rows: Iterable[RunRow], now: float) -> str:
+def format_runs(rows: Iterable[RunRow], now: float) -> str:
     """Format the table of `edgectl runs`."""
     lines = (
         (
@@ -102,13 +111,13 @@ def table(rows: Iterable[RunRow], now: float) -> str:
             str(row.attempts or ""),
             str(row.code) if row.outcome == "done" or row.code else "",
             f"{row.took:.0f}s" if row.took else "",
-            tables.age(row.at, now),
+            tables.format_age(row.at, now),
             "" if row.outcome == "done" else row.text.removeprefix(f"{row.run} "),
         )
         for row in rows
     )
     titles = ("RUN", "NODE", "OUTCOME", "ATTEMPTS", "CODE", "DURATION", "ENDED", "")
-    return tables.table(titles, lines)
+    return tables.format_table(titles, lines)
 
 
 def _read(message: BinaryIO) -> bytes:
@@ -121,7 +130,7 @@ def _read(message: BinaryIO) -> bytes:
 
 def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
     """Return the device on which a run failed, which keeps its message."""
-    rows = history.rows(_events(fleet, run.partition("@")[0]))
+    rows = history.runs_from_events(_events(fleet, run.partition("@")[0]))
     nodes = [each.node for each in rows if each.run == run and node in {"", each.node}]
     if not nodes:
         raise not_found(f"cannot find the run {run}; see `edgectl runs --failed`")
@@ -129,7 +138,7 @@ def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
 
 
 def _events(fleet: Fleet, name: str) -> Iterable[Event]:
-    filters = {"kind": history.KIND, "deployment": name.partition("/")[0]}
+    filters = {"kind": history.RUN_EVENT_KIND, "deployment": name.partition("/")[0]}
     filters = {key: value for key, value in filters.items() if value}
     after = "0"
     while batch := fleet.hub.events(after, about=filters).events:

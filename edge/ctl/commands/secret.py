@@ -6,26 +6,26 @@ from pathlib import Path
 import click
 
 from edge import files
-from edge.ctl.fleet.approval import Device
+from edge.ctl.fleet.approval import MemberDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import (
-    handout,
-    holders,
-    newcomers,
-    pullers,
+    approval_prompt,
+    distribution,
+    eligibility,
+    login_recipients,
     recipients,
     registry_logins,
     sealed,
 )
-from edge.ctl.secrets.handout import Handout, Maker
-from edge.ctl.secrets.holders import Rows
-from edge.ctl.secrets.sealed import VALUE_MAX, Value
+from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.ctl.secrets.sealed import MAX_VALUE_BYTES, PlainSecret
 from edge.errors import StoreError
-from edge.legible import few
 from edge.registry import access
+from edge.text_utils import join_some
 
 yes_option = click.option(
     "--yes", is_flag=True, help="Approve new devices without asking."
@@ -47,48 +47,54 @@ def secret() -> None:
     help="File with the value, or - for stdin; never passed as an argument.",
 )
 @yes_option
-@shared
-def set_secret(opts: Chosen, *, name: str, source: str, yes: bool) -> None:
+@with_global_options
+def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> None:
     """Create or update a secret.
 
     Running replicas get the new value in place.
     """
-    owner, short = sealed.check_name(name)
+    owner, short = sealed.split_secret_name(name)
     content = sealed.check_value(_content(source))
     with open_fleet(opts.context) as fleet:
-        maker = prepared(fleet, prefix=f"{name}/", yes=yes)
+        maker = prepare_sealing(fleet, prefix=f"{name}/", yes=yes)
         deployment = fleet.ledger.deployments.get(owner)
-        devices: tuple[Device, ...] = ()
+        devices: tuple[MemberDevice, ...] = ()
         if deployment is not None:
-            maker.holders.meet(deployment, (short,))
-            devices = maker.holders.of(deployment, short)
-        scope = deployment.scope if deployment else fleet.me.scope.name
-        streams = (f"secret/{name}/{one}" for one in maker.keys(devices, scope))
-        version = max(fleet.memory.next_version(stream) for stream in streams)
-        value = Value(
+            maker.holders.prompt_for_recipients(deployment, (short,))
+            devices = maker.holders.recipients_of(deployment, short)
+        scope = deployment.scope if deployment else fleet.own_operator.scope.name
+        streams = (
+            f"secret/{name}/{one}" for one in maker.recipient_keys(devices, scope)
+        )
+        version = max(fleet.store.next_version(stream) for stream in streams)
+        value = PlainSecret(
             fleet=fleet.context.fleet,
             name=name,
             version=version,
             content=content,
             scope=scope,
         )
-        result = maker.fresh(value, deployment, short)
-        hand_in(fleet, result)
-        uses = recipients.wanted(deployment) if deployment else ()
+        result = maker.seal_new_value(value, deployment, short)
+        submit_secrets(fleet, result)
+        uses = recipients.secret_names(deployment) if deployment else ()
     if deployment is None:
-        terminal.tell(f"no deployment {owner!r} yet; devices get the secret on deploy")
+        terminal.print_message(
+            f"no deployment {owner!r} yet; devices get the secret on deploy"
+        )
     elif short not in uses:
-        terminal.tell(f"deployment {owner!r} does not use {short!r} yet")
+        terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
     if content.endswith(b"\n"):
-        terminal.tell("warning: the value ends with a newline, which is part of it")
+        terminal.print_message(
+            "warning: the value ends with a newline, which is part of it"
+        )
     _require_delivered(result)
 
 
 @secret.command()
-@click.argument("deployment", default="", shell_complete=DEPLOYMENTS)
+@click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @yes_option
-@shared
-def sync(opts: Chosen, deployment: str, *, yes: bool) -> None:
+@with_global_options
+def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     """Approve new devices and send them their missing secrets.
 
     Without DEPLOYMENT, sync all that you may deploy. Exits with 1 if a device that
@@ -96,38 +102,38 @@ def sync(opts: Chosen, deployment: str, *, yes: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
-        maker = prepared(fleet, prefix=prefix, yes=yes)
+        maker = prepare_sealing(fleet, prefix=prefix, yes=yes)
         deployments = fleet.ledger.deployments
         if deployment and deployment not in deployments:
             problem = f"cannot sync {deployment!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
         selected = (deployments[deployment],) if deployment else fleet.own_deployments()
         parts = [] if deployment else [maker.approve_all()]
-        parts += [maker.handout(each) for each in selected]
-        registries = pullers.places(selected)
+        parts += [maker.seal_for_deployment(each) for each in selected]
+        registries = login_recipients.login_prefixes(selected)
         if deployment:  # otherwise they were fetched with the secrets
-            registry_logins.learn(fleet, registries)
-        parts += [registry_logins.share(maker, e, selected) for e in registries]
-        count = sum(hand_in(fleet, part) for part in parts)
-        for name, why in maker.holders.refused().items():
-            terminal.tell(f"no secrets for {name}: {why}")
+            registry_logins.fetch_logins(fleet, registries)
+        parts += [registry_logins.share_login(maker, e, selected) for e in registries]
+        count = sum(submit_secrets(fleet, part) for part in parts)
+        for name, why in maker.holders.ineligible_devices().items():
+            terminal.print_message(f"no secrets for {name}: {why}")
     _require_delivered(*parts)
     if not count:
-        terminal.tell("every device has the secrets that it needs")
+        terminal.print_message("every device has the secrets that it needs")
 
 
 @secret.command("list")
-@shared
-def list_secrets(opts: Chosen) -> None:
+@with_global_options
+def list_secrets(opts: GlobalOptions) -> None:
     """List secrets and the devices that have them; values are never shown."""
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        handout.learn(fleet)
+        distribution.fetch_devices_and_secrets(fleet)
         fleet.fetch("deployment/")
-        fleet.warn()
+        fleet.print_warnings()
         rows = _rows(fleet)
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
         return
     lines = (
         (
@@ -138,54 +144,58 @@ def list_secrets(opts: Chosen) -> None:
         )
         for row in rows
     )
-    terminal.show(tables.table(("NAME", "VERSION", "NODES", "USED"), lines))
+    terminal.print_data(
+        tables.format_table(("NAME", "VERSION", "NODES", "USED"), lines)
+    )
 
 
 def _content(source: str) -> bytes:
     """Read the value, plus one byte to detect that it is too long."""
     if source == "-":
-        return sys.stdin.buffer.read(VALUE_MAX + 1)
-    content = files.read(Path(source), at_most=VALUE_MAX + 1)
+        return sys.stdin.buffer.read(MAX_VALUE_BYTES + 1)
+    content = files.read(Path(source), at_most=MAX_VALUE_BYTES + 1)
     if content is None:
         raise StoreError(f"cannot read the secret: there is no {source}")
     return content
 
 
-def prepared(fleet: Fleet, *, prefix: str, yes: bool) -> Maker:
+def prepare_sealing(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
     """Fetch the documents needed to seal secrets, and return the sealer."""
     fleet.sync_trust()
-    handout.learn(fleet, secrets=prefix)
+    distribution.fetch_devices_and_secrets(fleet, secrets=prefix)
     fleet.fetch("deployment/")
-    fleet.warn()
-    rows = Rows(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
-    ask = newcomers.asker(rows.nodes, is_yes=yes)
-    return Maker(holders=holders.sort_devices(fleet, rows, ask))
+    fleet.print_warnings()
+    rows = FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
+    ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=yes)
+    return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
 
 
-def _require_delivered(*parts: Handout) -> None:
+def _require_delivered(*parts: SecretChanges) -> None:
     """Raise if a device that needs a secret did not get it: it keeps an old value."""
     failures = {
         f"{node} did not get {name}: {why}"
         for part in parts
-        for name, nodes in part.without.items()
+        for name, nodes in part.denied.items()
         for node, why in nodes.items()
     }
     if failures:
-        details = few(sorted(failures), joint="; ")
-        if any(part.awaits_yes for part in parts):
-            details += f"; {newcomers.ADVICE}"
-        raise Ended(Exit.FAILURE, f"cannot deliver to every device: {details}")
+        details = join_some(sorted(failures), separator="; ")
+        if any(part.awaits_approval for part in parts):
+            details += f"; {approval_prompt.APPROVAL_ADVICE}"
+        raise CommandExit(
+            ExitCode.FAILURE, f"cannot deliver to every device: {details}"
+        )
 
 
-def hand_in(fleet: Fleet, result: Handout) -> int:
+def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
     """Submit sealed secrets and print the notes; return the number of documents."""
     if result.documents:
         fleet.submit(*result.documents)
     for note in result.notes:
-        terminal.tell(note)
+        terminal.print_message(note)
     for name in result.missing:
         hint = f"secret {name} was never set: `edgectl secret set {name} --from-file F`"
-        terminal.tell(hint)
+        terminal.print_message(hint)
     return len(result.documents)
 
 
@@ -195,12 +205,12 @@ def _rows(fleet: Fleet) -> list[dict[str, object]]:
     used = {
         f"{each.name}/{name}"
         for each in ledger.deployments.values()
-        for name in recipients.wanted(each)
+        for name in recipients.secret_names(each)
     }
     return [
         {
             "name": name,
-            "version": sealed.newest(ledger.secrets.get(name, {})),
+            "version": sealed.newest_version(ledger.secrets.get(name, {})),
             "nodes": _holders(fleet, name),
             "used": name in used,
         }
@@ -212,7 +222,7 @@ def _rows(fleet: Fleet) -> list[dict[str, object]]:
 def _holders(fleet: Fleet, name: str) -> list[str]:
     """Return the devices that have the newest version of a secret."""
     heads = fleet.ledger.secrets.get(name, {})
-    newest = sealed.newest(heads)
+    newest = sealed.newest_version(heads)
     members = fleet.ledger.members
     return sorted(
         members[one].member.name

@@ -10,15 +10,20 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import maintenance
-from edge.ctl.fleet import early, strangers
-from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
+from edge.ctl.fleet import device_verification, prefetch
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
 from edge.ctl.listing import Listing
-from edge.ctl.options import DEPLOYMENTS, SELECTOR, Chosen, shared
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    SELECTOR,
+    GlobalOptions,
+    with_global_options,
+)
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
 
-LABELS = click.option(
+LABEL_OPTION = click.option(
     "-l",
     "--label",
     "labels",
@@ -35,18 +40,18 @@ def get() -> None:
 
 
 @get.command()
-@LABELS
-@listing.WATCH
-@shared
-def nodes(opts: Chosen, *, labels: Selectors, is_watched: bool) -> None:
+@LABEL_OPTION
+@listing.WATCH_OPTION
+@with_global_options
+def nodes(opts: GlobalOptions, *, labels: Selectors, is_watched: bool) -> None:
     """List devices.
 
     Warns about any device that no trusted token admitted.
     """
-    prefetched = early.begin_nodes(opts.context)
-    early.begin_nodes.cache_clear()  # a lab runs this repeatedly in one process
+    prefetched = prefetch.start_for_nodes(opts.context)
+    prefetch.start_for_nodes.cache_clear()  # a lab runs this repeatedly in one process
     with open_fleet(opts.context) as fleet:
-        fleet.ask_ahead(begun=prefetched)
+        fleet.prefetch(begun=prefetched)
         fleet.sync_trust()
 
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
@@ -54,21 +59,23 @@ def nodes(opts: Chosen, *, labels: Selectors, is_watched: bool) -> None:
             if rows is not None and not since:
                 _warn_unverified(fleet, rows)
                 _print_maintenance(fleet)
-            return (None if rows is None else labelled(rows, labels)), etag
+            return (None if rows is None else filter_by_labels(rows, labels)), etag
 
         view = Listing(
-            ask=fetch,
-            data=lambda row: tables.picked(row, tables.NODE_FIELDS),
-            table=lambda rows: tables.nodes(rows, time.time(), is_wide=opts.is_wide),
+            fetch=fetch,
+            data=lambda row: tables.pick_fields(row, tables.NODE_FIELDS),
+            table=lambda rows: tables.format_nodes(
+                rows, time.time(), is_wide=opts.is_wide
+            ),
             key=("name",),
         )
         listing.show(opts, view, is_watched=is_watched)
 
 
 @get.command()
-@listing.WATCH
-@shared
-def deployments(opts: Chosen, *, is_watched: bool) -> None:
+@listing.WATCH_OPTION
+@with_global_options
+def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
     """List deployments and their healthy replica counts."""
     with open_fleet(opts.context) as fleet:
 
@@ -79,7 +86,7 @@ def deployments(opts: Chosen, *, is_watched: bool) -> None:
             return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
         view = Listing(
-            ask=fetch,
+            fetch=fetch,
             data=lambda row: row,
             table=lambda rows: _format_deployments(rows, is_wide=opts.is_wide),
             key=("name",),
@@ -88,11 +95,13 @@ def deployments(opts: Chosen, *, is_watched: bool) -> None:
 
 
 @click.command()
-@click.argument("deployment", default="", shell_complete=DEPLOYMENTS)
-@LABELS
-@listing.WATCH
-@shared
-def ps(opts: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) -> None:
+@click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
+@LABEL_OPTION
+@listing.WATCH_OPTION
+@with_global_options
+def ps(
+    opts: GlobalOptions, deployment: str, *, labels: Selectors, is_watched: bool
+) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
 
@@ -101,27 +110,31 @@ def ps(opts: Chosen, deployment: str, *, labels: Selectors, is_watched: bool) ->
             if deployment and not rows and not since:
                 _warn_unknown(fleet, deployment)
             if rows and labels:
-                nodes = {row.name for row in labelled(fleet.hub.nodes(), labels)}
+                nodes = {
+                    row.name for row in filter_by_labels(fleet.hub.nodes(), labels)
+                }
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
         view = Listing(
-            ask=fetch,
-            data=tables.replica,
-            table=lambda rows: tables.replicas(rows, time.time(), is_wide=opts.is_wide),
+            fetch=fetch,
+            data=tables.replica_data,
+            table=lambda rows: tables.format_replicas(
+                rows, time.time(), is_wide=opts.is_wide
+            ),
             key=("deployment", "replica", "node", "revision"),
         )
         listing.show(opts, view, is_watched=is_watched)
 
 
-def labelled(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
+def filter_by_labels(rows: Sequence[NodeRow], labels: Selectors) -> Sequence[NodeRow]:
     """Return the devices that have all these labels."""
     if not labels:
         return rows
     from edge.ctl.fleet import device_rows
 
     pairs = [pair for selector in labels for pair in selector.items()]
-    return device_rows.labelled(rows, pairs)
+    return device_rows.filter_by_labels(rows, pairs)
 
 
 def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
@@ -130,22 +143,30 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
     The documents are fetched after the rows, so a device that joins meanwhile is in
     both.
     """
-    if len(rows) > strangers.FEW:
+    if len(rows) > device_verification.SMALL_FLEET_MAX:
         fleet.fetch("revocation")
-    to_verify = strangers.doubted(rows, fleet.ledger)
-    fleet.fetch(*(DEVICES if to_verify is None else strangers.streams(to_verify)))
-    fleet.warn()
+    to_verify = device_verification.devices_to_verify(rows, fleet.ledger)
+    fleet.fetch(
+        *(
+            DEVICE_STREAMS
+            if to_verify is None
+            else device_verification.device_streams(to_verify)
+        )
+    )
+    fleet.print_warnings()
     for row in (each for each in rows if to_verify is None or each.id in to_verify):
         if row.state != "revoked" and row.id not in fleet.ledger.members:
             device = f"{row.name} ({row.id})"
-            terminal.tell(f"warning: no trusted token of this fleet admitted {device}")
+            terminal.print_message(
+                f"warning: no trusted token of this fleet admitted {device}"
+            )
 
 
 def _print_maintenance(fleet: Fleet) -> None:
     """Print the sites in maintenance, where devices go offline without an alert."""
     fleet.fetch("maintenance/")
-    for line in maintenance.sentences(fleet.ledger.quiet(fleet.now())):
-        terminal.tell(line)
+    for line in maintenance.describe_windows(fleet.ledger.quiet(fleet.now())):
+        terminal.print_message(line)
 
 
 def _warn_unknown(fleet: Fleet, deployment: str) -> None:
@@ -153,7 +174,7 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
     try:
         fleet.hub.status(deployment)
     except RequestError as error:
-        terminal.tell(str(error))
+        terminal.print_message(str(error))
 
 
 def _deployment_rows(
@@ -162,7 +183,7 @@ def _deployment_rows(
     """Return the verified deployments, with the hub's health counts."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
-    fleet.warn()
+    fleet.print_warnings()
     counts = {row.name: row for row in rows}
     verified = sorted(fleet.ledger.deployments.values(), key=lambda each: each.name)
     return [_deployment_row(each, counts.get(each.name)) for each in verified]
@@ -192,10 +213,10 @@ def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str
             row["name"],
             str(row["version"]),
             f"{row['healthy']}/{row['replicas']}",
-            tables.moment(row["issued_at"]),
+            tables.format_time(row["issued_at"]),
             ", ".join(row["workloads"]),
             *([", ".join(row["images"])] if is_wide else ()),
         )
         for row in rows
     )
-    return tables.table((*titles, *(("IMAGES",) if is_wide else ())), lines)
+    return tables.format_table((*titles, *(("IMAGES",) if is_wide else ())), lines)

@@ -12,22 +12,23 @@ import click
 import msgspec
 
 from edge import manifest
-from edge.ctl.commands import playback
-from edge.ctl.commands.playback import SETTLED, Story
 from edge.ctl.deploy import manifests
-from edge.ctl.failover.voters import INITIAL_MAX
-from edge.ctl.options import DURATION, Chosen, shared
-from edge.ctl.output import terminal
+from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
+from edge.ctl.options import DURATION, GlobalOptions, with_global_options
+from edge.ctl.output import playback, terminal
+from edge.ctl.output.playback import WARMUP_SECONDS, SimulationResult
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.model import Workload
 from edge.sim import fleet
-from edge.sim.network import CLEAN, Weather
-from edge.sim.scenario import faults, mishaps
+from edge.sim.network import GOOD_LAN, LinkQuality
+from edge.sim.scenario import fault_options, faults
 from edge.sim.scenario.scenario import Scenario
 
-LASTS = 120.0
-ROLLOUT = "warning: rollouts are not simulated; the manifest starts fully deployed"
+DEFAULT_DURATION = 120.0
+ROLLOUT_WARNING = (
+    "warning: rollouts are not simulated; the manifest starts fully deployed"
+)
 DEVICES_MAX = 100
 FAULTS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
@@ -66,31 +67,35 @@ def _with_faults(command: click.Command) -> click.Command:
 )
 @click.option("--loss", default="0%", metavar="SHARE", help="Packet loss: 20%.")
 @click.option("--delay", default="", metavar="TIME[-TIME]", help="Latency: 50ms-250ms.")
-@click.option("--for", "lasts", type=DURATION, default=LASTS, help="Simulated time.")
+@click.option(
+    "--for", "lasts", type=DURATION, default=DEFAULT_DURATION, help="Simulated time."
+)
 @click.option("--seed", type=int, default=1, help="Random seed.")
-@shared
-def simulate(opts: Chosen, /, *, file: Path, **values: object) -> None:
+@with_global_options
+def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     """Simulate MANIFEST on virtual devices, and show the effect of failures.
 
     Devices are named n1, n2 and so on. No hub is contacted and nothing is signed.
     """
-    settings = msgspec.convert(values, Asked)
-    parsed = manifests.read(file)
+    settings = msgspec.convert(values, SimulateOptions)
+    parsed = manifests.load_manifest(file)
     if parsed.rollout is not None:
-        terminal.tell(ROLLOUT)
-    result = _run_with_progress(scenario(parsed, settings))
-    output = opts.data(result) if opts.is_json else playback.told(result)
-    terminal.show(output)
+        terminal.print_message(ROLLOUT_WARNING)
+    result = _run_with_progress(build_scenario(parsed, settings))
+    output = (
+        opts.format_data(result) if opts.is_json else playback.format_result(result)
+    )
+    terminal.print_data(output)
 
 
-class Asked(msgspec.Struct, frozen=True, kw_only=True):
+class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of `edgectl simulate`, unparsed."""
 
     sites: tuple[str, ...] = ()
     labels: tuple[str, ...] = ()
     loss: str = "0%"
     delay: str = ""
-    lasts: float = LASTS
+    lasts: float = DEFAULT_DURATION
     seed: int = 1
     kill: tuple[str, ...] = ()
     boot: tuple[str, ...] = ()
@@ -103,15 +108,15 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     leave: tuple[str, ...] = ()
 
     @property
-    def mishaps(self) -> Mapping[str, tuple[str, ...]]:
+    def fault_options(self) -> Mapping[str, tuple[str, ...]]:
         """Return the values of each fault and recovery option."""
         return {name: getattr(self, name) for name, _, _ in FAULTS}
 
 
-def scenario(parsed: Manifest, settings: Asked) -> Scenario:
+def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
     """Build the scenario from the options; raise `ConfigError` if one is invalid."""
     sites = _sites(settings.sites or ("home:3",))
-    machines = fleet.machines(sites)
+    machines = fleet.device_specs(sites)
     names = [each.name for each in machines]
     by_site = {site: [m.name for m in machines if m.site == site] for site in sites}
     return Scenario(
@@ -119,27 +124,31 @@ def scenario(parsed: Manifest, settings: Asked) -> Scenario:
         sites=sites,
         deployments={parsed.name: _workloads(parsed)},
         together=frozenset([parsed.name] if parsed.together else []),
-        lasts=SETTLED + settings.lasts,
-        weather=_network_conditions(settings),
-        faults=mishaps.read(settings.mishaps, names, SETTLED),
+        duration=WARMUP_SECONDS + settings.lasts,
+        link_quality=_network_conditions(settings),
+        faults=fault_options.parse_faults(
+            settings.fault_options, names, WARMUP_SECONDS
+        ),
         labels=_labels(settings.labels, names),
-        voters={s: tuple(sorted(found)[:INITIAL_MAX]) for s, found in by_site.items()},
+        voters={
+            s: tuple(sorted(found)[:MAX_INITIAL_VOTERS]) for s, found in by_site.items()
+        },
     )
 
 
-def _run_with_progress(plan: Scenario) -> Story:
+def _run_with_progress(plan: Scenario) -> SimulationResult:
     """Run the simulation, with a progress bar on a terminal."""
     if not sys.stderr.isatty():
-        return playback.play(plan)
-    total = int(plan.lasts)
+        return playback.run_simulation(plan)
+    total = int(plan.duration)
     with click.progressbar(length=total, label="simulating", file=sys.stderr) as bar:
-        return playback.play(plan, lambda seconds: bar.update(round(seconds)))
+        return playback.run_simulation(plan, lambda seconds: bar.update(round(seconds)))
 
 
 def _workloads(parsed: Manifest) -> tuple[Workload, ...]:
     """Return the workloads with fake image digests, without contacting a registry."""
     names = manifest.images(parsed)
-    return manifest.resolve(parsed, {each: fleet.image(each) for each in names})
+    return manifest.resolve(parsed, {each: fleet.fake_image(each) for each in names})
 
 
 def _sites(texts: Sequence[str]) -> dict[str, int]:
@@ -166,10 +175,12 @@ def _labels(texts: Sequence[str], nodes: Sequence[str]) -> dict[str, dict[str, s
     return labels
 
 
-def _network_conditions(settings: Asked) -> Weather:
+def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     least, sign, most = settings.delay.partition("-")
-    delay = faults.seconds(least) if least else CLEAN.delay
-    jitter = faults.seconds(most) - delay if sign else CLEAN.jitter
+    delay = faults.parse_duration(least) if least else GOOD_LAN.delay
+    jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN.jitter
     if jitter < 0:
         raise ConfigError(f"cannot delay {settings.delay}: the range is reversed")
-    return Weather(loss=faults.share(settings.loss), delay=delay, jitter=jitter)
+    return LinkQuality(
+        loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter
+    )

@@ -2,17 +2,19 @@
 
 import click
 
-from edge.ctl.failover import ballot, voters, voting
-from edge.ctl.failover.voters import Wish
-from edge.ctl.failover.voting import Standing
+from edge.ctl.failover import initial_voters, voter_status, voters
+from edge.ctl.failover.voter_status import VoterStatus
+from edge.ctl.failover.voters import VoterRequest
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.fleet import DEVICES, Fleet, open_fleet
-from edge.ctl.options import Chosen, shared
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import Ended, Exit, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
 
-TOO_EARLY = "wait, or use --force once no lease of the previous version can be held"
+TOO_EARLY_HINT = (
+    "wait, or use --force once no lease of the previous version can be held"
+)
 
 
 @click.group()
@@ -26,9 +28,9 @@ def site() -> None:
 @click.option("--add", metavar="NODE", help="Add a voter.")
 @click.option("--remove", metavar="NODE", help="Remove a voter.")
 @click.option("--force", is_flag=True, help="Do not wait for the previous change.")
-@shared
-def voters_of(
-    opts: Chosen, /, *, site_name: str, force: bool, **changes: str | None
+@with_global_options
+def manage_voters(
+    opts: GlobalOptions, /, *, site_name: str, force: bool, **changes: str | None
 ) -> None:
     """Show or change the voters of SITE, one device at a time.
 
@@ -39,15 +41,15 @@ def voters_of(
         status = _fetch_status(fleet, site_name)
         if change is not None:
             status = _change(fleet, status, change, is_forced=force)
-    output = opts.data(status) if opts.is_json else _format_voters(status)
-    terminal.show(output)
+    output = opts.format_data(status) if opts.is_json else _format_voters(status)
+    terminal.print_data(output)
 
 
 @site.command()
 @click.argument("site_name", metavar="SITE")
 @click.option("--on/--off", "is_on", default=None, help="Turn DNS on or off.")
-@shared
-def dns(opts: Chosen, site_name: str, *, is_on: bool | None) -> None:
+@with_global_options
+def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     """Show or set whether the devices of SITE serve DNS on their LAN.
 
     They resolve names such as web.shop.internal for ports that are published site-wide.
@@ -55,7 +57,7 @@ def dns(opts: Chosen, site_name: str, *, is_on: bool | None) -> None:
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         fleet.fetch("site/")
-        fleet.warn()
+        fleet.print_warnings()
         if not any(row.site == site_name for row in fleet.hub.nodes()):
             problem = f"cannot find site {site_name!r}: no device is there"
             raise not_found(f"{problem}; see `edgectl get nodes`")
@@ -64,22 +66,22 @@ def dns(opts: Chosen, site_name: str, *, is_on: bool | None) -> None:
             document = SiteSettings(
                 fleet=fleet.context.fleet,
                 site=site_name,
-                version=fleet.memory.next_version(f"site/{site_name}"),
+                version=fleet.store.next_version(f"site/{site_name}"),
                 issued_at=fleet.now(),
                 dns=is_on,
-                scope=fleet.me.scope.name,
+                scope=fleet.own_operator.scope.name,
             )
             fleet.submit(document)
         settings = fleet.ledger.newest(SiteSettings).get(site_name)
     answers = settings is not None and settings.dns
     if opts.is_json:
-        terminal.show(opts.data({"site": site_name, "dns": answers}))
+        terminal.print_data(opts.format_data({"site": site_name, "dns": answers}))
     else:
         verb = "answer" if answers else "do not answer"
-        terminal.show(f"devices of site {site_name} {verb} DNS on their network")
+        terminal.print_data(f"devices of site {site_name} {verb} DNS on their network")
 
 
-def _parse_change(changes: dict[str, str | None]) -> Wish | None:
+def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
     """Return the requested change, or None to only show the voters."""
     given = {key: value for key, value in changes.items() if value is not None}
     if len(given) > 1:
@@ -88,68 +90,74 @@ def _parse_change(changes: dict[str, str | None]) -> Wish | None:
     if given and not any((named, given.get("add"), given.get("remove"))):
         raise click.UsageError("no device is named; see `edgectl get nodes`")
     return (
-        Wish(named=named, added=given.get("add", ""), removed=given.get("remove", ""))
+        VoterRequest(
+            named=named, added=given.get("add", ""), removed=given.get("remove", "")
+        )
         if given
         else None
     )
 
 
-def _fetch_status(fleet: Fleet, site_name: str) -> Standing:
+def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
     fleet.sync_trust()
     rows = fleet.hub.nodes()
-    fleet.fetch(*DEVICES, "voters/")
-    fleet.warn()
-    status = voting.standing(fleet.ledger, site_name, rows)
-    if not status.version and not voters.members(fleet.ledger, site_name):
+    fleet.fetch(*DEVICE_STREAMS, "voters/")
+    fleet.print_warnings()
+    status = voter_status.site_voter_status(fleet.ledger, site_name, rows)
+    if not status.version and not voters.site_members(fleet.ledger, site_name):
         problem = f"cannot find site {site_name!r}: no approved device is there"
         raise not_found(f"{problem}; see `edgectl get nodes`")
     return status
 
 
 def _change(
-    fleet: Fleet, status: Standing, change: Wish, *, is_forced: bool
-) -> Standing:
+    fleet: Fleet, status: VoterStatus, change: VoterRequest, *, is_forced: bool
+) -> VoterStatus:
     """Sign the new voter set, unless it is unchanged or the last change is pending."""
     document = _document(fleet, status, change)
     before = fleet.ledger.voters.get(status.site)
     if before is not None and set(before.voters) == set(document.voters):
-        terminal.tell(f"site {status.site} has these voters already")
+        terminal.print_message(f"site {status.site} has these voters already")
         return status
-    why = voting.unfinished(status)
+    why = voter_status.pending_reason(status)
     if why and not is_forced:
         problem = f"cannot change the voters of site {status.site!r} yet: {why}"
-        raise Ended(Exit.FAILURE, f"{problem}; {TOO_EARLY}")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {TOO_EARLY_HINT}")
     fleet.submit(document)
-    after = voting.standing(fleet.ledger, status.site)
-    terminal.tell(f"{voting.difference(status, after)} (version {document.version})")
+    after = voter_status.site_voter_status(fleet.ledger, status.site)
+    terminal.print_message(
+        f"{voter_status.describe_voter_change(status, after)} (version {document.version})"
+    )
     return after
 
 
-def _document(fleet: Fleet, status: Standing, change: Wish) -> Voters:
+def _document(fleet: Fleet, status: VoterStatus, change: VoterRequest) -> Voters:
     ledger = fleet.ledger
     names = {each.name: each.id for each in approval.devices(ledger)}
-    members = voters.members(ledger, status.site)
+    members = voters.site_members(ledger, status.site)
     before = ledger.voters.get(status.site)
-    selected = voters.chosen(before, change, status.site, members, names)
-    return ballot.document(fleet, status.site, selected)
+    selected = voters.resolve_voters(before, change, status.site, members, names)
+    return initial_voters.next_voters_document(fleet, status.site, selected)
 
 
-def _format_voters(status: Standing) -> str:
+def _format_voters(status: VoterStatus) -> str:
     """Format the voters, which of them have this version, and what that means."""
     if not status.version:
-        return voting.meaning(status)
+        return voter_status.describe_quorum(status)
     rows = [(name, _state(name, status)) for name in status.voters]
-    listed = tables.table(("VOTER", f"VERSION {status.version}"), rows)
-    return "\n".join((listed, voting.meaning(status), *_even_count_warning(status)))
+    listed = tables.format_table(("VOTER", f"VERSION {status.version}"), rows)
+    return "\n".join(
+        (listed, voter_status.describe_quorum(status), *_even_count_warning(status))
+    )
 
 
-def _even_count_warning(status: Standing) -> tuple[str, ...]:
+def _even_count_warning(status: VoterStatus) -> tuple[str, ...]:
     """Return the warning for an even number of voters; two has its own already."""
     count = len(status.voters)
-    return voters.remarks(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
+    return voters.quorum_notes(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
 
 
-def _state(name: str, status: Standing) -> str:
+def _state(name: str, status: VoterStatus) -> str:
     if name in status.gone:
         return "not an approved device of the site: replace it"
     return "received" if name in status.held_by else "pending"

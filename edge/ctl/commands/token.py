@@ -10,24 +10,24 @@ import click
 from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.fleet import approval, join_command
-from edge.ctl.fleet.fleet import DEVICES, PORT, Fleet, open_fleet
-from edge.ctl.home import outlet
-from edge.ctl.hub import web
-from edge.ctl.options import LIFETIME, NAME, Chosen, shared
+from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_STREAMS, Fleet, open_fleet
+from edge.ctl.home import join_file_output
+from edge.ctl.hub import http_client
+from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Node, Revocation, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
-from edge.legible import counted
+from edge.text_utils import pluralise
 from edge.trust import authority
 
 ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
-OPEN_FOR = 24 * 3600.0
-OPENS_BEFORE = 300.0
+DEFAULT_LIFETIME = 24 * 3600.0
+BACKDATE_SECONDS = 300.0
 """A token is valid this long before its creation: the hub's clock may be behind."""
 SUMS, SUMS_MAX = "SHA256SUMS", 64 * 1024
-INSTALLED = Path(sys.prefix) / "share" / "packages"
+INSTALLED_PACKAGES = Path(sys.prefix) / "share" / "packages"
 """Where edgectl's Debian package installs the checksums of its release."""
 
 
@@ -48,7 +48,7 @@ def token() -> None:
 @click.option(
     "--expires",
     type=LIFETIME,
-    default=OPEN_FOR,
+    default=DEFAULT_LIFETIME,
     help="How long the token is valid (default: 24h).",
 )
 @click.option("--approve", is_flag=True, help="Require `node approve` to run work.")
@@ -67,9 +67,9 @@ def token() -> None:
     type=click.Path(path_type=Path),
     help="Folder with the device packages' SHA256SUMS, for that command.",
 )
-@shared
+@with_global_options
 def create(  # noqa: PLR0913 - one parameter for each term of a voucher
-    opts: Chosen,
+    opts: GlobalOptions,
     *,
     site: str | None,
     labels: tuple[str, ...],
@@ -94,10 +94,12 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
     With --replaces, the token admits one device. It takes the name of the broken one,
     and its site and labels unless others are given.
     """
-    addresses = tuple(str(web.address(each, port=PORT)) for each in hubs)
+    addresses = tuple(
+        str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs
+    )
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        fleet.fetch(*DEVICES)
+        fleet.fetch(*DEVICE_STREAMS)
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
         if replaced is not None:
             site, uses = site or replaced.site, 1
@@ -114,12 +116,12 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
             key=sealing.SigningKey(seed).public,
             site=site,
             uses=uses,
-            opens_at=now - OPENS_BEFORE,
+            opens_at=now - BACKDATE_SECONDS,
             closes_at=now + expires,
             issued_at=now,
             labels=new_labels,
             approve=approve,
-            scope=fleet.me.scope.name,
+            scope=fleet.own_operator.scope.name,
             replaces=replaces or "",
         )
         join = _join_file(fleet, voucher, seed, addresses)
@@ -127,13 +129,13 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
         if as_command:
             offered = _hub_packages(fleet, packages)
             text = join_command.render(text, join.hubs[0], offered) + "\n"
-        with outlet.written(file, text, voucher.id):
-            fleet.hand_in([voucher], [join.voucher])
-    until = tables.moment(voucher.closes_at)
-    devices = counted(uses, "device")
-    terminal.tell(f"token {voucher.id}: {devices} at {site}, until {until}")
+        with join_file_output.write_during_submit(file, text, voucher.id):
+            fleet.submit_signed([voucher], [join.voucher])
+    until = tables.format_time(voucher.closes_at)
+    devices = pluralise(uses, "device")
+    terminal.print_message(f"token {voucher.id}: {devices} at {site}, until {until}")
     if file is None:
-        outlet.printed(text, voucher.id)
+        join_file_output.print_join_file(text, voucher.id)
 
 
 def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher:
@@ -147,22 +149,24 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
         if not is_yes:
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
-        fleet.submit(revocation(fleet, devices=(device,)))
-        terminal.tell(f"{name}: revoked; approve the new one when it has joined")
+        fleet.submit(next_revocation(fleet, devices=(device,)))
+        terminal.print_message(
+            f"{name}: revoked; approve the new one when it has joined"
+        )
     return document
 
 
 @token.command("list")
-@shared
-def list_tokens(opts: Chosen) -> None:
+@with_global_options
+def list_tokens(opts: GlobalOptions) -> None:
     """List join tokens and how often each was used."""
     with open_fleet(opts.context) as fleet:
         _fetch_tokens(fleet)
-        fleet.warn()
+        fleet.print_warnings()
         rows = [_row(fleet, each) for each in fleet.hub.vouchers()]
     rows.sort(key=lambda row: str(row["id"]))
     if opts.is_json:
-        terminal.show(opts.data(rows))
+        terminal.print_data(opts.format_data(rows))
         return
     lines = (
         (
@@ -170,18 +174,20 @@ def list_tokens(opts: Chosen) -> None:
             str(row["state"]),
             str(row["site"]),
             f"{row['used']}/{row['uses']}",
-            tables.moment(float(str(row["closes_at"]))),
+            tables.format_time(float(str(row["closes_at"]))),
         )
         for row in rows
     )
-    terminal.show(tables.table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines))
+    terminal.print_data(
+        tables.format_table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines)
+    )
 
 
 @token.command()
 @click.argument("identity", metavar="ID")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@shared
-def revoke(opts: Chosen, identity: str, *, yes: bool) -> None:
+@with_global_options
+def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
     """Revoke token ID and every device that joined with it."""
     with open_fleet(opts.context) as fleet:
         _fetch_tokens(fleet)
@@ -190,11 +196,11 @@ def revoke(opts: Chosen, identity: str, *, yes: bool) -> None:
         if not matches and identity not in fleet.ledger.vouchers:
             raise not_found(f"cannot find token {identity!r}; see `edgectl token list`")
         uses = len(fleet.ledger.uses.get(identity, ()))
-        devices = counted(max(uses, *(each.used for each in matches), 0), "device")
+        devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
             click.confirm(f"Revoke the token and its {devices}?", abort=True, err=True)
-        fleet.submit(revocation(fleet, vouchers=(identity,)))
-    terminal.tell(f"revoked token {identity} and {devices}")
+        fleet.submit(next_revocation(fleet, vouchers=(identity,)))
+    terminal.print_message(f"revoked token {identity} and {devices}")
 
 
 def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
@@ -202,14 +208,16 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
 
     Raises `ConfigError` before an unusable token is created.
     """
-    path = (folder or INSTALLED) / SUMS
+    path = (folder or INSTALLED_PACKAGES) / SUMS
     sums = files.read(path, at_most=SUMS_MAX)
     if sums is None and folder is None:  # installed by pip, as devices may be
-        terminal.tell("this command requires edge-node to be installed on the device")
+        terminal.print_message(
+            "this command requires edge-node to be installed on the device"
+        )
         return {}
     if sums is None:
         raise ConfigError(f"cannot make the command: there is no {path}")
-    known = join_command.packages(sums.decode(errors="replace"))
+    known = join_command.parse_checksums(sums.decode(errors="replace"))
     on_hub = fleet.hub.packages()
     if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
         problem = f"cannot make the command: the hub has no {missing[0]}"
@@ -223,14 +231,14 @@ def _fetch_tokens(fleet: Fleet) -> None:
     fleet.fetch("voucher/", "revocation", "member/")
 
 
-def revocation(
+def next_revocation(
     fleet: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
 ) -> Revocation:
     """Return the next revocation list: the previous entries plus these."""
     before = fleet.ledger.revocation
     return Revocation(
         fleet=fleet.context.fleet,
-        version=fleet.memory.next_version("revocation"),
+        version=fleet.store.next_version("revocation"),
         issued_at=fleet.now(),
         devices=_union(before.devices if before else (), devices),
         vouchers=_union(before.vouchers if before else (), vouchers),
@@ -280,4 +288,4 @@ def _state(fleet: Fleet, voucher: VoucherRow) -> str:
     if not voucher.opens_at <= fleet.now() < voucher.closes_at:
         return "closed"
     signers = ledger.signed.get(f"voucher/{voucher.id}", frozenset())
-    return "open" if authority.may_sign_today(ledger, signers) else "void"
+    return "open" if authority.are_current_operators(ledger, signers) else "void"

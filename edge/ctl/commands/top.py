@@ -8,56 +8,64 @@ import click
 from edge.api.nodes import ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import show
-from edge.ctl.commands.show import LABELS, Selectors
+from edge.ctl.commands.show import LABEL_OPTION, Selectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.fleet.usage import DeviceUse, Use, WorkloadUse
-from edge.ctl.listing import Ask, Listing
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
-from edge.ctl.output.exits import Ended
-from edge.ctl.remote import calling, targets
+from edge.ctl.fleet.usage import DeviceUsage, UsageT, WorkloadUsage
+from edge.ctl.listing import FetchRows, Listing
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.output.exits import CommandExit
+from edge.ctl.remote import call_client, targets
 
-LOOK_EVERY = 3.0
+WATCH_INTERVAL = 3.0
 """Seconds between refreshes; most devices report metrics every minute."""
-ORDERS = tuple({**usage.DEVICE_ORDERS, **usage.WORKLOAD_ORDERS})
+SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 
 
 @click.command()
-@click.argument("name", default="", shell_complete=DEPLOYMENTS)
+@click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option(
-    "--sort", "order", type=click.Choice(ORDERS), help="Sort by this, worst first."
+    "--sort",
+    "order",
+    type=click.Choice(SORT_CHOICES),
+    help="Sort by this, worst first.",
 )
-@LABELS
-@listing.WATCH
-@shared
+@LABEL_OPTION
+@listing.WATCH_OPTION
+@with_global_options
 def top(
-    opts: Chosen, name: str, order: str | None, *, labels: Selectors, is_watched: bool
+    opts: GlobalOptions,
+    name: str,
+    order: str | None,
+    *,
+    labels: Selectors,
+    is_watched: bool,
 ) -> None:
     """Show the resource usage of devices, or of the replicas of NAME.
 
     NAME is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. It can
     also be a device, to show all of its replicas. AGE is the age of the metrics.
     """
-    orders = usage.WORKLOAD_ORDERS if name else usage.DEVICE_ORDERS
+    orders = usage.WORKLOAD_SORT_KEYS if name else usage.DEVICE_SORT_KEYS
     if order and order not in orders:
         what = "replicas" if name else "devices"
         problem = f"cannot sort {what} by {order}; use {', '.join(orders)}"
         raise click.UsageError(problem)
     with open_fleet(opts.context) as fleet:
 
-        def poller(find: Callable[[], Iterable[Use]]) -> Ask[Use]:
-            def fetch(last_etag: str, _wait: float) -> tuple[list[Use], str]:
+        def poller(find: Callable[[], Iterable[UsageT]]) -> FetchRows[UsageT]:
+            def fetch(last_etag: str, _wait: float) -> tuple[list[UsageT], str]:
                 if last_etag:
-                    time.sleep(LOOK_EVERY)
+                    time.sleep(WATCH_INTERVAL)
                 rows = _labelled(fleet, labels, find())
-                return usage.ordered(rows, order), "seen"
+                return usage.sort_rows(rows, order), "seen"
 
             return fetch
 
         if name:
             workload_view = Listing(
-                ask=poller(lambda: _workloads(fleet, name)),
-                data=usage.data,
+                fetch=poller(lambda: _workloads(fleet, name)),
+                data=usage.row_data,
                 table=lambda rows: usage.workloads_table(
                     rows, fleet.now(), is_wide=opts.is_wide
                 ),
@@ -66,8 +74,8 @@ def top(
             listing.show(opts, workload_view, is_watched=is_watched)
         else:
             device_view = Listing(
-                ask=poller(lambda: _devices(fleet)),
-                data=usage.data,
+                fetch=poller(lambda: _devices(fleet)),
+                data=usage.row_data,
                 table=lambda rows: usage.devices_table(
                     rows, fleet.now(), is_wide=opts.is_wide
                 ),
@@ -76,29 +84,33 @@ def top(
             listing.show(opts, device_view, is_watched=is_watched)
 
 
-def _devices(fleet: Fleet) -> Iterable[DeviceUse]:
-    return map(usage.device, fleet.hub.figures(usage.OF_DEVICES))
+def _devices(fleet: Fleet) -> Iterable[DeviceUsage]:
+    return map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
 
 
-def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUse]:
+def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUsage]:
     rows = _replicas(fleet, name)
-    return usage.workloads(rows, fleet.hub.figures(usage.keys(rows)))
+    return usage.workload_usage(
+        rows, fleet.hub.metrics(usage.workload_metric_keys(rows))
+    )
 
 
 def _replicas(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas that match a name, or else those on the device so named."""
     try:
-        return targets.matching(calling.replicas(fleet, name), name)
-    except Ended:
+        return targets.matching_replicas(
+            call_client.candidate_replicas(fleet, name), name
+        )
+    except CommandExit:
         on_node = tuple(row for row in fleet.hub.replicas() if row.node == name)
         if on_node or any(row.name == name for row in fleet.hub.nodes()):
             return on_node
         raise
 
 
-def _labelled(fleet: Fleet, labels: Selectors, rows: Iterable[Use]) -> list[Use]:
+def _labelled(fleet: Fleet, labels: Selectors, rows: Iterable[UsageT]) -> list[UsageT]:
     usages = list(rows)
     if not labels:
         return usages
-    nodes = {each.name for each in show.labelled(fleet.hub.nodes(), labels)}
+    nodes = {each.name for each in show.filter_by_labels(fleet.hub.nodes(), labels)}
     return [row for row in usages if row.node in nodes]

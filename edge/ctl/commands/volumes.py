@@ -5,17 +5,17 @@ import sys
 import click
 
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION, Chosen, shared
+from edge.ctl.options import DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.remote import calling, volumes
-from edge.legible import few
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import call_client, volumes
+from edge.text_utils import join_some
 
 
 @click.group("volumes", invoke_without_command=True)
 @click.option("--on", "nodes", metavar="NODE", multiple=True, help="Only this device.")
-@shared
-def manage_volumes(opts: Chosen, nodes: tuple[str, ...]) -> None:
+@with_global_options
+def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """List volumes, including those of deleted deployments.
 
     Use `edgectl cp` to back them up or restore them.
@@ -27,72 +27,80 @@ def manage_volumes(opts: Chosen, nodes: tuple[str, ...]) -> None:
         context.obj = opts
         return
     with open_fleet(opts.context) as fleet:
-        listing = volumes.ask(fleet, nodes, has_sizes=True)
-    terminal.show(opts.data(listing) if opts.is_json else volumes.table(listing))
+        listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
+    terminal.print_data(
+        opts.format_data(listing) if opts.is_json else volumes.format_volumes(listing)
+    )
     for node, why in listing.unheard.items():
-        terminal.tell(f"the volumes of {node} are not listed: {why}")
+        terminal.print_message(f"the volumes of {node} are not listed: {why}")
 
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@shared
-def remove(opts: Chosen, name: str, *, yes: bool) -> None:
+@with_global_options
+def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Delete an unused volume and its data from one device."""
-    wanted, node = volumes.named(name)
+    wanted, node = volumes.parse_reference(name)
     with open_fleet(opts.context) as fleet:
-        listing = volumes.ask(fleet, [node] if node else [], has_sizes=not yes)
-        row = volumes.one(listing, wanted)
+        listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=not yes)
+        row = volumes.find_volume(listing, wanted)
         if row.used_by:
-            problem = f"cannot remove {row.name}: it is in use by {few(row.used_by)}"
+            problem = (
+                f"cannot remove {row.name}: it is in use by {join_some(row.used_by)}"
+            )
             advice = f"take it out of the manifest, or delete {row.deployment} first"
-            raise Ended(Exit.FAILURE, f"{problem}; {advice}")
+            raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         if not yes:
-            _confirm(f"{row.name} ({volumes.size(row)})")
-        with calling.call(fleet, row.node, "volume-remove", wanted) as stream:
+            _confirm(f"{row.name} ({volumes.format_volume_size(row)})")
+        with call_client.call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
-    terminal.tell(f"removed {row.name}")
+    terminal.print_message(f"removed {row.name}")
 
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
 @click.option("--timeout", type=DURATION, help="How long to wait for the replica.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@shared
-def reattach(opts: Chosen, name: str, *, timeout: float | None, yes: bool) -> None:
+@with_global_options
+def reattach(
+    opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
+) -> None:
     """Move a replica back to a volume that it left behind.
 
     What the replica wrote in the meantime stays on its current device; nothing is
     merged or deleted. This signs a new revision, and exits as `edgectl deploy` does.
     """
-    from edge.ctl.deploy import delivery, watch
     from edge.ctl.deploy import reattach as reattaching
+    from edge.ctl.deploy import submission, watch
 
-    wanted, node = volumes.named(name)
+    wanted, node = volumes.parse_reference(name)
     if not node:
         raise click.UsageError(f"name the device too: {wanted.title}@NODE")
     with open_fleet(opts.context) as fleet:
-        listing = volumes.ask(fleet, [node], has_sizes=False)
-        row, hub = volumes.one(listing, wanted), fleet.hub
+        listing = volumes.list_volumes(fleet, [node], has_sizes=False)
+        row, hub = volumes.find_volume(listing, wanted), fleet.hub
         left = volumes.left_behind(listing, hub.nodes(), hub.replicas(), fleet.ledger)
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
             problem = f"cannot reattach {row.name}: no replica moved away from it"
             advice = "to use it, name it in `volumes` of a manifest"
-            raise Ended(Exit.FAILURE, f"{problem}; {advice}")
-        draft = reattaching.draft(fleet, volume)
-        terminal.tell(
+            raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+        draft = reattaching.draft_reattach(fleet, volume)
+        terminal.print_message(
             f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
             f" what it wrote on {volume.runs_on} stays there"
         )
         if not yes and sys.stdin.isatty():
             click.confirm("Move it?", abort=True, err=True)
-        delivery.hand_in(fleet, draft)
-        watch.until_there(fleet, draft.deployment, timeout, allow_unplaced=False)
+        submission.submit_draft(fleet, draft)
+        watch.wait_until_deployed(
+            fleet, draft.deployment, timeout, allow_unplaced=False
+        )
 
 
 def _confirm(what: str) -> None:
     if not sys.stdin.isatty():
         problem = f"cannot remove {what} without confirmation"
-        raise Ended(Exit.FAILURE, f"{problem}: confirm with --yes")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
     click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)

@@ -5,20 +5,20 @@ from collections.abc import Iterator
 import click
 
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.fleet import device_rows, reasons
+from edge.ctl.fleet import device_rows, explanations
+from edge.ctl.fleet.explanations import Explanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.fleet.reasons import Reason
-from edge.ctl.options import DEPLOYMENTS, Chosen, shared
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
-from edge.legible import plain
+from edge.text_utils import replace_unprintable
 
 
 @click.command()
-@click.argument("name", shell_complete=DEPLOYMENTS)
-@shared
-def why(opts: Chosen, name: str) -> None:
+@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@with_global_options
+def why(opts: GlobalOptions, name: str) -> None:
     """Explain why NAME runs where it does, or why it does not run.
 
     NAME is a deployment, a workload, a replica such as web/web.1, or a device.
@@ -29,26 +29,26 @@ def why(opts: Chosen, name: str) -> None:
         problem = f"cannot find a deployment, replica or device {name!r}"
         raise not_found(f"{problem}; see `edgectl ps` and `edgectl get nodes`")
     if opts.is_json:
-        terminal.show(opts.data(results))
+        terminal.print_data(opts.format_data(results))
     else:
-        terminal.show("\n\n".join(map(_text, results)))
+        terminal.print_data("\n\n".join(map(_text, results)))
 
 
-def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Reason]:
+def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield an explanation for each replica that matches the name."""
-    rows = [row for row in fleet.hub.replicas() if reasons.is_meant(row, name)]
+    rows = [row for row in fleet.hub.replicas() if explanations.matches_name(row, name)]
     for deployment in sorted({row.deployment for row in rows}):
         events = list(fleet.hub.events(about={"deployment": deployment}).events)
         own_rows = [row for row in rows if row.deployment == deployment]
-        for node in reasons.witnesses(events):
+        for node in explanations.observing_devices(events):
             events += fleet.hub.events(about={"node": node}).events
         unique = {each.id: each for each in events}.values()
-        yield from reasons.of_replicas(own_rows, unique)
+        yield from explanations.explain_replicas(own_rows, unique)
     if not rows:
         yield from _explain_empty(fleet, name)
 
 
-def _explain_empty(fleet: Fleet, name: str) -> Iterator[Reason]:
+def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield why a deployment has no replica: it was deleted, or no device matches."""
     try:
         status, _ = fleet.hub.status(name)
@@ -58,17 +58,17 @@ def _explain_empty(fleet: Fleet, name: str) -> Iterator[Reason]:
         return
     deleted = f"deleted in revision {status.version}" if status.deleted else ""
     problems = "; ".join(each.problem for each in status.unplaced)
-    yield Reason(subject=name, now=deleted or "not running", waits_for=problems)
+    yield Explanation(subject=name, now=deleted or "not running", waits_for=problems)
 
 
-def _explain_device(fleet: Fleet, name: str) -> Iterator[Reason]:
+def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield the explanation for the device with this name, if there is one."""
     rows = [row for row in fleet.hub.nodes() if row.name == name]
     if rows:
         replicas = fleet.hub.replicas()
         refused = _refusals(fleet, rows[0], replicas)
         events = fleet.hub.events(about={"node": name}).events
-        yield reasons.of_device(rows[0], replicas, refused, events)
+        yield explanations.explain_device(rows[0], replicas, refused, events)
 
 
 def _refusals(
@@ -77,20 +77,24 @@ def _refusals(
     """Return why each signed workload is not on a device."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
-    fleet.warn()
-    views = device_rows.nodes((row,), fleet.ledger)
+    fleet.print_warnings()
+    views = device_rows.node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
-    return reasons.refusals(views[0], deployments, replicas) if views else {}
+    return (
+        explanations.placement_rejections(views[0], deployments, replicas)
+        if views
+        else {}
+    )
 
 
-def _text(explanation: Reason) -> str:
+def _text(explanation: Explanation) -> str:
     """Format an explanation: the state, what it waits for, and its history."""
     notes = (explanation.waits_for, *explanation.elsewhere)
     waits = (f"  {each}" for each in notes if each)
     width = max((len(step.by) for step in explanation.steps), default=0)
     steps = (
-        f"  {tables.moment(step.at)}  {step.by:{width}}  {step.text}"
+        f"  {tables.format_time(step.at)}  {step.by:{width}}  {step.text}"
         for step in explanation.steps
     )
     lines = (f"{explanation.subject}: {explanation.now}", *waits, *steps)
-    return "\n".join(map(plain, lines))
+    return "\n".join(map(replace_unprintable, lines))

@@ -15,9 +15,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import BoundedSemaphore, Lock
 
-from edge.ctl.dashboard import gate
-from edge.ctl.dashboard.gate import ENTER, BrowserRequest, Gate
-from edge.ctl.hub.api import NOT_MODIFIED, Hub
+from edge.ctl.dashboard import access_control
+from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest, DashboardAuth
+from edge.ctl.hub.api import NOT_MODIFIED, HubClient
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.web import pages
 
@@ -25,11 +25,11 @@ HOST = "127.0.0.1"
 PORT = 8440
 """Used if it is free, so that an existing tunnel to it keeps working."""
 SECRET_BYTES = 32
-IDLE_FOR = 75.0
+IDLE_TIMEOUT = 75.0
 """Seconds that a browser connection may be idle."""
-BROWSERS_MAX = 64
+CONNECTIONS_MAX = 64
 """Concurrent connections; any local user can open them."""
-AGAIN_AFTER = 5
+REFRESH_AFTER = 5
 """Seconds until a page reloads itself after the hub did not respond."""
 HTML = "text/html; charset=utf-8"
 LINK_NEEDED = "A login link works once. Run <code>edgectl dashboard</code> for another."
@@ -39,7 +39,7 @@ TCP_TABLE_READS = 3
 """How often to read the table: it may lack a line if it changes during a read."""
 
 
-class Server(ThreadingHTTPServer):
+class DashboardServer(ThreadingHTTPServer):
     """The local dashboard proxy; serves until `shutdown`."""
 
     daemon_threads = True
@@ -48,7 +48,7 @@ class Server(ThreadingHTTPServer):
     def __init__(
         self,
         port: int,
-        hub: Callable[[], Hub],
+        hub: Callable[[], HubClient],
         on_link: Callable[[str], None],
         allowed_uid: int | None,
     ) -> None:
@@ -58,22 +58,22 @@ class Server(ThreadingHTTPServer):
         """
         super().__init__((HOST, port), _ProxyHandler)
         self.hub = hub
-        self.gate = Gate(link=_secret(), only=allowed_uid)
-        self.turn = Lock()
-        self.places = BoundedSemaphore(BROWSERS_MAX)
+        self.gate = DashboardAuth(link=_secret(), allowed_uid=allowed_uid)
+        self.lock = Lock()
+        self.connection_slots = BoundedSemaphore(CONNECTIONS_MAX)
         self._on_link = on_link
         on_link(self.link)
 
     @property
     def link(self) -> str:
         """Return the current one-time login link."""
-        return f"http://{HOST}:{self.server_port}{ENTER}{self.gate.link}"
+        return f"http://{HOST}:{self.server_port}{LOGIN_PATH}{self.gate.link}"
 
-    def enter(self, request: BrowserRequest) -> str:
+    def log_in(self, request: BrowserRequest) -> str:
         """Return a new session cookie if the request has the login link, else ""."""
         cookie = _secret()
-        with self.turn:
-            is_valid = self.gate.enter(request, cookie, _secret())
+        with self.lock:
+            is_valid = self.gate.log_in(request, cookie, _secret())
             if is_valid:
                 self._on_link(self.link)
         return cookie if is_valid else ""
@@ -84,14 +84,14 @@ class Server(ThreadingHTTPServer):
 
 def listen(
     port: int | None,
-    hub: Callable[[], Hub],
+    hub: Callable[[], HubClient],
     on_link: Callable[[str], None],
     allowed_uid: int | None,
-) -> Server:
+) -> DashboardServer:
     """Start a server on ``port``; None tries the default, then any free port."""
     for candidate in (PORT, 0) if port is None else (port,):
         try:
-            return Server(candidate, hub, on_link, allowed_uid)
+            return DashboardServer(candidate, hub, on_link, allowed_uid)
         except OSError as error:
             problem = f"cannot listen on {HOST}, port {candidate}: {error.strerror}"
     raise ConfigError(f"{problem}; choose another with --port")
@@ -100,36 +100,36 @@ def listen(
 class _ProxyHandler(BaseHTTPRequestHandler):
     """Handles one browser connection."""
 
-    server: Server
+    server: DashboardServer
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
-    timeout = IDLE_FOR
-    _hub: Hub | None = None
+    timeout = IDLE_TIMEOUT
+    _hub: HubClient | None = None
     _user: int | None = None
 
     def handle(self) -> None:
         """Serve requests until the browser disconnects; drop excess connections."""
-        if not self.server.places.acquire(blocking=False):
+        if not self.server.connection_slots.acquire(blocking=False):
             return
         client, server = self.client_address, self.connection.getsockname()
         self._user = peer_uid(client[:2], server[:2])
         try:
             super().handle()
         finally:
-            self.server.places.release()
+            self.server.connection_slots.release()
             if self._hub is not None:
                 self._hub.close()
 
     def do_GET(self) -> None:
         """Answer one request."""
         request = self._parse_request()
-        if problem := gate.refusal(request):
+        if problem := access_control.rejection_reason(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LINK_NEEDED)
-        elif request.path.startswith(ENTER):
+        elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
-        elif not self.server.gate.knows(request):
+        elif not self.server.gate.has_session(request):
             self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LINK_NEEDED)
-        elif not pages.is_address(request.path):
+        elif not pages.is_dashboard_path(request.path):
             self._refuse_unknown()
         else:
             self._proxy(request)
@@ -149,18 +149,18 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         )
 
     def _log_in(self, request: BrowserRequest) -> None:
-        cookie = self.server.enter(request)
+        cookie = self.server.log_in(request)
         if not cookie:
             self._refuse(
                 HTTPStatus.FORBIDDEN, "This link was already used", LINK_NEEDED
             )
             return
-        headers = (("Set-Cookie", gate.set_cookie(cookie)),)
-        self._respond(HTTPStatus.OK, HTML, pages.entrance("/"), headers)
+        headers = (("Set-Cookie", access_control.set_cookie(cookie)),)
+        self._respond(HTTPStatus.OK, HTML, pages.redirect_page("/"), headers)
 
     def _proxy(self, request: BrowserRequest) -> None:
         self._hub = self._hub or self.server.hub()
-        is_live = request.path.startswith(pages.LIVE)
+        is_live = request.path.startswith(pages.LIVE_PREFIX)
         try:
             if is_live:
                 self._stream_events(self._hub.live(self.path))
@@ -201,8 +201,8 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         advice = (
             f"{html.escape(str(error))}. Devices keep running; this page will retry."
         )
-        refresh = (("Refresh", str(AGAIN_AFTER)),)
-        body = pages.refusal("The hub is not responding", advice)
+        refresh = (("Refresh", str(REFRESH_AFTER)),)
+        body = pages.error_page("The hub is not responding", advice)
         self._respond(HTTPStatus.BAD_GATEWAY, HTML, body, refresh)
 
     def _refuse_unknown(self) -> None:
@@ -213,7 +213,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         )
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
-        self._respond(status, HTML, pages.refusal(title, advice))
+        self._respond(status, HTML, pages.error_page(title, advice))
 
     def _respond(
         self, status: int, kind: str, body: bytes, more: Iterable[tuple[str, str]] = ()
@@ -225,7 +225,12 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def _send_headers(
         self, status: int, kind: str, more: Iterable[tuple[str, str]]
     ) -> None:
-        headers = {**pages.HEADERS, **pages.FRESH, "Content-Type": kind, **dict(more)}
+        headers = {
+            **pages.SECURITY_HEADERS,
+            **pages.NO_CACHE_HEADERS,
+            "Content-Type": kind,
+            **dict(more),
+        }
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name, value)

@@ -4,16 +4,18 @@ from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge.ctl.deploy.impact import Ground
-from edge.ctl.deploy.plan import Change, Plan
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan, SlotChange
 from edge.documents import Deployment
-from edge.legible import few
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
 from edge.placement import Held, locality, volumes
+from edge.text_utils import join_some
 
 
-def added_to(plan: Plan, inputs: Ground, default_failover: Collection[str]) -> Plan:
+def add_data_warnings(
+    plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
+) -> DeployPlan:
     """Add the warnings to a plan; ``default_failover`` workloads omit `failover`."""
     warnings = (
         *plan.warnings,
@@ -28,25 +30,25 @@ def added_to(plan: Plan, inputs: Ground, default_failover: Collection[str]) -> P
     return replace(plan, warnings=warnings)
 
 
-def _implicit_failover(inputs: Ground, names: Collection[str]) -> Iterator[str]:
+def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:
     workloads = inputs.after.workloads
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
         data = (
-            *volumes.writable(workload),
+            *volumes.writable_sources(workload),
             *inputs.image_volumes.get(workload.name, ()),
         )
         if data and not volumes.followed_services(workloads, workload):
             yield (
-                f"{workload.name} writes to {few(data)} and does not set `failover`: if"
+                f"{workload.name} writes to {join_some(data)} and does not set `failover`: if"
                 " its device fails or is drained, it starts on another one WITHOUT"
                 ' that data. Set failover = "none" to keep it with its data, or'
                 ' failover = "available" to accept this'
             )
 
 
-def _moved(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
+def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
     """Warn of replicas that are placed on a different device than their data."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
@@ -72,10 +74,12 @@ def _moved(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
             )
 
 
-def _removed(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
+def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
     """Warn of the image volumes of workloads that are renamed or removed."""
     remaining = {each.name for each in inputs.after.workloads}
-    mounted = {name for each in inputs.after.workloads for name in volumes.named(each)}
+    mounted = {
+        name for each in inputs.after.workloads for name in volumes.named_volumes(each)
+    }
     gone = {
         change.slot: change.before
         for change in changes
@@ -102,16 +106,18 @@ def _removed(inputs: Ground, changes: Collection[Change]) -> Iterator[str]:
         if paths and node_view is not None and node_view.volumes is None:
             yield (
                 f"{replica_of(slot)} no longer exists, and the older edge-node on"
-                f" {name} deletes its data in {few(paths)}; upgrade that device first"
+                f" {name} deletes its data in {join_some(paths)}; upgrade that device first"
             )
 
 
-def _unmounted(inputs: Ground) -> Iterator[str]:
+def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
-    mounted = {name for each in inputs.after.workloads for name in volumes.named(each)}
+    mounted = {
+        name for each in inputs.after.workloads for name in volumes.named_volumes(each)
+    }
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
     for workload in inputs.before.workloads if inputs.before else ():
-        dropped = volumes.named(workload) - mounted
+        dropped = volumes.named_volumes(workload) - mounted
         for volume in workload.volumes:
             if volume.source in dropped and volume.target in targets:
                 yield (
@@ -120,7 +126,7 @@ def _unmounted(inputs: Ground) -> Iterator[str]:
                 )
 
 
-def _nested(inputs: Ground) -> Iterator[str]:
+def _nested(inputs: ImpactInput) -> Iterator[str]:
     """Warn of a volume that is mounted above the path where its image keeps data."""
     for workload in inputs.after.workloads:
         for path in inputs.image_volumes.get(workload.name, ()):
@@ -132,7 +138,7 @@ def _nested(inputs: Ground) -> Iterator[str]:
                     )
 
 
-def _unsealed(inputs: Ground) -> Iterator[str]:
+def _unsealed(inputs: ImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
     before = inputs.before.workloads if inputs.before else ()
     sealed = {each.name: set(each.secrets.values()) for each in before}
@@ -140,12 +146,12 @@ def _unsealed(inputs: Ground) -> Iterator[str]:
         plain = {*workload.files, *(f"${name}" for name in workload.env)}
         if exposed := sorted(plain & sealed.get(workload.name, set())):
             yield (
-                f"{workload.name}: {few(exposed)} was a secret, and this revision signs"
+                f"{workload.name}: {join_some(exposed)} was a secret, and this revision signs"
                 " it in plain text; list it under `secrets` to keep it sealed"
             )
 
 
-def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]:
+def _split(deployment: Deployment, changes: Collection[SlotChange]) -> Iterator[str]:
     """Warn of services that name the same volume and have no device in common."""
     hosts: dict[str, set[str]] = {}
     for change in changes:
@@ -154,15 +160,15 @@ def _split(deployment: Deployment, changes: Collection[Change]) -> Iterator[str]
     services: list[Workload] = [e for e in deployment.workloads if e.name in hosts]
     for position, first in enumerate(services):
         for other in services[position + 1 :]:
-            shared = sorted(volumes.named(first) & volumes.named(other))
+            shared = sorted(volumes.named_volumes(first) & volumes.named_volumes(other))
             if shared and hosts[first.name].isdisjoint(hosts[other.name]):
                 yield (
                     f"{first.name} and {other.name} run on different devices, so each"
-                    f" has its own {few(shared)}; `together = true` co-locates them"
+                    f" has its own {join_some(shared)}; `together = true` co-locates them"
                 )
 
 
-def replaced_project(before: Deployment | None, after: Deployment) -> str:
+def replacement_warning(before: Deployment | None, after: Deployment) -> str:
     """Return a warning if no workload of the earlier revision remains, else "".
 
     A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker``
@@ -174,12 +180,16 @@ def replaced_project(before: Deployment | None, after: Deployment) -> str:
     removed = {workload.name for workload in before.workloads}
     if not removed or any(workload.name in removed for workload in after.workloads):
         return ""
-    effect = f"this removes every workload of {before.name} ({few(sorted(removed))})"
+    effect = (
+        f"this removes every workload of {before.name} ({join_some(sorted(removed))})"
+    )
     if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
-        effect += f", and the new ones take over its volumes ({few(sorted(reused))})"
+        effect += (
+            f", and the new ones take over its volumes ({join_some(sorted(reused))})"
+        )
     advice = "If this is a different project, set another `name` at the top of its file"
     return f"warning: {effect}. {advice}."
 
 
 def _named_volumes(workloads: Iterable[Workload]) -> set[str]:
-    return {name for workload in workloads for name in volumes.named(workload)}
+    return {name for workload in workloads for name in volumes.named_volumes(workload)}

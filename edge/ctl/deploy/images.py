@@ -11,26 +11,26 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
-from edge.ctl.registry.asking import Desk, Resolved
-from edge.ctl.registry.indexes import USUAL
-from edge.ctl.registry.lookup import NoEntry
+from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
+from edge.ctl.registry.lookup import RegistryAccessError
+from edge.ctl.registry.resolver import ImageResolver, ResolvedImages
 from edge.ctl.secrets import registry_logins
 from edge.errors import ManifestError
 from edge.manifest import Manifest
 from edge.model import Image, Workload
 from edge.placement import platforms
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 
-FOLDER = "manifests"
+CACHE_FOLDER = "manifests"
 """The folder in edgectl's home that caches registry responses."""
 VolumePaths = Mapping[str, tuple[str, ...]]
 
 
-def desk(opened: Fleet) -> Desk:
+def image_resolver(opened: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
     context = opened.context
-    return Desk(
-        contexts.folder() / FOLDER,
+    return ImageResolver(
+        contexts.home_folder() / CACHE_FOLDER,
         context.insecure_registries,
         mirrored=context.mirrors,
     )
@@ -45,16 +45,16 @@ def volumes_by_workload(
     registry is contacted. Workloads without such paths are left out.
     """
     missing = _image_names(workloads).keys() - declared.keys()
-    known = {**desk(opened).cached_volumes(missing), **declared}
+    known = {**image_resolver(opened).cached_volumes(missing), **declared}
     by_workload = {}
     for workload in workloads:
         paths = (p for each in _image_names([workload]) for p in known.get(each, ()))
-        if uncovered := image_volumes.uncovered(workload, paths):
+        if uncovered := image_volumes.unmounted_paths(workload, paths):
             by_workload[workload.name] = uncovered
     return by_workload
 
 
-class Images:
+class ManifestImages:
     """Resolves the images of one manifest; the lookups start on construction."""
 
     def __init__(self, opened: Fleet, written: Manifest) -> None:
@@ -63,28 +63,32 @@ class Images:
         self._manifest = written
         names = manifest.images(written)
         self._names = {name: manifest.reference(name) for name in names}
-        self._resolver = desk(opened)
+        self._resolver = image_resolver(opened)
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
-        self._lookup_task = self._resolver.images(self._names, self._wanted.get)
+        self._lookup_task = self._resolver.resolve_images(self._names, self._wanted.get)
         self.declared_volumes: VolumePaths = {}
         """Image ID → `VOLUME` paths; set by `resolve_workloads`."""
 
-    def workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
+    def resolve_workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
         """Return the workloads with images resolved for every device's architecture.
 
         Raises `ManifestError` at the line of an image that cannot be used.
         """
         probed = [each for each in nodes if each.facts]
-        old = _architectures(e for e in probed if e.schema < platforms.UNREAD_SINCE)
+        old = _architectures(
+            e for e in probed if e.schema < platforms.UNRESOLVED_ID_SCHEMA
+        )
         # If one device runs an old release, devices that join later may too.
-        wanted = _architectures(probed) | (USUAL if old or not probed else frozenset())
+        wanted = _architectures(probed) | (
+            DEFAULT_ARCHITECTURES if old or not probed else frozenset()
+        )
         self._wanted.put(wanted)
-        resolved = self._lookup_task.answer()
+        resolved = self._lookup_task.result()
         logins = self._logins(resolved)
         if logins:  # earlier responses are cached
-            resolved = self._resolver.images(
+            resolved = self._resolver.resolve_images(
                 self._names, lambda: wanted, logins
-            ).answer()
+            ).result()
         known = self._signed()
         images: dict[str, Image] = {}
         for name, image in resolved.items():
@@ -92,14 +96,14 @@ class Images:
                 raise manifest.image_error(
                     self._manifest, name, image.problem
                 ) from image
-            images[name] = indexes.merged(image, known, old)
+            images[name] = indexes.merge_with_signed(image, known, old)
         self._check_disks(images, logins)
         workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_exposed(workloads, logins)
 
     def _read_volumes(
-        self, workloads: tuple[Workload, ...], logins: Mapping[str, Access]
+        self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
     ) -> VolumePaths:
         """Return the `VOLUME` paths of the new images and of those they replace."""
         new = _image_names(workloads)
@@ -109,14 +113,14 @@ class Images:
         old = {image_id: name for image_id, name in old.items() if name in new.values()}
         declared = self._resolver.volumes(new | old, logins)
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
-            terminal.tell(
+            terminal.print_message(
                 f"warning: cannot read the configuration of image {name}, "
                 "so there are no warnings about its VOLUME paths"
             )
         return declared
 
     def _check_disks(
-        self, images: Mapping[str, Image], logins: Mapping[str, Access]
+        self, images: Mapping[str, Image], logins: Mapping[str, RegistryAccess]
     ) -> None:
         """Raise if a new ``disk`` image contains no disk."""
         newest = self._opened.ledger.deployments.get(self._manifest.name)
@@ -132,7 +136,7 @@ class Images:
                 raise manifest.image_error(self._manifest, name, problem)
 
     def _with_exposed(
-        self, workloads: tuple[Workload, ...], logins: Mapping[str, Access]
+        self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
     ) -> tuple[Workload, ...]:
         """Add the image's exposed ports to the workloads that serve ``exposed``."""
         wanted = {each.name for each in self._manifest.workloads if each.is_exposed}
@@ -140,7 +144,7 @@ class Images:
             each.name: next(
                 platform.image_id
                 for platform in (each.disk or each.image).platforms
-                if not platforms.is_unread(platform)
+                if not platforms.is_unresolved(platform)
             )
             for each in workloads
             if each.name in wanted
@@ -150,26 +154,31 @@ class Images:
             for e in workloads
             if e.name in ids
         }
-        exposed = self._resolver.exposed(pairs, logins) if pairs else {}
+        exposed = self._resolver.exposed_ports(pairs, logins) if pairs else {}
         return tuple(
-            replace(each, serves=indexes.served(each.serves, exposed[ids[each.name]]))
+            replace(
+                each,
+                serves=indexes.with_exposed_ports(each.serves, exposed[ids[each.name]]),
+            )
             if each.name in ids
             else each
             for each in workloads
         )
 
-    def _logins(self, resolved: Resolved) -> Mapping[str, Access]:
+    def _logins(self, resolved: ResolvedImages) -> Mapping[str, RegistryAccess]:
         """Return the fleet's registry logins if a registry denied this machine access.
 
         The logins of all non-public images are fetched, because devices may need them.
         """
         refused = {
-            each.image for each in resolved.values() if isinstance(each, NoEntry)
+            each.image
+            for each in resolved.values()
+            if isinstance(each, RegistryAccessError)
         }
-        if special := refused | self._resolver.special:
-            registry_logins.learn(self._opened, sorted(special))
+        if special := refused | self._resolver.non_public:
+            registry_logins.fetch_logins(self._opened, sorted(special))
         scope = self._opened.scope_of(self._manifest.name)
-        return registry_logins.usable(self._opened, scope) if refused else {}
+        return registry_logins.logins_for_scope(self._opened, scope) if refused else {}
 
     def _signed(self) -> tuple[Image, ...]:
         """Return the images of the deployment's newest revision."""
@@ -185,7 +194,7 @@ def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:
         for each in workloads
         if not (each.run or each.disk)
         for platform in each.image.platforms
-        if not platforms.is_unread(platform)
+        if not platforms.is_unresolved(platform)
     }
 
 

@@ -14,64 +14,64 @@ from typing import Literal
 import msgspec
 from msgspec import Struct, field
 
-from edge import secret_files
-from edge.ctl.deploy import difference
-from edge.ctl.deploy.plan import Change, Plan
-from edge.ctl.output import units
+from edge import revision_diff, secret_files, units
+from edge.ctl.deploy.plan import DeployPlan, SlotChange
 from edge.documents import Deployment, schemas
-from edge.legible import few
-from edge.machines import KVM
 from edge.model import Workload
 from edge.names import NodeName, Slot, replica_of
 from edge.placement import Held, NodeView, slot_kinds
 from edge.placement.views import SYSTEM_RESERVE
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
+from edge.text_utils import join_some
+from edge.virtual_machines import KVM_DEVICE
 
-START_TAKES = 2.0
+START_SECONDS = 2.0
 """Estimated seconds to start a container; small boards take one to three."""
-STEADY_AFTER = 1.0
+HEALTHY_WITHOUT_PROBE_AFTER = 1.0
 """Seconds until a replica without a health check counts as healthy."""
 
 
-class Handover(msgspec.Struct, frozen=True, kw_only=True):
+class UpdateOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The order in which a replica is replaced, and the reason for it."""
 
     order: Literal["start-first", "stop-first"]
     why: str
 
 
-def handover(workload: Workload, rollout: Rollout | None) -> Handover:
+def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
     """Return how a replica of ``workload`` is replaced under the rollout, if any."""
     if rollout is None:
-        return Handover(order="stop-first", why="the manifest has no [rollout]")
+        return UpdateOrder(order="stop-first", why="the manifest has no [rollout]")
     clash = order.clash(workload, rollout)
     if clash:
-        return Handover(order="stop-first", why=clash)
-    if strategies.of(rollout.strategy).has_two_sets:
-        return Handover(order="start-first", why="both run until promotion")
+        return UpdateOrder(order="stop-first", why=clash)
+    if strategies.get_strategy(rollout.strategy).has_two_sets:
+        return UpdateOrder(order="start-first", why="both run until promotion")
     is_explicit = rollout.order == "start-first"
     why = "the manifest sets it" if is_explicit else "old and new do not conflict"
-    return Handover(order="start-first", why=why)
+    return UpdateOrder(order="start-first", why=why)
 
 
-def gap(workload: Workload) -> float:
+def estimate_downtime(workload: Workload) -> float:
     """Estimate the seconds of downtime in a stop-first update.
 
     This assumes the full stop timeout; a process that handles its signal exits sooner.
     """
-    return workload.stop_after + starting(workload)
+    return workload.stop_after + estimate_startup(workload)
 
 
-def starting(workload: Workload) -> float:
+def estimate_startup(workload: Workload) -> float:
     """Estimate the seconds until a new replica is healthy."""
-    return START_TAKES + (workload.health.every if workload.health else STEADY_AFTER)
+    return START_SECONDS + (
+        workload.health.every if workload.health else HEALTHY_WITHOUT_PROBE_AFTER
+    )
 
 
-SHORT_MAX = 5  # further devices are only counted
+MAX_SHORTAGES_SHOWN = 5  # further devices are only counted
 
 
-class Ground(Struct, frozen=True, kw_only=True, dict=True):
+class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """The old and new revision of a deployment, and the state of the fleet."""
 
     before: Deployment | None
@@ -79,11 +79,11 @@ class Ground(Struct, frozen=True, kw_only=True, dict=True):
     nodes: Mapping[NodeName, NodeView]
     others: Mapping[Slot, Held] = field(default_factory=dict)
     """The replicas of other deployments."""
-    runs: Mapping[Slot, Workload] = field(default_factory=dict)
+    older_workloads: Mapping[Slot, Workload] = field(default_factory=dict)
     """The workloads of slots that run something other than the previous revision."""
-    disks: Mapping[NodeName, int] = field(default_factory=dict)
+    free_disk: Mapping[NodeName, int] = field(default_factory=dict)
     """Free bytes in the image store, for the devices that report it."""
-    missing: frozenset[str] = frozenset()
+    missing_secrets: frozenset[str] = frozenset()
     """Secrets that were never set, as ``deployment/name``."""
     image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Workload name → the `VOLUME` paths of its image that get an image volume."""
@@ -91,32 +91,34 @@ class Ground(Struct, frozen=True, kw_only=True, dict=True):
     """The same for `before`."""
 
     @property
-    def limits(self) -> Rollout | None:
+    def rollout(self) -> Rollout | None:
         """Return the rollout settings; they apply only with a rollback target."""
         return self.after.rollout if self.after.fallback else None
 
-    def unset(self, workload: Workload) -> list[str]:
+    def unset_secrets(self, workload: Workload) -> list[str]:
         """Return the secrets of a workload that were never set."""
         names = (f"{self.after.name}/{name}" for name in workload.secrets)
-        return sorted(self.missing.intersection(names))
+        return sorted(self.missing_secrets.intersection(names))
 
     @cached_property
-    def old(self) -> Mapping[str, Workload]:
+    def old_workloads(self) -> Mapping[str, Workload]:
         """Return the workloads of the previous revision, by name."""
         workloads = self.before.workloads if self.before else ()
         return {each.name: each for each in workloads}
 
-    def was(self, change: Change) -> Workload | None:
+    def current_workload(self, change: SlotChange) -> Workload | None:
         """Return the workload that a slot currently runs."""
-        return self.runs.get(change.slot, self.old.get(change.workload))
+        return self.older_workloads.get(
+            change.slot, self.old_workloads.get(change.workload)
+        )
 
     @cached_property
-    def new(self) -> Mapping[str, Workload]:
+    def new_workloads(self) -> Mapping[str, Workload]:
         """Return the workloads of the new revision, by name."""
         return {each.name: each for each in self.after.workloads}
 
 
-def told(plan: Plan, inputs: Ground) -> Plan:
+def add_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     """Return the plan with waves, update orders, downtime and related warnings."""
     changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
     staged = msgspec.structs.replace(plan, changes=changes)
@@ -124,7 +126,7 @@ def told(plan: Plan, inputs: Ground) -> Plan:
         staged,
         course=tuple(_describe_rollout(staged, inputs)),
         losses=tuple(_describe_downtime(staged, inputs)),
-        shortages=some(_memory_shortages(staged, inputs)),
+        shortages=first_few(_memory_shortages(staged, inputs)),
         notes=(
             *staged.notes,
             *_too_old_devices(staged, inputs),
@@ -135,7 +137,7 @@ def told(plan: Plan, inputs: Ground) -> Plan:
     )
 
 
-def _fresh_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn where a new replica starts beside the one that holds the image volumes."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
@@ -145,14 +147,14 @@ def _fresh_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
         ]:
             yield (
                 f"{name}: the new replica starts beside the old one, so it gets a "
-                f"fresh volume for {few(paths)} (a VOLUME of its image). The old "
+                f"fresh volume for {join_some(paths)} (a VOLUME of its image). The old "
                 "data stays in `edgectl volumes`. To keep using it, deploy with order ="
                 ' "stop-first" and a rolling or canary strategy; if it is not needed, '
                 "add the path to `tmpfs`"
             )
 
 
-def _unmounted_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn where a changed workload no longer mounts one of its image volumes."""
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
@@ -161,15 +163,15 @@ def _unmounted_volumes(plan: Plan, inputs: Ground) -> Iterator[str]:
             each for each in inputs.old_image_volumes[name] if each not in new
         ]:
             yield (
-                f"{name}: the data in {few(paths)} (a VOLUME of its previous image) is "
+                f"{name}: the data in {join_some(paths)} (a VOLUME of its previous image) is "
                 "no longer mounted. It stays in `edgectl volumes`; to keep using it, "
                 "put the name shown there into `volumes`"
             )
 
 
-def _too_old_devices(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a note on devices that are too old to read the new revision."""
-    number, name = schemas.needed(inputs.after)
+    number, name = schemas.required_schema(inputs.after)
     unmoved = {NodeName(each.node) for each in plan.changes if each.node == each.before}
     old = [
         each
@@ -178,69 +180,78 @@ def _too_old_devices(plan: Plan, inputs: Ground) -> Iterator[str]:
     ]
     if old and plan.is_new_version:
         why = f"edge-node there is too old for `{name}`: upgrade it"
-        yield f"{few(old)} will stay on the previous revision: {why}"
+        yield f"{join_some(old)} will stay on the previous revision: {why}"
 
 
-def _hidden_by_secrets(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a warning where a device is too old to mount a secret file alone."""
-    for name, workload in sorted(inputs.new.items()):
-        paths = secret_files.needs_feature(workload)
+    for name, workload in sorted(inputs.new_workloads.items()):
+        paths = secret_files.paths_needing_feature(workload)
         hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
         views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
         old = [
             each.name
             for each in views
-            if paths and each.is_known and secret_files.FEATURE not in each.features
+            if paths
+            and each.is_known
+            and secret_files.SECRET_FILES_FEATURE not in each.features
         ]
         if old:
             yield (
-                f"{name}: on {few(old)} the secret {paths[0]} hides the rest of its "
+                f"{name}: on {join_some(old)} the secret {paths[0]} hides the rest of its "
                 "folder and only the container's user can read it: upgrade edge-node "
                 "there, and the hub"
             )
 
 
-def _emulated(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a note where a virtual machine would run without KVM acceleration."""
     for name in sorted(each.name for each in inputs.after.workloads if each.disk):
         hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
         views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
         slow = [
-            each.name for each in views if each.is_known and KVM not in each.devices
+            each.name
+            for each in views
+            if each.is_known and KVM_DEVICE not in each.devices
         ]
         if slow:
-            yield f"{name}: no {KVM} on {few(slow)}: it is emulated, and much slower"
+            yield f"{name}: no {KVM_DEVICE} on {join_some(slow)}: it is emulated, and much slower"
 
 
-def _with_wave_and_order(inputs: Ground, change: Change) -> Change:
+def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
-    wave, order, limits = 0, "", inputs.limits
+    wave, order, limits = 0, "", inputs.rollout
     if limits is not None:
         wave = waves.wave_of(inputs.after.name, limits, change.node) + 1
     if change.kind == "changed":
-        order = handover(inputs.new[change.workload], inputs.after.rollout).order
+        order = update_order(
+            inputs.new_workloads[change.workload], inputs.after.rollout
+        ).order
     return msgspec.structs.replace(change, wave=wave, order=order)
 
 
-def _health_check_changed(inputs: Ground, change: Change) -> bool:
+def _health_check_changed(inputs: ImpactInput, change: SlotChange) -> bool:
     """Return whether a kept container must pass a changed health check."""
-    current = inputs.was(change)
-    return current is not None and current.health != inputs.new[change.workload].health
+    current = inputs.current_workload(change)
+    return (
+        current is not None
+        and current.health != inputs.new_workloads[change.workload].health
+    )
 
 
-def _describe_rollout(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
-    limits, touched = inputs.limits, [each for each in plan.changes if each.wave]
+    limits, touched = inputs.rollout, [each for each in plan.changes if each.wave]
     if limits is None or not touched:
         return
     on_failure = _describe_on_failure(limits, inputs.after)
     yield f"{limits.strategy}, {_describe_limits(limits)}; {on_failure}"
     for number, wave in enumerate(limits.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
-        devices = few(names) if names else "no devices yet"
-        yield f"wave {number} ({difference.wave(wave)}): {devices}"
+        devices = join_some(names) if names else "no devices yet"
+        yield f"wave {number} ({revision_diff.format_wave(wave)}): {devices}"
 
 
 def _describe_limits(limits: Rollout) -> str:
@@ -248,15 +259,15 @@ def _describe_limits(limits: Rollout) -> str:
     window = limits.window
     when = (
         f"; starts only while its window is open ({window.opens}, {window.zone}, "
-        f"for {units.duration(window.lasts)})"
+        f"for {units.exact_duration(window.lasts)})"
         if window
         else ""
     )
-    count = f"at most {difference.limit(limits.max_unavailable)} unavailable{alone}"
-    if strategies.of(limits.strategy).has_two_sets:
-        kept = f"and {units.duration(limits.keep_for)} after it"
+    count = f"at most {revision_diff.format_limit(limits.max_unavailable)} unavailable{alone}"
+    if strategies.get_strategy(limits.strategy).has_two_sets:
+        kept = f"and {units.exact_duration(limits.keep_for)} after it"
         count = f"old replicas run until promotion {kept}"
-    proof = f"each must stay healthy for {units.duration(limits.healthy_for)}"
+    proof = f"each must stay healthy for {units.exact_duration(limits.healthy_for)}"
     return f"{count}; {proof}{when}"
 
 
@@ -266,16 +277,16 @@ def _describe_on_failure(limits: Rollout, after: Deployment) -> str:
     return f"rolls back to revision {after.fallback} when one fails"
 
 
-def _describe_downtime(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, limits = inputs.new[name], inputs.limits
-        unset = inputs.unset(workload)
+        workload, limits = inputs.new_workloads[name], inputs.rollout
+        unset = inputs.unset_secrets(workload)
         if unset and limits is None:  # the hub places neither new nor old replica
-            yield f"{name}: stops now, and starts when {few(unset)} is set"
+            yield f"{name}: stops now, and starts when {join_some(unset)} is set"
             continue
-        update = handover(workload, inputs.after.rollout)
+        update = update_order(workload, inputs.after.rollout)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
             yield f"{prefix}: no downtime{_memory_note(_extra_memory(inputs, name))}"
@@ -289,27 +300,34 @@ def _describe_downtime(plan: Plan, inputs: Ground) -> Iterator[str]:
 
 
 def _format_downtime(workload: Workload) -> str:
-    stop, start = units.span(workload.stop_after), units.span(starting(workload))
+    stop, start = (
+        units.format_duration(workload.stop_after),
+        units.format_duration(estimate_startup(workload)),
+    )
     parts = f"up to {stop} to stop, {start} to start"
-    return f"{units.span(gap(workload))} (an estimate: {parts})"
+    return (
+        f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
+    )
 
 
-def _extra_memory(inputs: Ground, name: str) -> int:
+def _extra_memory(inputs: ImpactInput, name: str) -> int:
     """Return the extra bytes of memory needed while old and new replicas both run.
 
     In a blue-green rollout this is the old replica's, as the new one is permanent.
     """
-    limits, new = inputs.limits, inputs.new[name]
-    is_blue_green = limits is not None and strategies.of(limits.strategy).has_two_sets
-    return (inputs.old.get(name, new) if is_blue_green else new).reserved
+    limits, new = inputs.rollout, inputs.new_workloads[name]
+    is_blue_green = (
+        limits is not None and strategies.get_strategy(limits.strategy).has_two_sets
+    )
+    return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
 
 
 def _memory_note(memory: int) -> str:
-    note = f"; {units.size(memory)} more memory on its device while both run"
+    note = f"; {units.exact_size(memory)} more memory on its device while both run"
     return note if memory else ""
 
 
-def _max_unavailable(plan: Plan, limits: Rollout | None, count: int) -> int:
+def _max_unavailable(plan: DeployPlan, limits: Rollout | None, count: int) -> int:
     """Return how many of ``count`` replicas may be unavailable at once."""
     if limits is None:
         return count
@@ -319,7 +337,7 @@ def _max_unavailable(plan: Plan, limits: Rollout | None, count: int) -> int:
 
 def _serving(workload: Workload, placed: int, at_once: int) -> str:
     if workload.every:
-        what = "devices" if slot_kinds.is_bound(workload) else "sites"
+        what = "devices" if slot_kinds.is_per_device(workload) else "sites"
         return f", {at_once} of {placed} {what} at a time"
     left = placed - at_once
     if left <= 0:
@@ -327,14 +345,14 @@ def _serving(workload: Workload, placed: int, at_once: int) -> str:
     return f"; {left} of {placed} serve meanwhile"
 
 
-def _memory_shortages(plan: Plan, inputs: Ground) -> Iterator[str]:
+def _memory_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield the devices that lack the memory to run old and new replica together."""
     promised: Counter[str] = Counter()
     for held in inputs.others.values():
         promised[held.node] += held.workload.reserved
     for change in plan.changes:
         if change.node:
-            promised[change.node] += inputs.new[change.workload].reserved
+            promised[change.node] += inputs.new_workloads[change.workload].reserved
     for change in plan.changes:
         node = inputs.nodes.get(NodeName(change.node))
         if change.order != "start-first" or node is None or not node.memory:
@@ -343,13 +361,16 @@ def _memory_shortages(plan: Plan, inputs: Ground) -> Iterator[str]:
         room = node.memory - SYSTEM_RESERVE - promised[change.node]
         if memory > max(room, 0):
             yield (
-                f"{change.node} has {units.about(max(room, 0))} of unreserved memory, "
-                f"a second {replica_of(change.slot)} needs {units.about(memory)}"
+                f"{change.node} has {units.format_mib(max(room, 0))} of unreserved memory, "
+                f"a second {replica_of(change.slot)} needs {units.format_mib(memory)}"
             )
 
 
-def some(sentences: Iterable[str]) -> tuple[str, ...]:
+def first_few(sentences: Iterable[str]) -> tuple[str, ...]:
     """Return the first few per-device lines, and a count of the remaining devices."""
     lines = list(sentences)
-    more = len(lines) - SHORT_MAX
-    return (*lines[:SHORT_MAX], *([f"and {more} more devices"] if more > 0 else []))
+    more = len(lines) - MAX_SHORTAGES_SHOWN
+    return (
+        *lines[:MAX_SHORTAGES_SHOWN],
+        *([f"and {more} more devices"] if more > 0 else []),
+    )

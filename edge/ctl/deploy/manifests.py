@@ -12,77 +12,77 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from edge import manifest, secret_files, trust
-from edge.compose.picking import ALL, NODE_LABEL, Picked
-from edge.ctl.deploy import drafting, images, rollout_limits
-from edge.ctl.deploy.drafting import Content, Draft
-from edge.ctl.deploy.images import Images
-from edge.ctl.deploy.plan import Plan
+from edge.ctl.compose.selection import DEFAULT_OPTIONS, NODE_LABEL, ComposeOptions
+from edge.ctl.deploy import images, planner, wave_resolution
+from edge.ctl.deploy.images import ManifestImages
+from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy.planner import DeployDraft, DeployRequest
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
-from edge.ctl.secrets import holders
-from edge.ctl.secrets.holders import Rows
+from edge.ctl.secrets import eligibility
+from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.manifest import Manifest
 from edge.model import Workload
 
 if TYPE_CHECKING:
-    from edge.compose.project import Converted
+    from edge.ctl.compose.project import ConversionResult
 
-SIZE_MAX = 1024 * 1024
+MAX_FILE_BYTES = 1024 * 1024
 """The largest file that is read; the parsers have lower limits of their own."""
-TOO_LARGE = f"it is larger than {SIZE_MAX} bytes"
-SEEN_MAX = 100
+TOO_LARGE_MESSAGE = f"it is larger than {MAX_FILE_BYTES} bytes"
+MAX_LISTED_FILES = 100
 """A mounted folder with this many files is not configuration, so listing stops."""
-STDIN = "stdin"
-SERVICES = re.compile(r"^services[ \t]*:", re.MULTILINE)
-YAML = frozenset({".yaml", ".yml"})
+STDIN_NAME = "stdin"
+SERVICES_KEY_PATTERN = re.compile(r"^services[ \t]*:", re.MULTILINE)
+YAML_SUFFIXES = frozenset({".yaml", ".yml"})
 
 
-def read(path: Path, options: Picked = ALL) -> Manifest:
+def load_manifest(path: Path, options: ComposeOptions = DEFAULT_OPTIONS) -> Manifest:
     """Load a manifest or Compose file; the path ``-`` means stdin."""
     text, file = _text(path)
     if is_compose(file, text):
-        from edge.ctl.compose import reading  # imports the YAML parser: 50 ms
+        from edge.ctl.compose import loader  # imports the YAML parser: 50 ms
 
-        return reading.read(text, file, Beside(file, Path()), options)
+        return loader.load_compose(text, file, ProjectFolder(file, Path()), options)
     if options.profiles or options.without:
         problem = "cannot select services in a manifest: --profile and --without"
         raise ManifestError(f"{problem} are for Compose files", file=file)
     parsed = manifest.parse(text, file=file)
     if options.node:
         parsed = manifest.bound(parsed, options.node, text)
-    return manifest.with_files(parsed, Beside(file).read)
+    return manifest.with_files(parsed, ProjectFolder(file).read)
 
 
-def converted(path: Path, options: Picked) -> "Converted":
+def convert_compose(path: Path, options: ComposeOptions) -> "ConversionResult":
     """Convert a Compose file, and return the manifest with its notices."""
-    from edge.ctl.compose import reading
+    from edge.ctl.compose import loader
 
     text, file = _text(path)
-    return reading.convert(text, file, Beside(file, Path()), options)
+    return loader.convert(text, file, ProjectFolder(file, Path()), options)
 
 
 def is_compose(file: str, text: str) -> bool:
     """Return whether a file is a Compose file, by its suffix or else its content."""
     name = Path(file)
-    if name.suffix in YAML or name.suffix == ".toml":
-        return name.suffix in YAML
-    return SERVICES.search(text) is not None
+    if name.suffix in YAML_SUFFIXES or name.suffix == ".toml":
+        return name.suffix in YAML_SUFFIXES
+    return SERVICES_KEY_PATTERN.search(text) is not None
 
 
 def _text(path: Path) -> tuple[str, str]:
     """Return the text of a file or of stdin, and its name for errors."""
     if str(path) == "-":
-        content = sys.stdin.buffer.read(SIZE_MAX + 1)
-        if len(content) > SIZE_MAX:
-            raise ManifestError(f"cannot read it: {TOO_LARGE}", file=STDIN)
-        return contexts.text(content, STDIN, ManifestError), STDIN
-    return contexts.read(path, SIZE_MAX, ManifestError), str(path)
+        content = sys.stdin.buffer.read(MAX_FILE_BYTES + 1)
+        if len(content) > MAX_FILE_BYTES:
+            raise ManifestError(f"cannot read it: {TOO_LARGE_MESSAGE}", file=STDIN_NAME)
+        return contexts.decode_text(content, STDIN_NAME, ManifestError), STDIN_NAME
+    return contexts.read_text(path, MAX_FILE_BYTES, ManifestError), str(path)
 
 
-class Beside:
+class ProjectFolder:
     """Reads files in the folder of a manifest or Compose file, and nowhere else."""
 
     def __init__(self, file: str, start: Path | None = None) -> None:
@@ -93,12 +93,14 @@ class Beside:
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
         with self._resolve(name).open("rb") as file:
-            content = file.read(SIZE_MAX + 1)
-        if len(content) > SIZE_MAX:
-            raise OSError(EFBIG, f"{TOO_LARGE}; shorten it, or put it into an image")
+            content = file.read(MAX_FILE_BYTES + 1)
+        if len(content) > MAX_FILE_BYTES:
+            raise OSError(
+                EFBIG, f"{TOO_LARGE_MESSAGE}; shorten it, or put it into an image"
+            )
         return content
 
-    def sizes(self, name: str) -> Mapping[str, int] | None:
+    def list_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""
         path = self._resolve(name)
         if not path.exists():
@@ -108,7 +110,7 @@ class Beside:
         files = (each for each in path.rglob("*") if each.is_file())
         return {
             str(each.relative_to(path)): each.stat().st_size
-            for each in islice(files, SEEN_MAX)
+            for each in islice(files, MAX_LISTED_FILES)
         }
 
     def _resolve(self, name: str) -> Path:
@@ -124,57 +126,66 @@ class Beside:
         return path
 
 
-def drafted(
+def draft_from_file(
     opened: Fleet,
     file: Path,
-    options: Picked = ALL,
+    options: ComposeOptions = DEFAULT_OPTIONS,
     *,
     is_dry: bool,
     is_yes: bool = False,
-) -> Draft:
+) -> DeployDraft:
     """Load, resolve and plan a manifest; registry and hub are queried in parallel."""
-    parsed = read(file, options)
-    lookup = Images(opened, parsed)
+    parsed = load_manifest(file, options)
+    lookup = ManifestImages(opened, parsed)
     templates = [each.template for each in parsed.workloads]
-    rows = drafting.learn(opened, parsed.name, templates)
+    rows = planner.fetch_fleet_state(opened, parsed.name, templates)
     approvals: tuple[Node, ...] = ()
     if options.node:
-        from edge.ctl.secrets import newcomers  # rarely needed
+        from edge.ctl.secrets import approval_prompt  # rarely needed
 
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
-        approvals = newcomers.label_approvals(opened, rows, is_yes=is_yes or is_dry)
-    request = content(parsed, lookup.workloads(rows.nodes), lookup.declared_volumes)
-    draft = drafted_content(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    draft.handout.documents[:0] = approvals
+        approvals = approval_prompt.label_documents(
+            opened, rows, is_yes=is_yes or is_dry
+        )
+    request = build_request(
+        parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes
+    )
+    draft = draft_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    draft.secret_changes.documents[:0] = approvals
     return draft
 
 
-def drafted_content(
-    opened: Fleet, request: Content, rows: Rows, *, is_dry: bool, is_yes: bool
-) -> Draft:
+def draft_from_request(
+    opened: Fleet,
+    request: DeployRequest,
+    rows: FleetStatus,
+    *,
+    is_dry: bool,
+    is_yes: bool,
+) -> DeployDraft:
     """Draft a deploy, with the secrets that come from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    draft = drafting.draft(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    draft = planner.draft_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     return replace(
         draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry)
     )
 
 
-def content(
+def build_request(
     parsed: Manifest,
     workloads: tuple[Workload, ...],
     declared_volumes: images.VolumePaths,
     set_name: str = "",
-) -> Content:
+) -> DeployRequest:
     """Return the deploy request for a manifest whose images are resolved."""
-    return Content(
+    return DeployRequest(
         name=parsed.name,
         workloads=workloads,
         declared_volumes=declared_volumes,
-        stage=lambda deployment, devices, fallback: rollout_limits.staged(
-            deployment, parsed, devices, fallback
+        apply_rollout=lambda deployment, devices, fallback: (
+            wave_resolution.apply_rollout(deployment, parsed, devices, fallback)
         ),
-        refused=lambda conflict: manifest.port_error(parsed, *conflict),
+        port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
         together=parsed.together,
         default_failover=frozenset(
             each.name for each in parsed.workloads if each.has_default_failover
@@ -187,8 +198,13 @@ def content(
 
 
 def _apply_fallback(
-    opened: Fleet, request: Content, rows: Rows, *, is_dry: bool, is_yes: bool
-) -> Content:
+    opened: Fleet,
+    request: DeployRequest,
+    rows: FleetStatus,
+    *,
+    is_dry: bool,
+    is_yes: bool,
+) -> DeployRequest:
     """Return the request without the optional secrets that its devices cannot take.
 
     Prints a warning for each of them.
@@ -203,18 +219,20 @@ def _apply_fallback(
     )
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
-    devices = holders.sort_devices(opened, rows, lambda _: False)
+    devices = eligibility.load_eligibility(opened, rows, lambda _: False)
     approved = {
         name
         for name, device in devices.members.items()
-        if devices.refusal(device, scope) is None
-        and (can_approve or not devices.is_new(device, scope))
+        if devices.denial_reason(device, scope) is None
+        and (can_approve or not devices.needs_approval(device, scope))
     }
-    targets = plaintext.Targets(
-        nodes=devices.sites.nodes,
-        current=devices.sites.current,
+    targets = plaintext.SealingTargets(
+        nodes=devices.placement.nodes,
+        current=devices.placement.current,
         outdated=frozenset(
-            row.name for row in rows.nodes if secret_files.FEATURE not in row.features
+            row.name
+            for row in rows.nodes
+            if secret_files.SECRET_FILES_FEATURE not in row.features
         ),
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
@@ -225,14 +243,14 @@ def _apply_fallback(
         given=request.given,
         optional_secrets=request.optional_secrets,
     )
-    chosen, warnings = plaintext.fall_back(sealed, before, targets)
+    chosen, warnings = plaintext.fall_back_to_plaintext(sealed, before, targets)
     for warning in warnings:
-        terminal.tell(warning)
+        terminal.print_message(warning)
     return replace(request, workloads=chosen.workloads)
 
 
 def _changed_secrets(
-    opened: Fleet, request: Content, *, is_dry: bool
+    opened: Fleet, request: DeployRequest, *, is_dry: bool
 ) -> tuple[str, ...]:
     """Return the full names of the secrets that a Compose file gives a new value.
 
@@ -247,9 +265,9 @@ def _changed_secrets(
     sealed = sorted(given.keys() & opened.boxes.keys())
     if not sealed:
         return ()
-    if is_dry and not opened.signs_unasked:
+    if is_dry and not opened.is_key_unlocked:
         problem = f"{request.name}: the values of its secrets were not compared"
-        terminal.tell(f"warning: {problem}; run `edgectl key unlock` first")
+        terminal.print_message(f"warning: {problem}; run `edgectl key unlock` first")
         return ()
     changed = []
     for name in sealed:
@@ -261,12 +279,12 @@ def _changed_secrets(
     return tuple(changed)
 
 
-def priced(opened: Fleet, draft: Draft) -> Plan:
+def plan_with_pull_sizes(opened: Fleet, draft: DeployDraft) -> DeployPlan:
     """Add download sizes from the registries to the plan, except on a first deploy."""
     if draft.before is None:
         return draft.plan
-    from edge.ctl.deploy import pulls  # only `edgectl plan` needs it
+    from edge.ctl.deploy import image_pulls  # only `edgectl plan` needs it
 
-    wanted = pulls.images(draft.plan, draft.ground)
-    sizes = images.desk(opened).layers(wanted, {})
-    return pulls.priced(draft.plan, draft.ground, sizes)
+    wanted = image_pulls.images_to_measure(draft.plan, draft.impact_input)
+    sizes = images.image_resolver(opened).layer_sizes(wanted, {})
+    return image_pulls.add_pull_sizes(draft.plan, draft.impact_input, sizes)

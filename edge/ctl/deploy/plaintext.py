@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.documents import Deployment
-from edge.legible import few
-from edge.manifest.mounts import VARIABLE
+from edge.manifest.mounts import VARIABLE_PREFIX
 from edge.model import Workload
 from edge.names import Slot, workload_of
-from edge.placement import Held, NodeView, values
+from edge.placement import Held, NodeView, substitution
+from edge.text_utils import join_some
 
 
 class SealedContent(Struct, frozen=True, kw_only=True):
@@ -31,19 +31,19 @@ class SealedContent(Struct, frozen=True, kw_only=True):
     optional_secrets: frozenset[str]
 
 
-class Targets(Struct, frozen=True, kw_only=True):
+class SealingTargets(Struct, frozen=True, kw_only=True):
     """The devices of the fleet, and which of them cannot take the optional secrets."""
 
     nodes: tuple[NodeView, ...]
     current: Mapping[Slot, Held] = {}
     outdated: frozenset[str] = frozenset()
-    """Devices that do not report `edge.secret_files.FEATURE`."""
+    """Devices that do not report `edge.secret_files.SECRET_FILES_FEATURE`."""
     unapproved: frozenset[str] = frozenset()
     """Devices that this command cannot seal a secret for."""
 
 
-def fall_back(
-    content: SealedContent, before: Deployment | None, targets: Targets
+def fall_back_to_plaintext(
+    content: SealedContent, before: Deployment | None, targets: SealingTargets
 ) -> tuple[SealedContent, tuple[str, ...]]:
     """Return the content that can run on the targets, and warnings about it."""
     optional = content.optional_secrets
@@ -85,15 +85,17 @@ def _unsealed(
     env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
     for name in names:
         target, text = secrets.pop(name), content.given[name].decode()
-        if target.startswith(VARIABLE):
-            env[target.removeprefix(VARIABLE)] = text.replace("@{", "@@{")
+        if target.startswith(VARIABLE_PREFIX):
+            env[target.removeprefix(VARIABLE_PREFIX)] = text.replace("@{", "@@{")
         else:
             files[target] = text
-    labels = tuple(sorted({*workload.values, *values.used(env.values())}))
+    labels = tuple(
+        sorted({*workload.values, *substitution.referenced_labels(env.values())})
+    )
     return replace(workload, env=env, files=files, secrets=secrets, values=labels)
 
 
-def _hosts(plain: SealedContent, targets: Targets) -> dict[str, set[str]]:
+def _hosts(plain: SealedContent, targets: SealingTargets) -> dict[str, set[str]]:
     """Return the devices that each workload would run on without being sealed."""
     secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
     nodes = [
@@ -113,7 +115,7 @@ def _hosts(plain: SealedContent, targets: Targets) -> dict[str, set[str]]:
     }
 
 
-def _eligible(workload: Workload, targets: Targets) -> set[str]:
+def _eligible(workload: Workload, targets: SealingTargets) -> set[str]:
     return {
         node.name
         for node in targets.nodes
@@ -121,12 +123,12 @@ def _eligible(workload: Workload, targets: Targets) -> set[str]:
     }
 
 
-def _obstacle(hosts: set[str], targets: Targets) -> str:
+def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
     """Return why the devices cannot take the secrets, and the remedy; or ""."""
-    if outdated := few(sorted(hosts & targets.outdated)):
+    if outdated := join_some(sorted(hosts & targets.outdated)):
         problem = f"sealing needs a newer edge-node on {outdated}, and a current hub"
         return f"{problem}; upgrade, then deploy again"
-    if unapproved := few(sorted(hosts & targets.unapproved)):
+    if unapproved := join_some(sorted(hosts & targets.unapproved)):
         problem = f"no operator approved {unapproved} for secrets"
         return f"{problem}; run `edgectl node approve`, then deploy again"
     return ""
@@ -136,19 +138,23 @@ def _risks(
     workload: Workload,
     optional: Collection[str],
     earlier: Workload | None,
-    targets: Targets,
+    targets: SealingTargets,
 ) -> Iterator[str]:
     """Yield warnings about the optional secrets that a workload has sealed."""
     names = [name for name in workload.secrets if name in optional]
-    outdated = few(sorted(_eligible(workload, targets) & targets.outdated))
+    outdated = join_some(sorted(_eligible(workload, targets) & targets.outdated))
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
         yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"
-    signed = {*earlier.files, *(VARIABLE + e for e in earlier.env)} if earlier else ()
+    signed = (
+        {*earlier.files, *(VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
+    )
     if exposed := [name for name in names if workload.secrets[name] in signed]:
         problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"
         yield f"{workload.name}: {problem}; change the credentials"
 
 
 def _listed(workload: Workload, names: Collection[str]) -> str:
-    return ", ".join(workload.secrets[name].removeprefix(VARIABLE) for name in names)
+    return ", ".join(
+        workload.secrets[name].removeprefix(VARIABLE_PREFIX) for name in names
+    )

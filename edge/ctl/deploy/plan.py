@@ -14,25 +14,25 @@ from typing import Literal
 
 import msgspec
 
-from edge import manifest, placement
-from edge.ctl.deploy import difference, rollout_limits
-from edge.ctl.deploy.difference import Part
+from edge import manifest, placement, revision_diff
+from edge.ctl.deploy import wave_resolution
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
 from edge.placement import Placement
+from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
 
-NOTHING: Mapping[Slot, Workload] = MappingProxyType({})
-Kind = Literal["new", "moved", "changed", "unchanged", "removed"]
+NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
+ChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
 
-class Change(msgspec.Struct, frozen=True, kw_only=True):
+class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
     """The planned change of one slot; ``node`` is its new device, "" if removed."""
 
     slot: Slot
     workload: str
-    kind: Kind
+    kind: ChangeKind
     node: str
     before: str = ""
     wave: int = 0
@@ -43,25 +43,25 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
     """Compressed bytes to download; None if unknown."""
 
 
-class Call(msgspec.Struct, frozen=True, kw_only=True):
+class CallChange(msgspec.Struct, frozen=True, kw_only=True):
     """A caller's permission to reach some ports of a service, and how it changes."""
 
     caller: str
     """``reports/daily``, or ``shop/*`` for all of a deployment."""
     service: str
     ports: tuple[str, ...]
-    kind: Kind
+    kind: ChangeKind
     """New, unchanged or removed."""
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that `edgectl plan` shows; most field names are keys of its JSON."""
 
     name: str
     version: int
     """The revision to be signed, or the current one if nothing changes."""
     is_new_version: bool
-    changes: tuple[Change, ...]
+    changes: tuple[SlotChange, ...]
     unplaced: tuple[str, ...] = ()
     """The reason for each slot or ``every`` workload that cannot be scheduled."""
     hopeless: tuple[str, ...] = ()
@@ -78,11 +78,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """How each workload fails over when a device goes down."""
     voters: tuple[str, ...] = ()
     """Notes on sites whose initial voters are signed with this deploy."""
-    calls: tuple[Call, ...] = ()
+    calls: tuple[CallChange, ...] = ()
     """The allowed service calls, and how they change."""
     call_notes: tuple[str, ...] = ()
     """Notes on service calls that may not behave as expected."""
-    parts: tuple[Part, ...] = ()
+    parts: tuple[SectionDiff, ...] = ()
     """The field-by-field diff against the current revision."""
     course: tuple[str, ...] = ()
     """A description of the rollout and its waves."""
@@ -94,13 +94,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """Devices that may have too little memory or disk space."""
 
 
-def make(
+def make_plan(
     before: Deployment | None,
     after: Deployment,
     placed: Placement,
     where: Mapping[Slot, NodeName],
-    runs: Mapping[Slot, Workload] = NOTHING,
-) -> Plan:
+    runs: Mapping[Slot, Workload] = NO_WORKLOADS,
+) -> DeployPlan:
     """Return the plan; ``where`` is the current device of each slot.
 
     ``runs`` has the workloads of slots that rolled back from the previous revision.
@@ -108,7 +108,7 @@ def make(
     old = {each.name: each for each in before.workloads} if before else {}
     security_warnings = _grouped_by_text(after.workloads, manifest.weakenings)
     earlier = {name: set(manifest.weakenings(each)) for name, each in old.items()}
-    return Plan(
+    return DeployPlan(
         name=after.name,
         version=after.version,
         is_new_version=before is None or before.version != after.version,
@@ -130,13 +130,15 @@ def make(
             after.workloads, lambda e: _new_weakenings(e, earlier)
         ),
         notes=_grouped_by_text(after.workloads, manifest.notes),
-        parts=difference.between(before, after),
+        parts=revision_diff.diff_revisions(before, after),
     )
 
 
-def is_same(before: Deployment | None, after: Deployment) -> bool:
+def is_unchanged(before: Deployment | None, after: Deployment) -> bool:
     """Return whether a new revision would be equivalent to the previous one."""
-    if before is None or not rollout_limits.is_alike(before.rollout, after.rollout):
+    if before is None or not wave_resolution.same_rollout_settings(
+        before.rollout, after.rollout
+    ):
         return False
     old, new = (
         (each.workloads, each.together, each.scope, each.set)
@@ -150,7 +152,7 @@ def _changes(
     after: Deployment,
     placed: Placement,
     where: Mapping[Slot, NodeName],
-) -> Iterable[Change]:
+) -> Iterable[SlotChange]:
     new = {each.name: each for each in after.workloads}
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
@@ -158,7 +160,7 @@ def _changes(
         node, now = placed.places.get(slot, ""), where.get(slot, "")
         if not node and slot in unplaced:
             continue  # explained in `unplaced`
-        yield Change(
+        yield SlotChange(
             slot=slot,
             workload=workload,
             kind=_kind(node, now, is_same=_is_kept(runs.get(slot), new.get(workload))),
@@ -171,10 +173,10 @@ def _is_kept(old: Workload | None, new: Workload | None) -> bool:
     """Return whether a device keeps its existing container for a slot."""
     if old is None or new is None:
         return False
-    return old is new or replacement.is_kept(old, new)
+    return old is new or replacement.keeps_container(old, new)
 
 
-def _kind(node: str, now: str, *, is_same: bool) -> Kind:
+def _kind(node: str, now: str, *, is_same: bool) -> ChangeKind:
     if not node:
         return "removed"
     if not now:

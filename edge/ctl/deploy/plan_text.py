@@ -3,18 +3,24 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from edge.ctl.deploy import calls
-from edge.ctl.deploy.difference import Field, Part
-from edge.ctl.deploy.plan import Change, Plan
-from edge.ctl.output import units
-from edge.ctl.output.tables import picked
+from edge import units
+from edge.ctl.deploy import network_policy
+from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
+from edge.revision_diff import FieldDiff, SectionDiff
 
-MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
-PART_MARKS = {"added": "+", "removed": "-", "changed": "~"}
+CHANGE_MARKS = {
+    "new": "+",
+    "moved": ">",
+    "changed": "~",
+    "unchanged": "=",
+    "removed": "-",
+}
+SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
 CHANGE_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 CALL_FIELDS = ("caller", "service", "ports", "kind")
-SENTENCES = ("course", "losses", "pulls", "shortages")
+IMPACT_FIELDS = ("course", "losses", "pulls", "shortages")
 PLAN_FIELDS = (
     "name",
     "version",
@@ -30,7 +36,7 @@ PLAN_FIELDS = (
 )
 
 
-def plan(plan: Plan) -> str:
+def format_plan(plan: DeployPlan) -> str:
     """Format a plan: its changes, problems, notes and warnings."""
     lines = [_title(plan), *_parts(plan.parts), *map(_change, plan.changes)]
     lines += [f"  ! {each}" for each in (*plan.unplaced, *plan.secrets)]
@@ -38,44 +44,46 @@ def plan(plan: Plan) -> str:
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
     lines += [f"  warning: {each}" for each in plan.shortages]
-    lines += [f"  {each}" for each in calls.sentences(plan.calls, plan.name)]
+    lines += [
+        f"  {each}" for each in network_policy.format_calls(plan.calls, plan.name)
+    ]
     lines += [f"  warning: {each}" for each in plan.weakenings]
     lines += [f"  note: {each}" for each in (*plan.notes, *plan.call_notes)]
     lines += [f"  warning: {each}" for each in plan.warnings]
-    lines += [f"  {each}" for each in outlook(plan)]
+    lines += [f"  {each}" for each in format_failover(plan)]
     return "\n".join(lines)
 
 
-def plan_json(plan: Plan) -> dict[str, Any]:
-    changes = [picked(each, CHANGE_FIELDS) for each in plan.changes]
-    result = {**picked(plan, PLAN_FIELDS), **picked(plan, SENTENCES)}
+def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
+    changes = [pick_fields(each, CHANGE_FIELDS) for each in plan.changes]
+    result = {**pick_fields(plan, PLAN_FIELDS), **pick_fields(plan, IMPACT_FIELDS)}
     result["notes"] = (*plan.notes, *plan.call_notes)
-    result["calls"] = [picked(each, CALL_FIELDS) for each in plan.calls]
-    return {**result, "changes": changes, "parts": diff_json(plan)["parts"]}
+    result["calls"] = [pick_fields(each, CALL_FIELDS) for each in plan.calls]
+    return {**result, "changes": changes, "parts": diff_to_json(plan)["parts"]}
 
 
-def diff(plan: Plan) -> str:
+def format_diff(plan: DeployPlan) -> str:
     """Format the fields in which the manifest differs from the current revision."""
     return "\n".join((_title(plan), *_parts(plan.parts)))
 
 
-def diff_json(plan: Plan) -> dict[str, Any]:
-    parts = [picked(each, ("name", "kind", "fields")) for each in plan.parts]
-    return {**picked(plan, ("name", "version", "is_new_version")), "parts": parts}
+def diff_to_json(plan: DeployPlan) -> dict[str, Any]:
+    parts = [pick_fields(each, ("name", "kind", "fields")) for each in plan.parts]
+    return {**pick_fields(plan, ("name", "version", "is_new_version")), "parts": parts}
 
 
-def _title(plan: Plan) -> str:
+def _title(plan: DeployPlan) -> str:
     version = "new revision" if plan.is_new_version else "unchanged, revision"
     return f"{plan.name}: {version} {plan.version}"
 
 
-def _parts(parts: Iterable[Part]) -> Iterator[str]:
+def _parts(parts: Iterable[SectionDiff]) -> Iterator[str]:
     for part in parts:
-        yield f"  {PART_MARKS[part.kind]} {part.name}"
+        yield f"  {SECTION_MARKS[part.kind]} {part.name}"
         yield from (f"      {_field(each)}" for each in part.fields)
 
 
-def _field(field: Field) -> str:
+def _field(field: FieldDiff) -> str:
     if not field.before:
         return f"+ {field.path}: {field.after}"
     if not field.after:
@@ -83,23 +91,23 @@ def _field(field: Field) -> str:
     return f"~ {field.path}: {field.before} → {field.after}"
 
 
-def _change(change: Change) -> str:
+def _change(change: SlotChange) -> str:
     line = (
-        f"  {MARKS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
+        f"  {CHANGE_MARKS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
         f" {_location(change.before, change.node)}"
     )
     how = ", ".join(_details(change))
     return f"{line}  {how}" if how else line
 
 
-def _details(change: Change) -> Iterator[str]:
+def _details(change: SlotChange) -> Iterator[str]:
     """Yield the wave, update order and download size of a change, where known."""
     if change.wave:
         yield f"wave {change.wave}"
     if change.order:
         yield change.order
     if change.pull:
-        yield f"downloads {units.about(change.pull)}"
+        yield f"downloads {units.format_mib(change.pull)}"
 
 
 def _location(before: str, node: str) -> str:
@@ -108,7 +116,7 @@ def _location(before: str, node: str) -> str:
     return f"on {node or before}"
 
 
-def outlook(made: Plan) -> list[str]:
+def format_failover(made: DeployPlan) -> list[str]:
     """Return lines on new voters and on failover; each warning gets its own line."""
     lines = [f"voters: {each}" for each in made.voters]
     for prediction in made.prospects:

@@ -7,61 +7,63 @@ current revision again, unchanged except for the one move.
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy import drafting
-from edge.ctl.deploy.drafting import Content, Draft
-from edge.ctl.fleet.fleet import DEVICES, Fleet
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.deploy import planner
+from edge.ctl.deploy.planner import DeployDraft, DeployRequest
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.names import deployment_of, workload_of
 from edge.placement import Load, locality
-from edge.placement.left_behind import LeftBehind
+from edge.placement.left_behind import LeftBehindVolume
 
 
-def draft(opened: Fleet, volume: LeftBehind) -> Draft:
-    """Return the next revision; raise `Ended` if it would not move the replica."""
+def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
+    """Return the next revision; raise `CommandExit` if it would not move the replica."""
     name = deployment_of(volume.slot)
     current = opened.ledger.deployments[name]
-    opened.fetch(*DEVICES)  # listing volumes did not fetch their labels
-    rows = drafting.learn(opened, name, current.workloads)
+    opened.fetch(*DEVICE_STREAMS)  # listing volumes did not fetch their labels
+    rows = planner.fetch_fleet_state(opened, name, current.workloads)
     problem = f"cannot reattach {volume.name}"
     if any(
         r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas
     ):
         state = f"revision {current.version} does not run everywhere yet"
         advice = f"see `edgectl rollout status {name}`"
-        raise Ended(Exit.FAILURE, f"{problem}: {state}; {advice}")
-    revision = opened.memory.next_version(current.stream)
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
+    revision = opened.store.next_version(current.stream)
     workloads = tuple(
         locality.with_move(workload, volume.slot, volume.node, revision)
         if workload.name == workload_of(volume.slot)
         else workload
         for workload in map(locality.without_moves, current.workloads)
     )
-    content = Content(
+    content = DeployRequest(
         name=name,
         workloads=workloads,
         together=current.together,
         # Without a revision to fall back to, it applies at once instead of in waves.
-        stage=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
+        apply_rollout=lambda new, _devices, _fallback: replace(
+            new, rollout=current.rollout
+        ),
     )
-    drafted = drafting.draft(opened, content, rows, is_dry=False)
+    drafted = planner.draft_deploy(opened, content, rows, is_dry=False)
     places = {change.slot: change.node for change in drafted.plan.changes}
     if places.get(volume.slot) != volume.node:
         why = _refusal(drafted, volume)
         state = f"{volume.slot} cannot run on {volume.node}: {why}"
-        raise Ended(Exit.FAILURE, f"{problem}: {state}; nothing was changed")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; nothing was changed")
     return drafted
 
 
-def _refusal(drafted: Draft, volume: LeftBehind) -> str:
+def _refusal(drafted: DeployDraft, volume: LeftBehindVolume) -> str:
     """Return why the device of a volume cannot take its replica."""
     load, deployment = Load(), drafted.deployment
-    scheduling = drafted.ground.nodes[volume.node].scheduling
+    scheduling = drafted.impact_input.nodes[volume.node].scheduling
     if scheduling != "active":
         return f"it is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
-    for slot, held in drafted.ground.others.items():
+    for slot, held in drafted.impact_input.others.items():
         if held.node == volume.node:
             load.add(slot, held.workload)
     workloads = {each.name: each for each in deployment.workloads}
     ask = placement.ask(deployment, workloads[workload_of(volume.slot)])
-    why = placement.reason(ask, drafted.ground.nodes[volume.node], load)
+    why = placement.reason(ask, drafted.impact_input.nodes[volume.node], load)
     return why or f"other replicas of {deployment.name} need its ports or memory"

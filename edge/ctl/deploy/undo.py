@@ -10,13 +10,15 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from edge.api.deployments import Revision
-from edge.ctl.deploy.rollout_limits import Candidate
-from edge.ctl.output.exits import Ended, Exit, not_found
+from edge.ctl.deploy.wave_resolution import RolloutDevice
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.rollout.shapes import Rollout, Wave
 
 
-def target(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
+def undo_target(
+    newest: Deployment, rows: Iterable[Revision], requested: int | None
+) -> int:
     """Return the revision to restore; raise if there is none.
 
     ``rows`` is the hub's unverified list, used only to check what can be requested.
@@ -31,12 +33,14 @@ def target(newest: Deployment, rows: Iterable[Revision], requested: int | None) 
     if requested not in known:
         raise not_found(f"{subject}: there is no such revision; {see}")
     if known[requested].deleted:
-        raise Ended(Exit.FAILURE, f"{subject}: that revision is a deletion; {see}")
+        raise CommandExit(
+            ExitCode.FAILURE, f"{subject}: that revision is a deletion; {see}"
+        )
     return requested
 
 
-def staged(
-    deployment: Deployment, fleet: Sequence[Candidate], fallback: int
+def reapply_rollout(
+    deployment: Deployment, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
     """Return a revision with its own rollout settings resolved for the current fleet.
 
@@ -56,7 +60,7 @@ def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
     if not numbers:
         problem = f"cannot undo {newest.name}: {newest.version} is its first revision"
         advice = f"`edgectl delete {newest.name}` removes the deployment"
-        raise Ended(Exit.FAILURE, f"{problem}; {advice}")
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
     return max(numbers)
 
 

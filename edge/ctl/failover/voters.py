@@ -13,16 +13,16 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 
 from edge.ctl.fleet import approval
-from edge.ctl.fleet.approval import Device
+from edge.ctl.fleet.approval import MemberDevice
 from edge.documents import Voters
 from edge.errors import ConfigError
 from edge.trust import Ledger
 
-INITIAL_MAX = 5  # more tolerate more failures, but each renewal asks them all
+MAX_INITIAL_VOTERS = 5  # more tolerate more failures, but each renewal asks them all
 VOTERS_MAX = 15  # the limit of `edge.documents.Voters`
 
 
-class Wish(msgspec.Struct, frozen=True, kw_only=True):
+class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A requested change of voters, by device name; at most one field is set."""
 
     named: tuple[str, ...] = ()
@@ -30,7 +30,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
     removed: str = ""
 
 
-def members(ledger: Ledger, site: str) -> tuple[Device, ...]:
+def site_members(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
     return tuple(
         each
@@ -39,10 +39,10 @@ def members(ledger: Ledger, site: str) -> tuple[Device, ...]:
     )
 
 
-def initial(devices: Iterable[Device]) -> tuple[str, ...]:
+def default_voters(devices: Iterable[MemberDevice]) -> tuple[str, ...]:
     """Return the ids of a site's first voters: all its devices, or the first five."""
     ordered = sorted(devices, key=lambda each: each.name)
-    return tuple(each.id for each in ordered[:INITIAL_MAX])
+    return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
 
 
 def majority(count: int) -> int:
@@ -50,11 +50,11 @@ def majority(count: int) -> int:
     return count // 2 + 1
 
 
-def chosen(
+def resolve_voters(
     before: Voters | None,
-    request: Wish,
+    request: VoterRequest,
     site: str,
-    found: Sequence[Device],
+    devices: Sequence[MemberDevice],
     names: Mapping[str, str],
 ) -> tuple[str, ...]:
     """Return the ids of the requested voters; raise `ConfigError` if invalid.
@@ -64,17 +64,17 @@ def chosen(
     """
     current = before.voters if before else ()
     if request.named:
-        wanted = _ids(request.named, site, found, current)
+        wanted = _ids(request.named, site, devices, current)
     elif request.added:
-        wanted = (*current, *_ids((request.added,), site, found))
+        wanted = (*current, *_ids((request.added,), site, devices))
     else:
         wanted = _without(current, request.removed, site, names)
     _check(before, wanted, names)
     return wanted
 
 
-def steps(
-    before: Sequence[str], after: Sequence[str], heard: Collection[str]
+def transition_steps(
+    before: Sequence[str], after: Sequence[str], online: Collection[str]
 ) -> tuple[tuple[str, ...], ...]:
     """Return the voter lists that lead from ``before`` to ``after``, one change each.
 
@@ -85,13 +85,13 @@ def steps(
     now, versions = tuple(before), []
     while changes := {*now} ^ {*after}:
         allowed = (e for e in changes if len(now) != (1 if e in now else VOTERS_MAX))
-        _, _, voter = min(((e in heard) == (e in now), e in now, e) for e in allowed)
+        _, _, voter = min(((e in online) == (e in now), e in now, e) for e in allowed)
         now = tuple(e for e in now if e != voter) if voter in now else (*now, voter)
         versions.append(now)
     return tuple(versions)
 
 
-def remarks(voters: int, devices: int) -> tuple[str, ...]:
+def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
     """Describe the fault tolerance of ``voters`` voters at a site of ``devices``."""
     need, lost = majority(voters), voters - majority(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
@@ -102,7 +102,7 @@ def remarks(voters: int, devices: int) -> tuple[str, ...]:
         )
     elif voters % 2 == 0:
         notes.append(f"use an odd number: {voters - 1} voters tolerate as many faults")
-    if devices > voters and voters < INITIAL_MAX:
+    if devices > voters and voters < MAX_INITIAL_VOTERS:
         notes.append(f"{devices - voters} devices of the site have no vote")
     return tuple(notes)
 
@@ -110,7 +110,7 @@ def remarks(voters: int, devices: int) -> tuple[str, ...]:
 def _ids(
     wanted: Iterable[str],
     site: str,
-    devices: Sequence[Device],
+    devices: Sequence[MemberDevice],
     current: Sequence[str] = (),
 ) -> tuple[str, ...]:
     known = {each.name: each.id for each in devices} | {
@@ -156,5 +156,5 @@ def _check(
     raise ConfigError(f"{problem}: {reason}; use --add and --remove, one at a time")
 
 
-def _name(device: str, devices: Sequence[Device]) -> str:
+def _name(device: str, devices: Sequence[MemberDevice]) -> str:
     return next((each.name for each in devices if each.id == device), device)

@@ -23,7 +23,7 @@ from edge.trust import Enrolled, Ledger
 LABEL_RULE = "write key=value in letters, digits, '.', '_', '-' (and '/' in keys)"
 
 
-class Device(msgspec.Struct, frozen=True, kw_only=True):
+class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
     """An enrolled device with its site and labels, from its approval or its voucher."""
 
     enrolled: Enrolled
@@ -43,7 +43,7 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
         return self.enrolled.member.device
 
 
-def devices(ledger: Ledger) -> tuple[Device, ...]:
+def devices(ledger: Ledger) -> tuple[MemberDevice, ...]:
     """Return the members that were not revoked, sorted by name."""
     members = (
         _device(ledger, each)
@@ -53,8 +53,8 @@ def devices(ledger: Ledger) -> tuple[Device, ...]:
     return tuple(sorted(members, key=lambda device: device.name))
 
 
-def refusal(
-    device: Device, ledger: Ledger, first_seen: Mapping[str, float], now: float
+def bulk_rejection_reason(
+    device: MemberDevice, ledger: Ledger, first_seen: Mapping[str, float], now: float
 ) -> str | None:
     """Return why a device cannot be approved in bulk, or None if it can."""
     voucher = ledger.vouchers[device.enrolled.member.voucher]
@@ -70,7 +70,7 @@ def refusal(
     return None
 
 
-def word(device: Device, version: int, scope: str, now: float) -> Node:
+def node_document(device: MemberDevice, version: int, scope: str, now: float) -> Node:
     """Return a device's first or next node document, for an operator of ``scope``.
 
     Site, labels and scheduling are unchanged.
@@ -89,17 +89,21 @@ def word(device: Device, version: int, scope: str, now: float) -> Node:
     )
 
 
-def scheduled(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
+def with_scheduling(
+    node: Node, scheduling: Scheduling, *, leave_data: bool = False
+) -> Node:
     """Return the document with new scheduling; ``leave_data`` lasts until the next."""
-    from edge.placement.volumes import LEAVE_DATA
+    from edge.placement.volumes import LEAVE_DATA_LABEL
 
-    labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA}
+    labels = {
+        key: value for key, value in node.labels.items() if key != LEAVE_DATA_LABEL
+    }
     if leave_data:
-        labels[LEAVE_DATA] = "true"
+        labels[LEAVE_DATA_LABEL] = "true"
     return msgspec.structs.replace(node, scheduling=scheduling, labels=labels)
 
 
-def labelled(node: Node, changes: Iterable[str]) -> Node:
+def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
     """Return the document with labels set (``key=value``) and removed (``key-``)."""
     labels = dict(node.labels)
     for change in changes:
@@ -125,7 +129,9 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
     return labels
 
 
-def _device(ledger: Ledger, enrolled: Enrolled) -> Device:
+def _device(ledger: Ledger, enrolled: Enrolled) -> MemberDevice:
     node = ledger.nodes.get(enrolled.member.device)
     source: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
-    return Device(enrolled=enrolled, site=source.site, labels=source.labels, node=node)
+    return MemberDevice(
+        enrolled=enrolled, site=source.site, labels=source.labels, node=node
+    )

@@ -16,11 +16,11 @@ from edge.documents import Deployment, Node, Scheduling
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import Held, NodeView
-from edge.placement.left_behind import LeftBehind, find
+from edge.placement.left_behind import LeftBehindVolume, find_left_behind
 from edge.trust import Ledger
 
 
-def nodes(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
+def node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
     """Return the scheduler's view of each unrevoked device, sorted by name."""
     known = {device.name: device for device in approval.devices(ledger)}
     held = _secrets_by_device(ledger)
@@ -32,14 +32,14 @@ def nodes(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
     return tuple(sorted(views, key=lambda view: view.name))
 
 
-def labelled(
+def filter_by_labels(
     rows: Iterable[NodeRow], wanted: Collection[tuple[str, str]]
 ) -> tuple[NodeRow, ...]:
     """Return the devices that have all these labels; ``site`` and ``fact.`` count."""
     return tuple(row for row in rows if _labels(row).items() >= set(wanted))
 
 
-def relabelled(
+def add_labels(
     views: tuple[NodeView, ...], labels: Mapping[str, Mapping[str, str]]
 ) -> tuple[NodeView, ...]:
     """Return the views with extra labels, given by device name."""
@@ -65,7 +65,7 @@ def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[No
     ]
 
 
-def current(
+def current_assignments(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
     """Return the device of each replica slot, in the form that the scheduler takes."""
@@ -75,7 +75,9 @@ def current(
     return placement.held(deployments, assigned)
 
 
-def places(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
+def deployment_assignments(
+    rows: Iterable[ReplicaRow], deployment: str
+) -> Mapping[Slot, NodeName]:
     """Return the device that each slot of one deployment is assigned to."""
     return {
         Slot(row.slot): NodeName(row.node)
@@ -86,14 +88,14 @@ def places(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeNam
 
 def left_behind(
     node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
-) -> tuple[LeftBehind, ...]:
+) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica is assigned to another device."""
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
     assigned = {Slot(r.slot): NodeName(r.node) for r in by_term if r.node and r.wanted}
-    return find(ledger.deployments, nodes(node_rows, ledger), assigned)
+    return find_left_behind(ledger.deployments, node_views(node_rows, ledger), assigned)
 
 
-def running(
+def running_workloads(
     rows: Iterable[ReplicaRow], revisions: Iterable[Deployment]
 ) -> Mapping[Slot, Workload]:
     """Return the workload of each slot that runs one of these revisions."""
@@ -109,7 +111,7 @@ def running(
     return {Slot(slot): workload for slot, workload in pairs if workload is not None}
 
 
-def disks(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
+def free_disk_space(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
     """Return the free bytes for images on each device that reported them."""
     return {
         NodeName(row.name): row.facts.disk
@@ -124,7 +126,7 @@ def _labels(row: NodeRow) -> dict[str, str]:
 
 
 def _view(
-    row: NodeRow, device: approval.Device | None, held: Iterable[str]
+    row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str]
 ) -> NodeView:
     node = device.node if device else None
     labels = dict(device.labels if device else row.labels)
@@ -155,7 +157,7 @@ def _view(
     )
 
 
-def _scheduling(row: NodeRow, device: approval.Device | None) -> Scheduling:
+def _scheduling(row: NodeRow, device: approval.MemberDevice | None) -> Scheduling:
     """Return the scheduling state, from the hub if the device has no document here."""
     if device is not None:
         return "active"

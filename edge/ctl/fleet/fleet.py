@@ -16,18 +16,18 @@ from msgspec import Struct, field, structs
 
 from edge import documents, tls, trust
 from edge.api.hub import Result
-from edge.ctl.fleet import approval, last_lines
-from edge.ctl.fleet.approval import Device
-from edge.ctl.fleet.early import Beginning
-from edge.ctl.home import agent, contexts, keys, last_seen
+from edge.ctl.fleet import approval, log_tails
+from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.prefetch import PrefetchedRequests
+from edge.ctl.home import agent, contexts, keys, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.keys import OperatorKey
-from edge.ctl.home.last_seen import Memory
-from edge.ctl.hub import api, session, web
-from edge.ctl.hub.api import Hub
+from edge.ctl.home.trust_store import TrustStore
+from edge.ctl.hub import api, http_client, session
+from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.session import Session
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import (
     Deployment,
     Document,
@@ -42,15 +42,15 @@ from edge.errors import ConfigError, EdgeError, TrustError
 from edge.sealing import SigningKey
 from edge.trust import Ledger, Refused
 
-ROOT_KEY = "root.key"
-OPERATOR_KEY = "operator.key"
-PORT = 8443  # the hub's own default
+ROOT_KEY_FILE = "root.key"
+OPERATOR_KEY_FILE = "operator.key"
+DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
-DEVICES = ("voucher/", "revocation", "member/", "node/")
-SILENT = frozenset({("member", "revoked"), ("node", "unknown-device")})
+DEVICE_STREAMS = ("voucher/", "revocation", "member/", "node/")
+EXPECTED_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
 """Rejections that are not reported: a revoked device's documents stay on the hub."""
 PROBLEMS_SHOWN = 5
-UNLOCKED = ", or run `edgectl key unlock` at a terminal first"
+UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
 
 class Fleet(Struct, kw_only=True):
@@ -59,18 +59,18 @@ class Fleet(Struct, kw_only=True):
     name: str
     context: Context
     folder: Path
-    memory: Memory
+    store: TrustStore
     problems: list[str] = field(default_factory=list)
     """Warnings about documents from the hub that were rejected or are missing."""
     boxes: dict[str, Secret] = field(default_factory=dict)
     """Secret's name → the copy sealed to this machine's operator."""
-    _hub: Hub | None = None
-    _connection: web.Connection | None = None
+    _hub: HubClient | None = None
+    _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
     _operator: OperatorKey | None = None
     _root: SigningKey | None = None
     _public: str = ""
-    _spare: list[Hub] = field(default_factory=list)
+    _spare: list[HubClient] = field(default_factory=list)
     """Connections opened in advance, for `new_hub_client`."""
 
     def __enter__(self) -> Self:
@@ -81,14 +81,14 @@ class Fleet(Struct, kw_only=True):
         """Close the connection to the hub and save the trust store."""
         if self._connection is not None:
             self._connection.close()
-        if not self.memory.is_saved:
-            self.memory.save()
-        self.memory.leave_names()
+        if not self.store.is_saved:
+            self.store.save()
+        self.store.save_completion_names()
 
     @property
     def ledger(self) -> Ledger:
         """Return the trust ledger: all that has been verified so far."""
-        return self.memory.ledger
+        return self.store.ledger
 
     @property
     def trust(self) -> Trust:
@@ -99,21 +99,21 @@ class Fleet(Struct, kw_only=True):
         return self.ledger.trust
 
     @property
-    def hub(self) -> Hub:
+    def hub(self) -> HubClient:
         """Return the hub; raise `ConfigError` when none was adopted."""
         if self._hub is None:
             self._connection = self._new_connection()
-            self._hub = Hub(self._connection, self._credentials())
+            self._hub = HubClient(self._connection, self._credentials())
         return self._hub
 
-    def another_hub(self) -> Hub:
+    def new_hub_client(self) -> HubClient:
         """Return a hub client with its own connection, for use in another thread."""
         with suppress(IndexError):
             return self._spare.pop()
-        return Hub(self._new_connection(), self._credentials())
+        return HubClient(self._new_connection(), self._credentials())
 
-    def ask_ahead(
-        self, *paths: str, calls: int = 0, begun: Beginning | None = None
+    def prefetch(
+        self, *paths: str, calls: int = 0, begun: PrefetchedRequests | None = None
     ) -> None:
         """Start the hub requests that are needed soon, while imports continue.
 
@@ -122,12 +122,12 @@ class Fleet(Struct, kw_only=True):
         """
         with suppress(ConfigError):  # raised again when the hub is used
             if begun and self._matches_hub(begun.session) and self._connection:
-                self._connection.go_on_from(begun.ahead)
+                self._connection.use_prefetch(begun.ahead)
             else:
-                self.hub.ask_ahead(*paths)
+                self.hub.prefetch(*paths)
             for _ in range(2 * calls):
-                hub = Hub(self._new_connection(), self._credentials())
-                hub.ask_ahead()
+                hub = HubClient(self._new_connection(), self._credentials())
+                hub.prefetch()
                 self._spare.append(hub)
 
     def _matches_hub(self, cached: Session) -> bool:
@@ -143,68 +143,72 @@ class Fleet(Struct, kw_only=True):
     def operator(self) -> OperatorKey:
         """Return the operator's key: from the agent, or from its file."""
         if self._operator is None:
-            path = self.folder / OPERATOR_KEY
+            path = self.folder / OPERATOR_KEY_FILE
             key = keys.read(path)
-            held = agent.find(key.public) if key.is_locked else None
-            self._operator = held or keys.unlock(path, UNLOCKED)[0]
+            held = agent.find_key(key.public) if key.is_locked else None
+            self._operator = held or keys.unlock_operator(path, UNLOCK_HINT)[0]
         return self._operator
 
     @property
-    def signs_unasked(self) -> bool:
+    def is_key_unlocked(self) -> bool:
         """Return whether `operator` is available without a passphrase prompt."""
         try:
-            key = keys.read(self.folder / OPERATOR_KEY)
+            key = keys.read(self.folder / OPERATOR_KEY_FILE)
         except EdgeError:
             return False
-        return not key.is_locked or agent.find(key.public) is not None
+        return not key.is_locked or agent.find_key(key.public) is not None
 
     @property
-    def me(self) -> Operator:
+    def own_operator(self) -> Operator:
         """Return this machine's operator from the trust document; raise if absent."""
-        public = self.public
+        public = self.public_key
         for operator in self.trust.operators:
             if operator.key == public:
                 return operator
         problem = f"cannot sign: fleet {self.context.fleet!r} has no operator"
-        raise Ended(Exit.NOT_ALLOWED, f"{problem} with key {public}")
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} with key {public}")
 
-    def next_word(self, device: Device) -> Node:
+    def next_node_document(self, device: MemberDevice) -> Node:
         """Return a device's next node document, with unchanged content."""
-        version = self.memory.next_version(f"node/{device.id}")
-        return approval.word(device, version, self.me.scope.name, self.now())
+        version = self.store.next_version(f"node/{device.id}")
+        return approval.node_document(
+            device, version, self.own_operator.scope.name, self.now()
+        )
 
     def scope_of(self, name: str) -> str:
         """Return the scope for a deployment: this operator's, or else its owner's."""
         head = self.ledger.head(f"deployment/{name}")
-        return self.me.scope.name or (head.scope if head else "")
+        return self.own_operator.scope.name or (head.scope if head else "")
 
     def own_deployments(self) -> tuple[Deployment, ...]:
         """Return the deployments that this operator may sign, with their secrets."""
-        scope, known = self.me.scope.name, self.ledger.deployments.values()
+        scope, known = self.own_operator.scope.name, self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
-    def end_of(self, name: str) -> Tombstone:
+    def tombstone(self, name: str) -> Tombstone:
         """Return the document that deletes a deployment."""
         stream = f"deployment/{name}"
         head = self.ledger.head(stream)
         return Tombstone(
             fleet=self.context.fleet,
             name=name,
-            version=self.memory.next_version(stream),
+            version=self.store.next_version(stream),
             issued_at=self.now(),
             parent=head.digest if head else "",
             scope=self.scope_of(name),
         )
 
-    def root(self, path: Path | None = None) -> SigningKey:
+    def root_key(self, path: Path | None = None) -> SigningKey:
         """Return the root key from its file; raise if it is not this fleet's.
 
         Its passphrase is asked for once.
         """
-        key = self._root or keys.root(path or self.folder / ROOT_KEY)
+        key = self._root or keys.unlock_root(path or self.folder / ROOT_KEY_FILE)
         if key.public not in self.trust.root.keys:
             problem = f"cannot sign trust of fleet {self.context.fleet!r}"
-            raise Ended(Exit.NOT_ALLOWED, f"{problem}: it is another fleet's root key")
+            raise CommandExit(
+                ExitCode.NOT_ALLOWED, f"{problem}: it is another fleet's root key"
+            )
         self._root = key
         return key
 
@@ -214,23 +218,23 @@ class Fleet(Struct, kw_only=True):
 
     def sync_trust(self) -> None:
         """Fetch newer trust documents; raise `TrustError` if one is forged."""
-        self.learn(self.hub.trust_since(self.trust.version))
+        self.accept_trust(self.hub.trust_since(self.trust.version))
 
-    def learn(self, newer: tuple[bytes, ...]) -> None:
+    def accept_trust(self, newer: tuple[bytes, ...]) -> None:
         """Verify and record trust documents; raise `TrustError` for a forgery."""
         for data in newer:
             before = self._signed_url
-            verdict = self.memory.take(data, self.now())
-            last_seen.demand(verdict, "the hub's trust document")
+            verdict = self.store.verify_and_record(data, self.now())
+            trust_store.require_valid(verdict, "the hub's trust document")
             self._follow_hub_move(before, self._signed_url)
         if newer:
-            self.memory.save()
+            self.store.save()
 
     def _follow_hub_move(self, old: str, new: str) -> None:
         """Switch to the hub's new signed URL, unless the context has a custom one."""
         if new not in {"", old} and old and self.context.hub == _normalise_url(old):
             self.context = structs.replace(self.context, hub=_normalise_url(new))
-            contexts.change(self.name, self.context)
+            contexts.update(self.name, self.context)
 
     @property
     def _signed_url(self) -> str:
@@ -241,7 +245,7 @@ class Fleet(Struct, kw_only=True):
         for prefix in prefixes:
             for data in self.hub.documents(prefix):
                 self._verify(data)
-            for stream in self.memory.hidden(prefix):
+            for stream in self.store.missing_streams(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw"
                 self.problems.append(f"{problem}: restored from a backup, or hiding it")
 
@@ -251,42 +255,42 @@ class Fleet(Struct, kw_only=True):
 
     def submit(self, *drafts: Document) -> tuple[Result, ...]:
         """Sign documents as the operator and submit them; raise if one is invalid."""
-        return self.hand_in(drafts, [self.sign(each) for each in drafts])
+        return self.submit_signed(drafts, [self.sign(each) for each in drafts])
 
-    def hand_in(
+    def submit_signed(
         self, drafts: Iterable[Document], sealed: Iterable[bytes]
     ) -> tuple[Result, ...]:
         """Submit signed documents, and record them once the hub accepts them."""
         drafts, sealed, now = tuple(drafts), tuple(sealed), self.now()
-        refuse_unknown(drafts, self.hub)
+        check_hub_supports(drafts, self.hub)
         for document, data in zip(drafts, sealed, strict=True):
             _precheck(data, self.ledger, now, document)
-        self.memory.reserve(*drafts)
+        self.store.reserve(*drafts)
         results = self.hub.post(sealed)
         for data in sealed:
-            self.memory.take(data, now)
-        self.memory.save()
+            self.store.verify_and_record(data, now)
+        self.store.save()
         return results
 
-    def warn(self) -> None:
+    def print_warnings(self) -> None:
         """Print the collected `problems` and clear them."""
         for problem in self.problems[:PROBLEMS_SHOWN]:
-            terminal.tell(f"warning: {problem}")
+            terminal.print_message(f"warning: {problem}")
         if (more := len(self.problems) - PROBLEMS_SHOWN) > 0:
-            terminal.tell(f"warning: and {more} more like these")
+            terminal.print_message(f"warning: and {more} more like these")
         self.problems.clear()
 
-    def keep(self, data: bytes) -> None:
+    def record_locally(self, data: bytes) -> None:
         """Record a signed document in the trust store without submitting it."""
-        verdict = self.memory.take(data, self.now())
-        last_seen.demand(verdict, "the document that was just signed")
-        self.memory.save()
+        verdict = self.store.verify_and_record(data, self.now())
+        trust_store.require_valid(verdict, "the document that was just signed")
+        self.store.save()
 
     def _verify(self, data: bytes) -> None:
-        verdict = self.memory.take(data, self.now())
+        verdict = self.store.verify_and_record(data, self.now())
         if isinstance(verdict, Refused):
-            self.memory.saw(data)
-            if (verdict.kind, verdict.reason) not in SILENT:
+            self.store.record_rejected(data)
+            if (verdict.kind, verdict.reason) not in EXPECTED_REJECTIONS:
                 what = verdict.kind or "a document"
                 message = f"rejected {what} from the hub: {verdict.problem}"
                 self.problems += [] if message in self.problems else [message]
@@ -296,32 +300,32 @@ class Fleet(Struct, kw_only=True):
             self.boxes[document.name] = document
 
     @property
-    def public(self) -> str:
+    def public_key(self) -> str:
         """Return this machine's operator's public key, which needs no unlocking."""
         if not self._public:
-            self._public = keys.read(self.folder / OPERATOR_KEY).public
+            self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
         return self._public
 
     @property
     def _recipient(self) -> str:
-        return f"operator:{self.public}"
+        return f"operator:{self.public_key}"
 
-    def _new_connection(self) -> web.Connection:
+    def _new_connection(self) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url
         if not url or not self.trust.ca:
             problem = f"cannot reach a hub: fleet {self.context.fleet!r} has none yet"
             raise ConfigError(f"{problem}; run `edgectl hub adopt`")
         if self._tls is None:
             self._tls = tls.client_context(self.trust.ca.encode())
-        address = web.address(url, port=PORT)
-        return web.Connection(address, self._tls, self._check_certificate)
+        address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
+        return http_client.HubConnection(address, self._tls, self._check_certificate)
 
     def _check_certificate(self, certificate: object) -> None:
         assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns
         tls.check_validity(certificate, self.now(), self.ledger.floor)
 
-    def _credentials(self) -> api.Asker:
-        return api.Asker(
+    def _credentials(self) -> api.HubCredentials:
+        return api.HubCredentials(
             fleet=self.context.fleet,
             hubs=frozenset(hub.key for hub in self.trust.hubs),
             signer=lambda: self.operator.signer,
@@ -330,35 +334,35 @@ class Fleet(Struct, kw_only=True):
             ca=self.trust.ca,
             floor=self.ledger.floor,
             trust=self.trust.version,
-            read=lambda stage: last_lines.opened(stage, self._key_if_unlocked),
+            unseal=lambda stage: log_tails.unseal_logs(stage, self._key_if_unlocked),
         )
 
     def _key_if_unlocked(self) -> OperatorKey | None:
         """Return the operator's key, or None if that would need a passphrase."""
-        key = keys.read(self.folder / OPERATOR_KEY)
+        key = keys.read(self.folder / OPERATOR_KEY_FILE)
         is_available = self._operator is not None or not key.is_locked
-        return self.operator if is_available else agent.find(key.public)
+        return self.operator if is_available else agent.find_key(key.public)
 
 
 def open_fleet(name: str | None = None) -> Fleet:
     """Return the fleet of a context, or of the current one."""
     context_name, context = contexts.get(name)
     folder = contexts.context_folder(context_name)
-    store = last_seen.load(folder, context.fleet, context.anchor)
-    return Fleet(name=context_name, context=context, folder=folder, memory=store)
+    store = trust_store.load(folder, context.fleet, context.anchor)
+    return Fleet(name=context_name, context=context, folder=folder, store=store)
 
 
-def refuse_unknown(drafts: Iterable[Document], hub: Hub) -> None:
+def check_hub_supports(drafts: Iterable[Document], hub: HubClient) -> None:
     """Reject documents that the hub is too old for, before a version is used up."""
-    needs = (schemas.needed(document) for document in drafts)
-    number, name = max(needs, default=(schemas.FIRST, ""))
-    if number > schemas.FIRST and number > hub.word().schema:
+    needs = (schemas.required_schema(document) for document in drafts)
+    number, name = max(needs, default=(schemas.FIRST_SCHEMA, ""))
+    if number > schemas.FIRST_SCHEMA and number > hub.info().schema:
         problem = f"cannot use `{name}`: this fleet's hub is too old for it"
         raise ConfigError(f"{problem}; upgrade edge-hub first")
 
 
 def _normalise_url(url: str) -> str:
-    return str(web.address(url, port=PORT))
+    return str(http_client.parse_address(url, port=DEFAULT_HUB_PORT))
 
 
 def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:

@@ -12,21 +12,21 @@ import re
 import shlex
 from collections.abc import Mapping
 
-from edge.install.steps import HOME
+from edge.install.steps import DEFAULT_VENV
 
-ENTRY = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
+CHECKSUM_LINE = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
 """A line of SHA256SUMS: digest, file name and Debian architecture."""
-HELPER = "/usr/lib/apt/apt-helper"
-UNCHECKED = (
+APT_HELPER = "/usr/lib/apt/apt-helper"
+APT_NO_VERIFY_OPTIONS = (
     "https::Verify-Peer=false",
     "https::Verify-Host=false",
     "https::Proxy=DIRECT",
 )
 
 
-def packages(sums: str) -> Mapping[str, tuple[str, str]]:
+def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
     """Parse SHA256SUMS into architecture → the node package's file name and digest."""
-    return {found[3]: (found[2], found[1]) for found in ENTRY.finditer(sums)}
+    return {found[3]: (found[2], found[1]) for found in CHECKSUM_LINE.finditer(sums)}
 
 
 def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
@@ -41,7 +41,11 @@ def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
         'd=$(mktemp -d); gone() { rm -rf "$d"; }; trap gone EXIT',
         'trap "exit 1" HUP INT TERM; cd "$d"',
         "base64 -d | gzip -d >join.toml",
-        *(_install_steps(hub, offered) if offered else (f"PATH=$PATH:{HOME}/bin",)),
+        *(
+            _install_steps(hub, offered)
+            if offered
+            else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)
+        ),
         "edge-node install --yes --join join.toml",
     )
     return f"echo {packed} | $(command -v sudo) sh -ec {shlex.quote('; '.join(steps))}"
@@ -53,7 +57,7 @@ def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[st
         f"{machine}) f={name} s={digest};;"
         for machine, (name, digest) in sorted(offered.items())
     )
-    options = " ".join(f"-o Acquire::{each}" for each in UNCHECKED)
+    options = " ".join(f"-o Acquire::{each}" for each in APT_NO_VERIFY_OPTIONS)
     as_root = "-o APT::Sandbox::User=root"
     # Debian recommends 16 more packages with Podman, for users and for building images.
     install = f"apt-get -qy --no-install-recommends {as_root} install"
@@ -61,7 +65,7 @@ def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[st
     return (
         "m=$(dpkg --print-architecture)",
         f'case $m in {cases} *) echo "no package for $m" >&2; exit 1;; esac',
-        f"{HELPER} {as_root} {options} download-file {url} $f SHA256:$s",
+        f"{APT_HELPER} {as_root} {options} download-file {url} $f SHA256:$s",
         "apt-get -q update",
         f"DEBIAN_FRONTEND=noninteractive {install} ./$f",
     )

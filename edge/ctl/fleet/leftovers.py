@@ -20,7 +20,7 @@ from edge.errors import WireError
 from edge.trust import Ledger
 
 
-class Leftovers(msgspec.Struct, frozen=True, kw_only=True):
+class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
     """The tokens, approvals and deployments of one key that are still in force."""
 
     tokens: dict[str, tuple[str, ...]]
@@ -47,7 +47,7 @@ class Leftovers(msgspec.Struct, frozen=True, kw_only=True):
         return (*tokens, *approvals, *deployments)
 
 
-def of(ledger: Ledger, key: str) -> Leftovers:
+def signed_by(ledger: Ledger, key: str) -> OperatorLeftovers:
     """Return the documents signed by ``key`` that are still in force."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     tokens = (
@@ -66,7 +66,7 @@ def of(ledger: Ledger, key: str) -> Leftovers:
         for each in ledger.deployments.values()
         if key in ledger.signed.get(each.stream, ())
     )
-    return Leftovers(
+    return OperatorLeftovers(
         tokens={one: _joined(ledger, one) for one in sorted(tokens)},
         approvals=tuple(sorted(approvals)),
         deployments=tuple(sorted(deployments)),
@@ -94,7 +94,9 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     )
 
 
-def overreaching(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
+def deployments_beyond_scope(
+    envelopes: Iterable[bytes], ledger: Ledger
+) -> dict[str, str]:
     """Return deployment → the host access that it needs and its signers cannot grant.
 
     ``envelopes`` come from the hub; only those that the ledger trusts are checked.

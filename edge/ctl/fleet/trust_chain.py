@@ -11,15 +11,15 @@ import msgspec
 from edge.api.nodes import NodeRow
 from edge.documents import HubSite, KeySet, Operator, Trust, schemas
 from edge.errors import ConfigError
-from edge.legible import few
+from edge.text_utils import join_some
 from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
 
 DAY = 86400.0
-OPERATOR_FOR = 365 * DAY
+OPERATOR_LIFETIME = 365 * DAY
 
 
-def first(fleet: str, root: str, operator: Operator, now: float) -> Trust:
+def initial_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
     """Return the fleet's first trust document: one root key, one operator, no hub."""
     return Trust(
         fleet=fleet,
@@ -42,7 +42,7 @@ def with_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> T
 
 def with_keys(trust: Trust, keys: HubKeys, version: int, now: float) -> Trust:
     """Return the next document, with the hub's keys sealed to root after its CA."""
-    certificate = hubkeys.certificate(trust.ca)
+    certificate = hubkeys.ca_certificate(trust.ca)
     ca = f"{certificate.rstrip()}\n{hubkeys.seal(keys, trust.root)}"
     return _next(trust, version, now, ca=ca)
 
@@ -58,16 +58,20 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     return _next(trust, version, now, operators=tuple(operators))
 
 
-def check_host(hub: int, nodes: Iterable[NodeRow]) -> None:
+def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
     """Reject `Scope.host` if the hub or a device reads only the first schema.
 
     That field has no schema number, so no other check catches it. ``hub`` is the schema
     number that the hub supports.
     """
-    old = ["the hub"] if hub == schemas.FIRST else []
-    old += [e.name for e in nodes if e.schema == schemas.FIRST and e.state != "revoked"]
+    old = ["the hub"] if hub == schemas.FIRST_SCHEMA else []
+    old += [
+        e.name
+        for e in nodes
+        if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"
+    ]
     if old:
-        problem = f"cannot add --host: {few(old)} would reject all trust updates"
+        problem = f"cannot add --host: {join_some(old)} would reject all trust updates"
         raise ConfigError(f"{problem}, being too old for it; upgrade first")
 
 

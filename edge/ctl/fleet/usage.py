@@ -5,18 +5,19 @@ from typing import TypeVar
 
 from msgspec import Struct, structs
 
+from edge import units
 from edge.api.nodes import ReplicaRow
 from edge.api.telemetry import FiguresRow
-from edge.ctl.output import tables, units
-from edge.legible import few
+from edge.ctl.output import tables
+from edge.text_utils import join_some
 
-SPEED = "_per_s"
+RATE_SUFFIX = "_per_s"
 """Appended to a counter's name for its rate per second."""
-Figure = float | None
+MetricValue = float | None
 """None if the device did not report the metric."""
 
 
-class DeviceUse(Struct, frozen=True, kw_only=True):
+class DeviceUsage(Struct, frozen=True, kw_only=True):
     """A device's resource usage; metrics are named as in `edge.telemetry.keys`."""
 
     node: str
@@ -24,19 +25,19 @@ class DeviceUse(Struct, frozen=True, kw_only=True):
     state: str
     at: float
     """When the device last reported metrics, 0 for never."""
-    cpu_percent: Figure = None
-    mem_used_bytes: Figure = None
-    mem_total_bytes: Figure = None
-    disk_free_bytes: Figure = None
-    disk_total_bytes: Figure = None
-    temp_c: Figure = None
-    net_rx_bytes_per_s: Figure = None
-    net_tx_bytes_per_s: Figure = None
-    load_1m: Figure = None
-    uptime_s: Figure = None
+    cpu_percent: MetricValue = None
+    mem_used_bytes: MetricValue = None
+    mem_total_bytes: MetricValue = None
+    disk_free_bytes: MetricValue = None
+    disk_total_bytes: MetricValue = None
+    temp_c: MetricValue = None
+    net_rx_bytes_per_s: MetricValue = None
+    net_tx_bytes_per_s: MetricValue = None
+    load_1m: MetricValue = None
+    uptime_s: MetricValue = None
 
 
-class WorkloadUse(Struct, frozen=True, kw_only=True):
+class WorkloadUsage(Struct, frozen=True, kw_only=True):
     """The summed resource usage of a workload's replicas on one device."""
 
     deployment: str
@@ -46,24 +47,26 @@ class WorkloadUse(Struct, frozen=True, kw_only=True):
     site: str
     state: str
     at: float
-    cpu_percent: Figure = None
-    mem_used_bytes: Figure = None
+    cpu_percent: MetricValue = None
+    mem_used_bytes: MetricValue = None
     restarts: int = 0
-    probe_ms: Figure = None
+    probe_ms: MetricValue = None
 
 
-Use = TypeVar("Use", DeviceUse, WorkloadUse)
-Orders = Mapping[str, Callable[[Use], Figure]]
-OF_DEVICES = tuple(each.removesuffix(SPEED) for each in DeviceUse.__struct_fields__[4:])
-OF_WORKLOADS = ("cpu_percent", "mem_used_bytes", "probe_ms")
-DEVICE_ORDERS: Orders[DeviceUse] = {
+UsageT = TypeVar("UsageT", DeviceUsage, WorkloadUsage)
+SortKeys = Mapping[str, Callable[[UsageT], MetricValue]]
+DEVICE_METRICS = tuple(
+    each.removesuffix(RATE_SUFFIX) for each in DeviceUsage.__struct_fields__[4:]
+)
+WORKLOAD_METRICS = ("cpu_percent", "mem_used_bytes", "probe_ms")
+DEVICE_SORT_KEYS: SortKeys[DeviceUsage] = {
     "cpu": lambda row: row.cpu_percent,
     "memory": lambda row: _share(row.mem_used_bytes, row.mem_total_bytes),
     "disk": lambda row: _share(row.disk_free_bytes, row.disk_total_bytes, -1),
     "temperature": lambda row: row.temp_c,
     "network": lambda row: _sum(row.net_rx_bytes_per_s, row.net_tx_bytes_per_s),
 }
-WORKLOAD_ORDERS: Orders[WorkloadUse] = {
+WORKLOAD_SORT_KEYS: SortKeys[WorkloadUsage] = {
     "cpu": lambda row: row.cpu_percent,
     "memory": lambda row: row.mem_used_bytes,
     "restarts": lambda row: row.restarts,
@@ -72,32 +75,32 @@ WORKLOAD_ORDERS: Orders[WorkloadUse] = {
 """The values of ``--sort``; the row under the most pressure comes first."""
 
 
-def device(row: FiguresRow) -> DeviceUse:
+def device_usage(row: FiguresRow) -> DeviceUsage:
     """Return a device's usage from its latest metrics."""
-    rates = {f"{key}{SPEED}": value for key, value in row.speeds.items()}
+    rates = {f"{key}{RATE_SUFFIX}": value for key, value in row.speeds.items()}
     metrics = {**row.latest, **rates}
-    return DeviceUse(
+    return DeviceUsage(
         node=row.node,
         site=row.site,
         state=row.state,
         at=row.at,
         **{
             key: metrics[key]
-            for key in DeviceUse.__struct_fields__[4:]
+            for key in DeviceUsage.__struct_fields__[4:]
             if key in metrics
         },
     )
 
 
-def keys(rows: Iterable[ReplicaRow]) -> list[str]:
+def workload_metric_keys(rows: Iterable[ReplicaRow]) -> list[str]:
     """Return the names of the metrics that hold these replicas' usage."""
     names = sorted({f"{row.deployment}/{row.workload}" for row in rows})
-    return [f"{workload}/{key}" for workload in names for key in OF_WORKLOADS]
+    return [f"{workload}/{key}" for workload in names for key in WORKLOAD_METRICS]
 
 
-def workloads(
+def workload_usage(
     rows: Iterable[ReplicaRow], metrics: Iterable[FiguresRow]
-) -> Iterator[WorkloadUse]:
+) -> Iterator[WorkloadUsage]:
     """Yield the usage of each workload on each device."""
     by_node = {each.node: each for each in metrics}
     together: dict[tuple[str, str, str], list[ReplicaRow]] = {}
@@ -107,7 +110,7 @@ def workloads(
         reported = by_node.get(node)
         latest = reported.latest if reported else {}
         prefix = f"{deployment}/{workload}/"
-        yield WorkloadUse(
+        yield WorkloadUsage(
             deployment=deployment,
             workload=workload,
             replicas=tuple(row.replica for row in group),
@@ -116,27 +119,27 @@ def workloads(
             state=next((row.state for row in group if not row.healthy), "healthy"),
             at=reported.at if reported else 0.0,
             restarts=sum(row.restarts for row in group),
-            **{key: latest.get(prefix + key) for key in OF_WORKLOADS},
+            **{key: latest.get(prefix + key) for key in WORKLOAD_METRICS},
         )
 
 
-def ordered(rows: Iterable[Use], order: str | None) -> list[Use]:
+def sort_rows(rows: Iterable[UsageT], order: str | None) -> list[UsageT]:
     """Sort rows by pressure, highest first; rows without the metric come last."""
     if order is None:
         return list(rows)
 
-    def sort_key(row: Use) -> tuple[bool, float]:
-        if isinstance(row, DeviceUse):
-            value = DEVICE_ORDERS[order](row)
+    def sort_key(row: UsageT) -> tuple[bool, float]:
+        if isinstance(row, DeviceUsage):
+            value = DEVICE_SORT_KEYS[order](row)
         else:
-            value = WORKLOAD_ORDERS[order](row)
+            value = WORKLOAD_SORT_KEYS[order](row)
         return value is None, -(value or 0.0)
 
     return sorted(rows, key=sort_key)
 
 
 def devices_table(
-    rows: Sequence[DeviceUse], now: float, *, is_wide: bool = False
+    rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False
 ) -> str:
     """Format device usage as a table, with the age of the metrics."""
     titles = ("NODE", "SITE", "CPU", "MEMORY", "DISK FREE", "TEMPERATURE")
@@ -156,22 +159,22 @@ def devices_table(
                 if is_wide
                 else ()
             ),
-            tables.age(row.at, now),
+            tables.format_age(row.at, now),
             _remark(row),
         )
         for row in rows
     )
-    return tables.table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
+    return tables.format_table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
 
 
 def workloads_table(
-    rows: Sequence[WorkloadUse], now: float, *, is_wide: bool = False
+    rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False
 ) -> str:
     """Format workload usage as a table, with the age of the metrics."""
     titles = ("REPLICA", "NODE", *(("SITE",) if is_wide else ()), "STATE")
     lines = (
         (
-            few(f"{row.deployment}/{each}" for each in row.replicas),
+            join_some(f"{row.deployment}/{each}" for each in row.replicas),
             row.node,
             *((row.site,) if is_wide else ()),
             row.state,
@@ -179,54 +182,56 @@ def workloads_table(
             _size(row.mem_used_bytes),
             str(row.restarts),
             _format(row.probe_ms, "{:.0f} ms"),
-            tables.age(row.at, now),
+            tables.format_age(row.at, now),
         )
         for row in rows
     )
-    return tables.table((*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines)
+    return tables.format_table(
+        (*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines
+    )
 
 
-def data(row: DeviceUse | WorkloadUse) -> dict[str, object]:
+def row_data(row: DeviceUsage | WorkloadUsage) -> dict[str, object]:
     """Return a row for JSON output; metrics that were not reported are null."""
     return structs.asdict(row)
 
 
-def _remark(row: DeviceUse) -> str:
+def _remark(row: DeviceUsage) -> str:
     """Return why a device's metrics are stale or missing."""
     silent = "" if row.at else "no metrics reported yet"
     return ", ".join(filter(None, (row.state if row.state != "ready" else "", silent)))
 
 
-def _share(part: Figure, whole: Figure, sign: int = 1) -> Figure:
+def _share(part: MetricValue, whole: MetricValue, sign: int = 1) -> MetricValue:
     return sign * part / whole if part is not None and whole else None
 
 
-def _sum(*values: Figure) -> Figure:
+def _sum(*values: MetricValue) -> MetricValue:
     known = [each for each in values if each is not None]
     return sum(known) if known else None
 
 
-def _format(value: Figure, template: str) -> str:
+def _format(value: MetricValue, template: str) -> str:
     return "" if value is None else template.format(value)
 
 
-def _percent(value: Figure) -> str:
+def _percent(value: MetricValue) -> str:
     return _format(
-        value, "{:.1f} %" if (value or 0) < units.TENTHS_BELOW else "{:.0f} %"
+        value, "{:.1f} %" if (value or 0) < units.DECIMAL_BELOW else "{:.0f} %"
     )
 
 
-def _size(value: Figure) -> str:
-    return "" if value is None else units.rough(value)
+def _size(value: MetricValue) -> str:
+    return "" if value is None else units.format_size(value)
 
 
-def _rate(value: Figure) -> str:
-    return "" if value is None else f"{units.rough(value)}/s"
+def _rate(value: MetricValue) -> str:
+    return "" if value is None else f"{units.format_size(value)}/s"
 
 
-def _uptime(value: Figure) -> str:
-    return "" if value is None else tables.age(1.0, 1.0 + value)
+def _uptime(value: MetricValue) -> str:
+    return "" if value is None else tables.format_age(1.0, 1.0 + value)
 
 
-def _part(part: Figure, whole: Figure) -> str:
+def _part(part: MetricValue, whole: MetricValue) -> str:
     return " of ".join(filter(None, (_size(part), _size(whole))))

@@ -16,16 +16,16 @@ import msgspec
 
 from edge import files, sealing
 from edge.ctl.home import contexts, keyring
-from edge.ctl.home.keyring import HeldKey, KeyAnswer
+from edge.ctl.home.keyring import AgentResponse, HeldKey
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import ConfigError
 
 SOCKET = "agent.sock"
-ANSWER_WITHIN = 10.0  # seconds; signing takes microseconds, a busy machine more
+RESPONSE_TIMEOUT = 10.0  # seconds; signing takes microseconds, a busy machine more
 PATH_MAX = 107  # sun_path of Linux, without its final zero byte
 BACKLOG = 16
 CREDENTIALS = struct.Struct("3i")  # struct ucred: pid, uid, gid
-INHERITED = frozenset(
+INHERITED_VARIABLES = frozenset(
     {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"}
     | {"LANG", "LC_ALL", "LC_CTYPE"}
 )
@@ -44,7 +44,7 @@ class AgentSigner:
 
     def sign(self, message: bytes) -> bytes:
         """Return the detached signature, 64 bytes."""
-        request = keyring.Sign(key=self.public, message=sealing.to_text(message))
+        request = keyring.SignRequest(key=self.public, message=sealing.to_text(message))
         return sealing.from_text(_request_value(self._path, request))
 
 
@@ -58,60 +58,62 @@ class AgentOpener:
 
     def open(self, box: bytes) -> bytes:
         """Decrypt a box that was sealed to the operator."""
-        request = keyring.Open(key=self._key, box=sealing.to_text(box))
+        request = keyring.OpenRequest(key=self._key, box=sealing.to_text(box))
         return sealing.from_text(_request_value(self._path, request))
 
 
-def path() -> Path:
+def socket_path() -> Path:
     """Return where the agent listens for this user and this home."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if runtime and not os.environ.get("EDGE_HOME"):
         return Path(runtime) / "tutti" / SOCKET
-    return contexts.folder() / SOCKET
+    return contexts.home_folder() / SOCKET
 
 
-def find(public: str) -> OperatorKey | None:
+def find_key(public: str) -> OperatorKey | None:
     """Return the operator key if the agent holds it, None if not or if none runs."""
-    for held in shown():
+    for held in list_keys():
         if held.public == public:
             return OperatorKey(
                 name=held.name,
                 public=public,
                 seal=held.seal,
-                signer=AgentSigner(path(), public),
-                opener=AgentOpener(path(), public),
+                signer=AgentSigner(socket_path(), public),
+                opener=AgentOpener(socket_path(), public),
             )
     return None
 
 
-def shown() -> tuple[HeldKey, ...]:
+def list_keys() -> tuple[HeldKey, ...]:
     """Return the keys the agent holds; none when no agent runs."""
-    answer = _request(path(), keyring.Show())
+    answer = _request(socket_path(), keyring.ListRequest())
     return answer.keys if answer else ()
 
 
-def hold(name: str, seeds: bytes, hold_for: float) -> None:
+def add_key(name: str, seeds: bytes, hold_for: float) -> None:
     """Add an operator key for ``hold_for`` seconds, starting the agent if needed."""
-    address = path()
-    if _request(address, keyring.Show()) is None:
+    address = socket_path()
+    if _request(address, keyring.ListRequest()) is None:
         start("edge.ctl.home.agent_process", address)
-    request = keyring.Add(name=name, seeds=sealing.to_text(seeds), hold_for=hold_for)
+    request = keyring.AddRequest(
+        name=name, seeds=sealing.to_text(seeds), hold_for=hold_for
+    )
     _request_value(address, request)
 
 
 def lock() -> bool:
     """Make the agent drop every key and exit; return whether one was running."""
-    return _request(path(), keyring.Forget()) is not None
+    return _request(socket_path(), keyring.LockRequest()) is not None
 
 
-def is_heard(address: Path) -> bool:
+def is_listening(address: Path) -> bool:
     """Return whether a process listens on the Unix socket."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer, suppress(OSError):
         return peer.connect_ex(str(address)) == 0
     return False  # the path is too long for a socket
 
 
-def is_ours(peer: socket.socket) -> bool:
+def is_same_user(peer: socket.socket) -> bool:
     """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
     size = CREDENTIALS.size
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
@@ -128,15 +130,15 @@ def _request_value(address: Path, request: keyring.AnyRequest) -> str:
     return answer.value
 
 
-def _request(address: Path, request: keyring.AnyRequest) -> KeyAnswer | None:
+def _request(address: Path, request: keyring.AnyRequest) -> AgentResponse | None:
     """Return the agent's response, or None if no agent is running."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as peer:
-        peer.settimeout(ANSWER_WITHIN)
+        peer.settimeout(RESPONSE_TIMEOUT)
         try:
             peer.connect(str(address))
         except OSError:
             return None
-        if not is_ours(peer):
+        if not is_same_user(peer):
             raise ConfigError(f"cannot use {address}: it is another user's agent")
         try:
             peer.sendall(msgspec.json.encode(request) + b"\n")
@@ -145,7 +147,7 @@ def _request(address: Path, request: keyring.AnyRequest) -> KeyAnswer | None:
         except OSError:
             return None  # the agent has just exited
     try:
-        return msgspec.json.decode(line, type=KeyAnswer) if line else None
+        return msgspec.json.decode(line, type=AgentResponse) if line else None
     except msgspec.MsgspecError as error:
         problem = f"cannot parse the response of the key agent at {address}: {error}"
         raise ConfigError(f"{problem}; run `edgectl key lock`") from error
@@ -179,7 +181,7 @@ def start(module: str, address: Path) -> None:
             env={
                 name: value
                 for name, value in os.environ.items()
-                if name in INHERITED or name.startswith(INHERITED_PREFIXES)
+                if name in INHERITED_VARIABLES or name.startswith(INHERITED_PREFIXES)
             },
             check=True,
         )
@@ -191,12 +193,14 @@ def _listen(address: Path) -> socket.socket:
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        address.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
-        address.parent.chmod(files.PRIVATE_FOLDER)
+        address.parent.mkdir(
+            mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True
+        )
+        address.parent.chmod(files.PRIVATE_FOLDER_MODE)
         with suppress(FileNotFoundError):
             address.unlink()
         listener.bind(str(address))
-        address.chmod(files.PRIVATE)
+        address.chmod(files.PRIVATE_MODE)
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()

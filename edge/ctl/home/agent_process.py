@@ -38,10 +38,10 @@ if __name__ == "__main__":
     main(sys.argv[1:])
 
 
-REQUEST_WITHIN = 5.0  # seconds; a silent client blocks the others this long
-FIRST_KEY_WITHIN = 30.0  # seconds; the caller adds the key at once
-LOOK_EVERY = 60.0  # seconds; timeouts do not count time in suspend
-SHORTEST = 0.001  # seconds; a timeout of 0 would not wait at all
+REQUEST_TIMEOUT = 5.0  # seconds; a silent client blocks the others this long
+FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
+EXPIRY_CHECK_INTERVAL = 60.0  # seconds; timeouts do not count time in suspend
+TIMEOUT_MIN = 0.001  # seconds; a timeout of 0 would not wait at all
 PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
@@ -59,13 +59,13 @@ def serve(descriptor: int, path: Path) -> None:
 
 
 def _serve(listener: socket.socket) -> None:
-    ring, first_key_by = Keyring(), _now() + FIRST_KEY_WITHIN
+    ring, first_key_by = Keyring(), _now() + FIRST_KEY_TIMEOUT
     while True:
         ring.drop_expired(_now())
-        end = ring.next_end if ring.was_used else first_key_by
+        end = ring.next_expiry if ring.was_used else first_key_by
         if end is None or end <= _now():
             return
-        listener.settimeout(min(max(end - _now(), SHORTEST), LOOK_EVERY))
+        listener.settimeout(min(max(end - _now(), TIMEOUT_MIN), EXPIRY_CHECK_INTERVAL))
         with suppress(TimeoutError):
             peer, _ = listener.accept()
             with peer, suppress(OSError):
@@ -73,12 +73,12 @@ def _serve(listener: socket.socket) -> None:
 
 
 def _answer(peer: socket.socket, ring: Keyring) -> None:
-    if not agent.is_ours(peer):
+    if not agent.is_same_user(peer):
         return
-    peer.settimeout(REQUEST_WITHIN)
+    peer.settimeout(REQUEST_TIMEOUT)
     with peer.makefile("rb") as stream:
         line = stream.readline(keyring.MESSAGE_MAX)
-    peer.sendall(msgspec.json.encode(ring.answer(line, _now())) + b"\n")
+    peer.sendall(msgspec.json.encode(ring.handle(line, _now())) + b"\n")
 
 
 def _disable_dumps() -> None:

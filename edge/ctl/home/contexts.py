@@ -17,14 +17,14 @@ import msgspec
 from edge import files, names
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, EdgeError, StoreError
-from edge.legible import decoded
 from edge.model import Value
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
+from edge.text_utils import decode_text as text_utils_decode_text
 
-CONTEXTS = "contexts.json"
+CONTEXTS_FILE = "contexts.json"
 CONTEXTS_MAX = 1024 * 1024  # bytes; some hundred per context
 FOLDER = "contexts"
-CHOICE = "EDGE_CONTEXT"
+CONTEXT_VARIABLE = "EDGE_CONTEXT"
 FORMAT = 1
 """The storage format version of edgectl's home (`edge.files.check_format`)."""
 
@@ -39,7 +39,7 @@ class Context(Value, frozen=True):
     """``https://host:port``; empty until a hub is adopted."""
     insecure_registries: tuple[str, ...] = ()
     """``host:port`` of registries that are accessed without TLS."""
-    mirrors: dict[str, Access] = {}  # noqa: RUF012 - msgspec copies it
+    mirrors: dict[str, RegistryAccess] = {}  # noqa: RUF012 - msgspec copies it
     """Registry → its mirror and how to connect to it, without the password."""
     before: str = ""
     """The previous current context, restored when this one is removed."""
@@ -52,7 +52,7 @@ class Contexts(Value, frozen=True):
     contexts: dict[str, Context] = {}  # noqa: RUF012 - msgspec copies it
 
 
-def folder() -> Path:
+def home_folder() -> Path:
     """Return edgectl's home folder, which may not exist yet."""
     override = os.environ.get("EDGE_HOME")
     if override:
@@ -63,13 +63,13 @@ def folder() -> Path:
 
 def context_folder(name: str, home: Path | None = None) -> Path:
     """Return the folder with a context's keys and trust store."""
-    return (home or folder()) / FOLDER / name
+    return (home or home_folder()) / FOLDER / name
 
 
 def load(home: Path | None = None) -> Contexts:
     """Return all contexts; raise `StoreError` if the file is damaged or too new."""
-    files.check_format(home or folder(), FORMAT, "edgectl")
-    path = (home or folder()) / CONTEXTS
+    files.check_format(home or home_folder(), FORMAT, "edgectl")
+    path = (home or home_folder()) / CONTEXTS_FILE
     content = files.read(path, at_most=CONTEXTS_MAX)
     if content is None:
         return Contexts()
@@ -83,22 +83,22 @@ def load(home: Path | None = None) -> Contexts:
 def get(name: str | None = None, home: Path | None = None) -> tuple[str, Context]:
     """Return the name and content of a context; by default the selected one."""
     stored = load(home)
-    selected = name or meant(stored)
+    selected = name or selected_name(stored)
     if not selected and stored.contexts:
         problem = "cannot select a fleet: no context is current"
         raise ConfigError(f"{problem}; choose one with `edgectl context use NAME`")
     if not selected:
         problem = "cannot select a fleet: there is no context yet"
         raise ConfigError(f"{problem}; create one with `edgectl fleet init NAME`")
-    return selected, _require(stored, selected, "" if name else CHOICE)
+    return selected, _require(stored, selected, "" if name else CONTEXT_VARIABLE)
 
 
-def meant(stored: Contexts) -> str:
+def selected_name(stored: Contexts) -> str:
     """Return the name of the default context, or "" if there is none.
 
     ``EDGE_CONTEXT`` overrides the one set by `edgectl context use`.
     """
-    return os.environ.get(CHOICE) or stored.current
+    return os.environ.get(CONTEXT_VARIABLE) or stored.current
 
 
 def create_context(name: str, context: Context, home: Path | None = None) -> Path:
@@ -109,11 +109,11 @@ def create_context(name: str, context: Context, home: Path | None = None) -> Pat
             raise ConfigError(f"cannot create context {name!r}: it already exists")
         _save(_with_context(stored, name, context), home)
     path = context_folder(name, home)
-    path.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
+    path.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
     return path
 
 
-def place(
+def install_context(
     name: str, context: Context, prepared: Path, home: Path | None = None
 ) -> None:
     """Add a context by atomically moving its prepared folder into place."""
@@ -124,7 +124,7 @@ def place(
             problem = f"cannot create context {name!r}: it already exists"
             raise ConfigError(f"{problem} in {target}")
         try:
-            target.parent.mkdir(mode=files.PRIVATE_FOLDER, exist_ok=True)
+            target.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             prepared.rename(target)
             files.sync_folder(target.parent)
         except OSError as error:
@@ -138,7 +138,7 @@ def check_name(name: str) -> None:
         raise ConfigError(f"cannot name a context {name!r}: use {names.NAME_RULE}")
 
 
-def change(name: str, context: Context, home: Path | None = None) -> None:
+def update(name: str, context: Context, home: Path | None = None) -> None:
     """Replace the settings of an existing context."""
     with _editing(home) as stored:
         _require(stored, name)
@@ -194,14 +194,16 @@ def _with_context(stored: Contexts, name: str, context: Context) -> Contexts:
 
 def _save(contexts: Contexts, home: Path | None) -> None:
     content = msgspec.json.format(msgspec.json.encode(contexts), indent=2)
-    files.write((home or folder()) / CONTEXTS, content)
+    files.write((home or home_folder()) / CONTEXTS_FILE, content)
 
 
 @contextmanager
 def _editing(home: Path | None) -> Iterator[Contexts]:
     """Hold the lock of the file while it is read, changed and written."""
-    files.check_format(home or folder(), FORMAT, "edgectl")  # before there is a lock
-    with locked((home or folder()) / f"{CONTEXTS}.lock"):
+    files.check_format(
+        home or home_folder(), FORMAT, "edgectl"
+    )  # before there is a lock
+    with locked((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
         yield load(home)
 
 
@@ -209,8 +211,8 @@ def _editing(home: Path | None) -> Iterator[Contexts]:
 def locked(path: Path) -> Iterator[None]:
     """Hold an exclusive lock on ``path``, creating the file if needed."""
     try:
-        path.parent.mkdir(mode=files.PRIVATE_FOLDER, parents=True, exist_ok=True)
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, files.PRIVATE)
+        path.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, files.PRIVATE_MODE)
     except OSError as error:
         raise StoreError(f"cannot write in {path.parent}: {error.strerror}") from error
     try:
@@ -220,7 +222,7 @@ def locked(path: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def read(path: Path, at_most: int, error: type[EdgeError] = ConfigError) -> str:
+def read_text(path: Path, at_most: int, error: type[EdgeError] = ConfigError) -> str:
     """Return the text of a file, without a byte order mark.
 
     Raises:
@@ -230,12 +232,12 @@ def read(path: Path, at_most: int, error: type[EdgeError] = ConfigError) -> str:
     content = files.read(path, at_most=at_most)
     if content is None:
         raise not_found(f"cannot read {path}: there is no such file")
-    return text(content, path, error)
+    return decode_text(content, path, error)
 
 
-def text(content: bytes, origin: object, error: type[EdgeError]) -> str:
+def decode_text(content: bytes, origin: object, error: type[EdgeError]) -> str:
     """Decode bytes that were read from ``origin``; raise ``error`` if not text."""
     try:
-        return decoded(content)
+        return text_utils_decode_text(content)
     except ValueError as problem:
         raise error(f"cannot read {origin}: {problem}") from problem

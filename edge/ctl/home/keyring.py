@@ -18,42 +18,44 @@ from edge.errors import TrustError
 from edge.names import KeyText, Short
 
 MESSAGE_MAX = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
-HELD_MAX = 7 * 24 * 3600.0  # seconds; a forgotten unlock ends within a week
-DOCUMENT = b"DSSEv1 "
-TYPE_WITHIN = 64  # bytes; the payload type follows its length
+UNLOCK_SECONDS_MAX = 7 * 24 * 3600.0  # seconds; a forgotten unlock ends within a week
+DSSE_PREFIX = b"DSSEv1 "
+TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
 
 
-class Request(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class AgentRequest(
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
+):
     """A request to the key agent."""
 
 
-class Add(Request, frozen=True, tag="add"):
+class AddRequest(AgentRequest, frozen=True, tag="add"):
     """Hold an operator key for ``hold_for`` seconds."""
 
     name: Short
     seeds: Annotated[str, Meta(max_length=128)]
-    hold_for: Annotated[float, Meta(gt=0, le=HELD_MAX)]
+    hold_for: Annotated[float, Meta(gt=0, le=UNLOCK_SECONDS_MAX)]
 
 
-class Sign(Request, frozen=True, tag="sign"):
+class SignRequest(AgentRequest, frozen=True, tag="sign"):
     """Sign the pre-authentication encoding of a document (base64url)."""
 
     key: KeyText
     message: str
 
 
-class Open(Request, frozen=True, tag="open"):
+class OpenRequest(AgentRequest, frozen=True, tag="open"):
     """Open a box (base64url) with the sealing half of an operator key."""
 
     key: KeyText
     box: str
 
 
-class Show(Request, frozen=True, tag="show"):
+class ListRequest(AgentRequest, frozen=True, tag="show"):
     """List the keys that the agent holds."""
 
 
-class Forget(Request, frozen=True, tag="forget"):
+class LockRequest(AgentRequest, frozen=True, tag="forget"):
     """Drop every key and exit."""
 
 
@@ -67,7 +69,7 @@ class HeldKey(msgspec.Struct, frozen=True, kw_only=True):
     """Seconds until it is dropped."""
 
 
-class KeyAnswer(msgspec.Struct, frozen=True, kw_only=True):
+class AgentResponse(msgspec.Struct, frozen=True, kw_only=True):
     """The key agent's response: a value, a list of keys, or an error."""
 
     value: str = ""
@@ -75,7 +77,7 @@ class KeyAnswer(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
 
 
-AnyRequest = Add | Sign | Open | Show | Forget
+AnyRequest = AddRequest | SignRequest | OpenRequest | ListRequest | LockRequest
 
 
 class Keyring(Struct):
@@ -97,57 +99,57 @@ class Keyring(Struct):
         }
 
     @property
-    def next_end(self) -> float | None:
+    def next_expiry(self) -> float | None:
         """Return when the next key is dropped, None when none is held."""
         return min((until for _, until in self.held.values()), default=None)
 
-    def answer(self, data: bytes, now: float) -> KeyAnswer:
+    def handle(self, data: bytes, now: float) -> AgentResponse:
         """Return the response to an encoded request; bad input never raises."""
         try:
             request = msgspec.json.decode(data, type=AnyRequest)
         except (msgspec.MsgspecError, RecursionError) as error:
-            return KeyAnswer(problem=f"cannot read the request: {error}")
+            return AgentResponse(problem=f"cannot read the request: {error}")
         self.drop_expired(now)
         try:
             return self._dispatch(request, now)
         except (binascii.Error, ValueError, TrustError) as error:
-            return KeyAnswer(problem=f"cannot serve the request: {error}")
+            return AgentResponse(problem=f"cannot serve the request: {error}")
 
-    def _dispatch(self, request: AnyRequest, now: float) -> KeyAnswer:
+    def _dispatch(self, request: AnyRequest, now: float) -> AgentResponse:
         match request:
-            case Add():
+            case AddRequest():
                 return self._add(request, now)
-            case Sign():
+            case SignRequest():
                 return self._sign(request)
-            case Open():
+            case OpenRequest():
                 return self._open(request)
-            case Show():
-                return KeyAnswer(keys=self._list(now))
-            case Forget():
+            case ListRequest():
+                return AgentResponse(keys=self._list(now))
+            case LockRequest():
                 self.held = {}
-                return KeyAnswer()
+                return AgentResponse()
 
-    def _add(self, request: Add, now: float) -> KeyAnswer:
+    def _add(self, request: AddRequest, now: float) -> AgentResponse:
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
-            return KeyAnswer(problem="cannot add the key: expected two seeds")
+            return AgentResponse(problem="cannot add the key: expected two seeds")
         key = keys.from_seeds(request.name, body)
         self.held[key.public] = (key, now + request.hold_for)
         self.was_used = True
-        return KeyAnswer(value=key.public)
+        return AgentResponse(value=key.public)
 
-    def _sign(self, request: Sign) -> KeyAnswer:
+    def _sign(self, request: SignRequest) -> AgentResponse:
         key = self._key(request.key)
         message = sealing.from_text(request.message)
-        is_ours = envelope.TYPE_PREFIX.encode() in message[:TYPE_WITHIN]
-        if not (message.startswith(DOCUMENT) and is_ours):
-            return KeyAnswer(problem="cannot sign: it is not a Tutti document")
-        return KeyAnswer(value=sealing.to_text(key.signer.sign(message)))
+        is_ours = envelope.TYPE_PREFIX.encode() in message[:TYPE_SEARCH_BYTES]
+        if not (message.startswith(DSSE_PREFIX) and is_ours):
+            return AgentResponse(problem="cannot sign: it is not a Tutti document")
+        return AgentResponse(value=sealing.to_text(key.signer.sign(message)))
 
-    def _open(self, request: Open) -> KeyAnswer:
+    def _open(self, request: OpenRequest) -> AgentResponse:
         key = self._key(request.key)
         content = key.opener.open(sealing.from_text(request.box))
-        return KeyAnswer(value=sealing.to_text(content))
+        return AgentResponse(value=sealing.to_text(content))
 
     def _key(self, public: str) -> OperatorKey:
         if public not in self.held:

@@ -29,17 +29,17 @@ from edge.names import KeyText, Short
 
 KEY_FILE_MAX = 16 * 1024  # bytes; ours have under 600
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
-OPERATIONS = 3
-MEMORY = 256 * 1024 * 1024
+KDF_OPERATIONS = 3
+KDF_MEMORY = 256 * 1024 * 1024
 MEMORY_MAX = 4 * 1024**3  # a tampered file must not exhaust memory
 OPERATIONS_MAX = 64
 PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
 PASSPHRASE_MAX = 1024
-ENVIRONMENT = "EDGE_PASSPHRASE_FILE"
-UNPROTECTED = ", or create an unencrypted key with --no-passphrase"
+PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"
+NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"
 
-Kind = Literal["root", "operator"]
-ELSEWHERE: dict[Kind, str] = {
+KeyKind = Literal["root", "operator"]
+MISSING_KEY_HINTS: dict[KeyKind, str] = {
     "root": "name a copy with --root-key",
     "operator": "make one here with `edgectl key make`",
 }
@@ -49,7 +49,7 @@ ELSEWHERE: dict[Kind, str] = {
 class KeyFile(Value, frozen=True):
     """A key at rest; ``salt`` is empty when ``body`` is not encrypted."""
 
-    kind: Kind
+    kind: KeyKind
     name: Short
     public: KeyText
     body: Short
@@ -76,8 +76,8 @@ class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
     opener: sealing.Opener
 
 
-def make(
-    kind: Kind, name: str, passphrase: str | None, memory: int = MEMORY
+def generate(
+    kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF_MEMORY
 ) -> KeyFile:
     """Generate a key; it stays unencrypted if ``passphrase`` is None.
 
@@ -102,7 +102,7 @@ def write(path: Path, key: KeyFile) -> None:
     files.write(path, content)
 
 
-def read(path: Path, kind: Kind = "operator") -> KeyFile:
+def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     """Read a key file; raise `ConfigError` if it cannot be used or trusted.
 
     Raises `KeyMissing` if there is no file; ``kind`` names the key in that error.
@@ -110,7 +110,9 @@ def read(path: Path, kind: Kind = "operator") -> KeyFile:
     content = files.read(path, at_most=KEY_FILE_MAX)
     if content is None:
         problem = f"cannot sign: there is no key at {path}; run this on the machine"
-        raise KeyMissing(f"{problem} that holds the {kind} key, or {ELSEWHERE[kind]}")
+        raise KeyMissing(
+            f"{problem} that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}"
+        )
     _check_private(path)
     try:
         return msgspec.json.decode(content, type=KeyFile)
@@ -119,7 +121,7 @@ def read(path: Path, kind: Kind = "operator") -> KeyFile:
         raise StoreError(problem) from error
 
 
-def seeds(key: KeyFile, passphrase: str | None) -> bytes:
+def decrypt_seeds(key: KeyFile, passphrase: str | None) -> bytes:
     """Return a key's private seeds; raise `ConfigError` for a wrong passphrase."""
     try:
         body = sealing.from_text(key.body)
@@ -134,19 +136,19 @@ def seeds(key: KeyFile, passphrase: str | None) -> bytes:
     return body
 
 
-def root(path: Path) -> sealing.SigningKey:
+def unlock_root(path: Path) -> sealing.SigningKey:
     """Return the root key, asking for its passphrase when it has one."""
     key = _read_kind(path, "root")
-    return sealing.SigningKey(seeds(key, _ask_passphrase(key)))
+    return sealing.SigningKey(decrypt_seeds(key, _ask_passphrase(key)))
 
 
-def unlock(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
+def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
     """Return an operator key from its file, and its seeds for the agent.
 
     ``instead`` is an extra hint for the error when there is no terminal to prompt on.
     """
     key = _read_kind(path, "operator")
-    body = seeds(key, _ask_passphrase(key, instead))
+    body = decrypt_seeds(key, _ask_passphrase(key, instead))
     return from_seeds(key.name, body), body
 
 
@@ -166,7 +168,9 @@ def from_seeds(name: str, body: bytes) -> OperatorKey:
 def new_passphrase(subject: str) -> str:
     """Return a passphrase for a new key, typed twice or read from its file."""
     from_file = _passphrase_from_file()
-    passphrase = _prompt(f"New passphrase for {subject}: ", from_file, UNPROTECTED)
+    passphrase = _prompt(
+        f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT
+    )
     if len(passphrase) < PASSPHRASE_MIN:
         problem = f"cannot use a passphrase of {len(passphrase)} characters"
         raise ConfigError(f"{problem}: at least {PASSPHRASE_MIN} are required")
@@ -176,31 +180,31 @@ def new_passphrase(subject: str) -> str:
 
 
 @contextmanager
-def said_once(passphrase: str | None) -> Iterator[None]:
+def reuse_passphrase(passphrase: str | None) -> Iterator[None]:
     """Answer passphrase prompts inside the block with one that was just typed."""
-    if passphrase is None or os.environ.get(ENVIRONMENT):
+    if passphrase is None or os.environ.get(PASSPHRASE_VARIABLE):
         yield
         return
     descriptor = os.memfd_create("passphrase")  # in memory, and gone with this process
     try:
         os.write(descriptor, passphrase.encode())
-        os.environ[ENVIRONMENT] = f"/proc/self/fd/{descriptor}"
+        os.environ[PASSPHRASE_VARIABLE] = f"/proc/self/fd/{descriptor}"
         yield
     finally:
-        os.environ.pop(ENVIRONMENT)
+        os.environ.pop(PASSPHRASE_VARIABLE)
         os.close(descriptor)
 
 
 def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
-    derived = _derive_key(passphrase, salt, OPERATIONS, memory)
+    derived = _derive_key(passphrase, salt, KDF_OPERATIONS, memory)
     box = nonce + sodium.crypto_secretbox(body, nonce, derived)
     return msgspec.structs.replace(
         plain,
         body=sealing.to_text(box),
         salt=sealing.to_text(salt),
-        operations=OPERATIONS,
+        operations=KDF_OPERATIONS,
         memory=memory,
     )
 
@@ -230,7 +234,7 @@ def _opening_key(body: bytes) -> sealing.OpeningKey:
     return sealing.OpeningKey(body[sealing.SEED_BYTES :])
 
 
-def _read_kind(path: Path, kind: Kind) -> KeyFile:
+def _read_kind(path: Path, kind: KeyKind) -> KeyFile:
     key = read(path, kind)
     if key.kind != kind:
         raise ConfigError(f"cannot use {path}: it is the {key.kind} key, not {kind}")
@@ -255,7 +259,7 @@ def _ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
 
 def _passphrase_from_file() -> str | None:
     """Return the passphrase from ``EDGE_PASSPHRASE_FILE``, or None if it is not set."""
-    path = os.environ.get(ENVIRONMENT)
+    path = os.environ.get(PASSPHRASE_VARIABLE)
     if not path:
         return None
     content = files.read(Path(path), at_most=PASSPHRASE_MAX)
@@ -274,7 +278,7 @@ def _prompt(prompt: str, from_file: str | None, instead: str = "") -> str:
     import getpass
 
     if not _has_terminal():
-        advice = f"set {ENVIRONMENT} to a file that contains it{instead}"
+        advice = f"set {PASSPHRASE_VARIABLE} to a file that contains it{instead}"
         raise ConfigError(f"cannot ask for a passphrase: no terminal; {advice}")
     return getpass.getpass(prompt)
 

@@ -16,7 +16,7 @@ import msgspec
 from edge import documents, envelope, files
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
-from edge.api.broker import CHECKED_WITHIN, BrokerCheck, BrokerChecks
+from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
@@ -38,37 +38,37 @@ from edge.api.links import LinkMade, LinkRow, Links, LinkWish
 from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vouchers
 from edge.api.telemetry import Figures, FiguresRow
 from edge.ctl.hub import session
-from edge.ctl.hub.answers import Stage
+from edge.ctl.hub.http_client import HttpReply, HubConnection
 from edge.ctl.hub.paths import (
-    NODES,
+    NODES_PATH,
     documents_path,
-    nodes_after,
+    nodes_path_after,
     replicas_path,
     trust_path,
 )
+from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import Session
-from edge.ctl.hub.web import Connection, Reply
 from edge.documents import Session as SessionDocument
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
 
 OK, NOT_MODIFIED, UNAUTHORISED, NOT_FOUND = 200, 304, 401, 404
-DONE = frozenset({"accepted", "known"})
+SUCCESS_RESULTS = frozenset({"accepted", "known"})
 SESSION_MARGIN = 30.0  # seconds; a token this close to expiry is not used
 BUNDLE_BUDGET = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the frame
-EVENTS_KEPT = 100
-ANYTHING: Mapping[str, str] = MappingProxyType({})
-SILENCE = 60.0
+RECENT_EVENTS_MAX = 100
+NO_FILTERS: Mapping[str, str] = MappingProxyType({})
+STREAM_IDLE_TIMEOUT = 60.0
 """Seconds without data on a live page's stream until the hub counts as down.
 
 The hub sends something every few seconds.
 """
 PAGES_MAX = 10_000  # guards against a hub that never ends a list
 
-Shape = TypeVar("Shape")
+ResponseT = TypeVar("ResponseT")
 
 
-class Asker(msgspec.Struct, frozen=True, kw_only=True):
+class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     """What the client needs to log in to the hub and to cache its session."""
 
     fleet: str
@@ -81,15 +81,15 @@ class Asker(msgspec.Struct, frozen=True, kw_only=True):
     floor: float = 0.0
     trust: int = 0
     """``ca``, ``floor`` and ``trust`` are cached with the session (`Session`)."""
-    read: Callable[[Stage], Stage] = lambda stage: stage
+    unseal: Callable[[RolloutView], RolloutView] = lambda stage: stage
     """Decrypts the parts of a rollout status that are sealed to this operator."""
 
 
-class Hub:
+class HubClient:
     """A client for one hub; anonymous if there are no credentials."""
 
     def __init__(
-        self, connection: Connection, credentials: Asker | None = None
+        self, connection: HubConnection, credentials: HubCredentials | None = None
     ) -> None:
         """Do not connect yet."""
         self._connection = connection
@@ -101,7 +101,7 @@ class Hub:
         """Return the hub's URL."""
         return str(self._connection.at)
 
-    def ask_ahead(self, *paths: str) -> None:
+    def prefetch(self, *paths: str) -> None:
         """Connect in the background and request paths that are needed soon.
 
         The requests are sent only with a cached session: a new one may need a
@@ -109,15 +109,15 @@ class Hub:
         """
         token = self._cached_token() if paths else ""
         headers = {"Authorization": f"Bearer {token}"}
-        self._connection.ask_ahead(paths if token else (), headers)
+        self._connection.prefetch(paths if token else (), headers)
 
     @property
-    def _credentials(self) -> Asker:
+    def _credentials(self) -> HubCredentials:
         if self._optional_credentials is None:
             raise ConfigError(f"cannot query {self.address}: it needs an operator key")
         return self._optional_credentials
 
-    def word(self) -> HubWord:
+    def info(self) -> HubWord:
         """Return the hub's unauthenticated description of itself."""
         return _decode(self._connection.get("/v1/hub"), HubWord)
 
@@ -162,7 +162,7 @@ class Hub:
             try:
                 reply = self._connection.post("/v1/documents", body, headers)
             except Unreachable:
-                if headers or not self._connection.has_others:
+                if headers or not self._connection.has_several_addresses:
                     raise
                 # Retry on the next leader; what the previous one stored comes back as
                 # "known".
@@ -192,14 +192,14 @@ class Hub:
 
         In a fleet with several pages, some device on the first one is always reporting.
         """
-        page, etag = self._long_poll(NODES, Nodes, etag, wait)
+        page, etag = self._long_poll(NODES_PATH, Nodes, etag, wait)
         if page is None:
             return None, etag
         rows = [*page.nodes]
         for _ in range(PAGES_MAX):
             if not page.next:
                 return tuple(rows), etag
-            page = _decode(self._get(nodes_after(page.next)), Nodes)
+            page = _decode(self._get(nodes_path_after(page.next)), Nodes)
             rows += page.nodes
         raise WireError("cannot read the devices: the list has no end")
 
@@ -229,22 +229,22 @@ class Hub:
         path = f"/v1/deployments/{quote(deployment, safe='')}"
         return self._long_poll(path, Status, etag, wait)
 
-    def stage(
+    def rollout(
         self, deployment: str, etag: str = "", wait: float = 0.0
-    ) -> tuple[Stage | None, str]:
+    ) -> tuple[RolloutView | None, str]:
         """Return a rollout's status and its ETag, None if nothing changed."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
-        view, etag = self._long_poll(path, Stage, etag, wait)
-        return (self.opened(view) if view else None), etag
+        view, etag = self._long_poll(path, RolloutView, etag, wait)
+        return (self.unseal_logs(view) if view else None), etag
 
-    def sealed_stage(self, deployment: str) -> Stage | None:
+    def sealed_rollout(self, deployment: str) -> RolloutView | None:
         """Return the state of a rollout without unsealing any container's output."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
-        return self._long_poll(path, Stage, "", 0.0)[0]
+        return self._long_poll(path, RolloutView, "", 0.0)[0]
 
-    def opened(self, stage: Stage) -> Stage:
+    def unseal_logs(self, stage: RolloutView) -> RolloutView:
         """Return a rollout's status with the logs that this operator can decrypt."""
-        return self._credentials.read(stage)
+        return self._credentials.unseal(stage)
 
     def revisions(self, deployment: str) -> tuple[Revision, ...]:
         """Return the revisions of a deployment that the hub keeps, oldest first."""
@@ -257,7 +257,7 @@ class Hub:
         return self._get(path).body
 
     def events(
-        self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = ANYTHING
+        self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = NO_FILTERS
     ) -> Events:
         """Return the events after the id ``after``, oldest first.
 
@@ -274,7 +274,7 @@ class Hub:
             newer = self.events(str(recent[-1].id) if recent else "").events
             if not newer:
                 break
-            recent = (*recent, *newer)[-EVENTS_KEPT:]
+            recent = (*recent, *newer)[-RECENT_EVENTS_MAX:]
         return recent
 
     def alerts_since(self, etag: str, wait: float) -> tuple[Alerts | None, str]:
@@ -290,7 +290,7 @@ class Hub:
         """Return every join token on the hub, whether or not it is trusted here."""
         return _decode(self._get("/v1/vouchers"), Vouchers).vouchers
 
-    def figures(self, keys: Iterable[str]) -> tuple[FiguresRow, ...]:
+    def metrics(self, keys: Iterable[str]) -> tuple[FiguresRow, ...]:
         """Return every device's latest values of the metrics in ``keys``."""
         rows: list[FiguresRow] = []
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
@@ -319,12 +319,12 @@ class Hub:
         """Ask the hub to test its broker, which takes some seconds."""
         self.counters()  # renews the session
         path, signed = "/v1/broker/checks", self._with_auth({})
-        reply = self._connection.send("POST", path, None, signed, CHECKED_WITHIN)
+        reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
         if reply.status == NOT_FOUND:
             raise _too_old("broker checks")
         return _decode(reply, BrokerChecks).checks
 
-    def page(self, path: str, tag: str = "") -> Reply:
+    def page(self, path: str, tag: str = "") -> HttpReply:
         """Return a dashboard page or one of its assets.
 
         The body is not sent again if its ETag is still ``tag``.
@@ -337,16 +337,18 @@ class Hub:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply, chunks = self._connection.stream(
-            path, self._with_auth({}), silence=SILENCE
+            path, self._with_auth({}), idle_timeout=STREAM_IDLE_TIMEOUT
         )
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
             signed = self._with_auth({})
-            reply, chunks = self._connection.stream(path, signed, silence=SILENCE)
+            reply, chunks = self._connection.stream(
+                path, signed, idle_timeout=STREAM_IDLE_TIMEOUT
+            )
         _require_ok(reply)
         return chunks
 
-    def make_link(self, request: LinkWish) -> LinkMade:
+    def create_link(self, request: LinkWish) -> LinkMade:
         """Create a dashboard link for a wall display or a phone."""
         body = msgspec.json.encode(request)
         return _decode(self._send("POST", "/v1/links", body), LinkMade)
@@ -381,7 +383,7 @@ class Hub:
         """Close the connection; the next request reopens it."""
         self._connection.close()
 
-    def say(self, node: str, frames: Iterable[bytes]) -> None:
+    def send_frames(self, node: str, frames: Iterable[bytes]) -> None:
         """Send encrypted frames of a remote call to a device."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
@@ -392,15 +394,17 @@ class Hub:
             reply = self._connection.post(path, body, self._with_auth(None))
         _require_ok(reply)
 
-    def hear(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
+    def receive_frames(
+        self, node: str, call: bytes, after: int, wait: float
+    ) -> Inbound:
         """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         query = f"after={after}&wait={wait:g}"
         return _decode(self._get(f"{path}?{query}", wait=wait), Inbound)
 
     def _long_poll(
-        self, path: str, model: type[Shape], etag: str, wait: float
-    ) -> tuple[Shape | None, str]:
+        self, path: str, model: type[ResponseT], etag: str, wait: float
+    ) -> tuple[ResponseT | None, str]:
         """Return a response and its ETag, waiting for a change from ``etag``."""
         headers = {"If-None-Match": etag} if etag else {}
         query = f"{'&' if '?' in path else '?'}wait={wait:g}" if wait else ""
@@ -411,14 +415,14 @@ class Hub:
 
     def _get(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
-    ) -> Reply:
+    ) -> HttpReply:
         """Send an authenticated GET; raise `RequestError` if it is rejected."""
         reply = self._get_unchecked(path, headers, wait)
         return reply if reply.status == NOT_MODIFIED else _require_ok(reply)
 
     def _get_unchecked(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
-    ) -> Reply:
+    ) -> HttpReply:
         """Send an authenticated GET; log in again once if the session has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply = self._connection.get(path, self._with_auth(headers), wait=wait)
@@ -427,7 +431,7 @@ class Hub:
             reply = self._connection.get(path, self._with_auth(headers), wait=wait)
         return reply
 
-    def _send(self, method: str, path: str, body: bytes | None) -> Reply:
+    def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
         """Send a change that needs a session but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
         return _require_ok(
@@ -481,14 +485,14 @@ def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
         yield batch
 
 
-def _results(reply: Reply) -> tuple[Result, ...]:
+def _results(reply: HttpReply) -> tuple[Result, ...]:
     """Return the result for each document; raise `RequestError` for a rejection."""
     try:
         results = msgspec.json.decode(reply.body, type=Results).results
     except (msgspec.MsgspecError, RecursionError):
         results = ()
     last = results[-1] if results else None
-    if last is not None and last.result not in DONE:
+    if last is not None and last.result not in SUCCESS_RESULTS:
         subject = last.stream or last.kind or "a document"
         problem = f"cannot submit {subject}: {last.problem or last.reason}"
         raise RequestError(reply.status, last.reason, problem)
@@ -496,7 +500,7 @@ def _results(reply: Reply) -> tuple[Result, ...]:
     return results
 
 
-def _require_ok(reply: Reply) -> Reply:
+def _require_ok(reply: HttpReply) -> HttpReply:
     if reply.status == OK:
         return reply
     try:
@@ -512,7 +516,7 @@ def _too_old(what: str) -> ConfigError:
     return ConfigError(f"{problem}; upgrade edge-hub first")
 
 
-def _decode(reply: Reply, model: type[Shape]) -> Shape:
+def _decode(reply: HttpReply, model: type[ResponseT]) -> ResponseT:
     try:
         return msgspec.json.decode(_require_ok(reply).body, type=model)
     except (msgspec.MsgspecError, RecursionError) as error:

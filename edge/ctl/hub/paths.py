@@ -2,24 +2,24 @@
 
 from urllib.parse import quote
 
-NODES = "/v1/nodes?limit=1000"
+NODES_PATH = "/v1/nodes?limit=1000"
 
 
-def planning(trust_version: int) -> tuple[str, ...]:
+def deploy_prefetch_paths(trust_version: int) -> tuple[str, ...]:
     """Return the paths that a deploy or a plan requests first."""
     documents = documents_path("deployment/")
-    return documents, trust_path(trust_version), NODES, replicas_path()
+    return documents, trust_path(trust_version), NODES_PATH, replicas_path()
 
 
-def reaching(name: str) -> tuple[str, ...]:
+def remote_prefetch_paths(name: str) -> tuple[str, ...]:
     """Return the paths needed before a remote call to a deployment's replicas."""
     devices = documents_path("voucher/"), documents_path("revocation")
     return replicas_path(name.partition("/")[0]), *devices
 
 
-def nodes_after(name: str) -> str:
+def nodes_path_after(name: str) -> str:
     """Return the path of the page of devices that follows ``name``."""
-    return f"{NODES}&after={quote(name, safe='')}"
+    return f"{NODES_PATH}&after={quote(name, safe='')}"
 
 
 def trust_path(version: int) -> str:

@@ -9,26 +9,30 @@ from urllib.parse import urlsplit
 
 from edge.api.hub import HubWord
 
-HERE = "localhost"
+LOCALHOST = "localhost"
 
 
-def is_name(url: str) -> bool:
+def has_hostname(url: str) -> bool:
     """Return whether a URL's host is a name other than localhost, not an IP address."""
     host = urlsplit(url).hostname or ""
     try:
         ipaddress.ip_address(host)
     except ValueError:
-        return host not in {"", HERE}
+        return host not in {"", LOCALHOST}
     return False
 
 
-def choose(typed: str, info: HubWord, *, is_word_good: bool) -> tuple[str, str]:
+def choose_urls(
+    typed: str, info: HubWord, *, is_advertised_ok: bool
+) -> tuple[str, str]:
     """Return the hub URL and the broker URL to sign.
 
     ``is_advertised_ok`` means that the same hub answered at its advertised URL. A
     broker on the hub's machine gets the same host as the hub.
     """
-    prefers_advertised = is_word_good and is_name(info.url) and not is_name(typed)
+    prefers_advertised = (
+        is_advertised_ok and has_hostname(info.url) and not has_hostname(typed)
+    )
     url = (
         info.url if info.url and (_is_loopback(typed) or prefers_advertised) else typed
     )
@@ -44,4 +48,4 @@ def _is_loopback(url: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
-        return host == HERE
+        return host == LOCALHOST

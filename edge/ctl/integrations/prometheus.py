@@ -3,8 +3,8 @@
 import json
 from urllib.parse import urlsplit
 
-TOKEN, RULES, DASHBOARD = "tutti.token", "tutti-rules.yml", "tutti-dashboard.json"
-CONFIG = "tutti-prometheus.yml"
+TOKEN_FILE, RULES, DASHBOARD = "tutti.token", "tutti-rules.yml", "tutti-dashboard.json"
+CONFIG_FILE = "tutti-prometheus.yml"
 TEMPLATE = """\
 # Run it as it is, or copy the job and the rules into the configuration you have.
 global:
@@ -24,13 +24,13 @@ scrape_configs:
 """
 
 
-def config(url: str, ca: str) -> str:
+def render_config(url: str, ca: str) -> str:
     """Return the configuration for a hub; its paths are relative to the file."""
     parts = urlsplit(url)
     values = {
         "rules": RULES,
         "target": parts.netloc if parts.port else f"{parts.netloc}:443",
-        "token": TOKEN,
+        "token": TOKEN_FILE,
         "ca": ca,
     }
     # A JSON string is a valid YAML string, whatever it contains.

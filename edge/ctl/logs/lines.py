@@ -10,19 +10,19 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from node.logs import messages, records
-from node.logs.messages import LogPiece
+from node.logs.messages import LogChunk
 
-LONGEST = 64 * 1024  # bytes
+LINE_MAX = 64 * 1024  # bytes
 
 
-class Target(NamedTuple):
+class LogTarget(NamedTuple):
     """The source of one log stream: a replica on a device, or the whole device."""
 
     node: str
     slot: str = ""
 
 
-class Line(Struct, frozen=True, kw_only=True):
+class LogLine(Struct, frozen=True, kw_only=True):
     """One line of container output, or one event of a device."""
 
     at: int
@@ -34,24 +34,24 @@ class Line(Struct, frozen=True, kw_only=True):
     is_error: bool = False
 
 
-class Lines(Struct):
+class LineAssembler(Struct):
     """Reassembles one device's log lines and tracks the position in each source."""
 
     node: str
     marks: dict[str, str] = field(default_factory=dict)
     """Source → the position to resume from after a lost connection."""
-    _partial: dict[tuple[str, bool], Line] = field(default_factory=dict)
+    _partial: dict[tuple[str, bool], LogLine] = field(default_factory=dict)
 
-    def add(self, piece: LogPiece) -> list[Line]:
+    def add(self, piece: LogChunk) -> list[LogLine]:
         """Add a chunk and return the lines that it completes."""
         self.marks[piece.source] = piece.mark
         complete = []
-        for raw in messages.unpacked(piece).split(b"\n"):
-            record = records.read(raw)
+        for raw in messages.decompress(piece).split(b"\n"):
+            record = records.parse_record(raw)
             if record is None:
                 continue
             key = (piece.source, record.is_error)
-            line = Line(
+            line = LogLine(
                 at=record.at,
                 node=self.node,
                 slot=piece.slot,
@@ -60,13 +60,13 @@ class Lines(Struct):
             )
             if start := self._partial.pop(key, None):
                 line = replace(start, text=start.text + record.text)
-            if record.is_end or len(line.text) >= LONGEST:
+            if record.is_end or len(line.text) >= LINE_MAX:
                 complete.append(line)
             else:
                 self._partial[key] = line
         return complete
 
-    def rest(self) -> list[Line]:
+    def flush(self) -> list[LogLine]:
         """Return and clear the incomplete lines."""
         partial = list(self._partial.values())
         self._partial.clear()

@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec import Struct
 
-from edge.ctl.output import tables, units
+from edge import units
+from edge.ctl.output import tables
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
@@ -39,13 +40,13 @@ class _TunnelReport(Struct, frozen=True, kw_only=True):
     tunnels: tuple[_Tunnel, ...] = ()
 
 
-def rows(responses: Mapping[str, object]) -> tuple[LinkRow, ...]:
+def link_rows(responses: Mapping[str, object]) -> tuple[LinkRow, ...]:
     """Return the tunnel ends of the devices that responded, sorted by name."""
     return tuple(_rows(responses))
 
 
 def _ago(seconds: float | None) -> str:
-    return "never" if seconds is None else f"{units.span(seconds)} ago"
+    return "never" if seconds is None else f"{units.format_duration(seconds)} ago"
 
 
 def _rows(responses: Mapping[str, object]) -> Iterator[LinkRow]:
@@ -69,9 +70,9 @@ def _read(answer: object) -> _TunnelReport:
         return _TunnelReport()
 
 
-def table(links: Iterable[LinkRow]) -> str:
+def format_links(links: Iterable[LinkRow]) -> str:
     """Format the table of `edgectl net links`."""
-    return tables.table(
+    return tables.format_table(
         ("NODE", "PEER", "ENDPOINT", "LAST HANDSHAKE", "RECEIVED", "SENT"),
         (
             (
@@ -79,8 +80,8 @@ def table(links: Iterable[LinkRow]) -> str:
                 row.peer,
                 row.endpoint,
                 _ago(row.heard_ago),
-                units.rough(row.received),
-                units.rough(row.sent),
+                units.format_size(row.received),
+                units.format_size(row.sent),
             )
             for row in links
         ),

@@ -4,20 +4,20 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
+from edge import revision_diff
 from edge.api.nodes import ReplicaRow
-from edge.ctl.deploy import difference
 from edge.ctl.output import tables
 from edge.documents import Deployment
-from edge.legible import FEW, few, nearest
 from edge.placement import ports
 from edge.services import policy
 from edge.services.policy import Service
+from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_some
 
-Fleet = Mapping[str, Deployment]
+DeploymentsByName = Mapping[str, Deployment]
 """Deployments by name."""
-ALL = "/*"
+ALL_WORKLOADS = "/*"
 """As in ``shop/*``: every workload of a deployment may call its services."""
-ADVICE = "add `serves = [ … ]` to a workload's manifest to make it a service"
+SERVES_HINT = "add `serves = [ … ]` to a workload's manifest to make it a service"
 
 
 class ServiceRow(Struct, frozen=True, kw_only=True):
@@ -38,18 +38,22 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     """For a function, the device ports on which any LAN client can trigger it."""
 
 
-def rows(deployments: Fleet, replicas: Iterable[ReplicaRow]) -> tuple[ServiceRow, ...]:
+def service_rows(
+    deployments: DeploymentsByName, replicas: Iterable[ReplicaRow]
+) -> tuple[ServiceRow, ...]:
     """Return every service of the fleet, sorted by name."""
     copies: dict[str, list[ReplicaRow]] = {}
     for row in replicas:
         copies.setdefault(f"{row.deployment}/{row.workload}", []).append(row)
     callers = _callers(deployments)
-    services = {service.name: service for service in policy.services(deployments)}
+    services = {service.name: service for service in policy.list_services(deployments)}
     lan: dict[str, tuple[str, ...]] = {}
     for owner, deployment in deployments.items():
-        for service in filter(ports.of_function, deployment.workloads):
+        for service in filter(ports.function_ports, deployment.workloads):
             name = f"{owner}/{service.name}"
-            lan[name] = tuple(map(difference.host_port, ports.of_function(service)))
+            lan[name] = tuple(
+                map(revision_diff.format_host_port, ports.function_ports(service))
+            )
             # A function signed with a host port has no service address and is open to
             # all.
             nameless = Service(
@@ -69,12 +73,12 @@ def rows(deployments: Fleet, replicas: Iterable[ReplicaRow]) -> tuple[ServiceRow
     )
 
 
-def _callers(deployments: Fleet) -> dict[str, set[str]]:
+def _callers(deployments: DeploymentsByName) -> dict[str, set[str]]:
     """Return which workloads of other deployments may call each service."""
     callers: dict[str, set[str]] = {}
     for owner, deployment in deployments.items():
         for caller in deployment.workloads:
-            for each in policy.reached(deployments, owner, caller.name):
+            for each in policy.reachable_services(deployments, owner, caller.name):
                 if each.service.deployment != owner:
                     callers.setdefault(each.service.name, set()).add(
                         f"{owner}/{caller.name}"
@@ -92,21 +96,23 @@ def _row(
     return ServiceRow(
         service=service.name,
         address=service.address,
-        ports=tuple(map(difference.serve, service.serves)),
+        ports=tuple(map(revision_diff.format_served_port, service.serves)),
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=(service.deployment + ALL, *sorted(callers)) if service.serves else (),
+        callers=(service.deployment + ALL_WORKLOADS, *sorted(callers))
+        if service.serves
+        else (),
         lan=lan,
     )
 
 
-def is_meant(row: ServiceRow, name: str) -> bool:
+def matches_name(row: ServiceRow, name: str) -> bool:
     """Return whether ``name`` is a service's name, part of it, or its address."""
     return name in {"", *row.service.split("/"), row.service, row.address}
 
 
-def missing(deployments: Fleet, query: str) -> str:
+def not_found_message(deployments: DeploymentsByName, query: str) -> str:
     """Return the error for an unknown service name, with a hint."""
     known = {
         query
@@ -115,13 +121,13 @@ def missing(deployments: Fleet, query: str) -> str:
         for query in (name, each.name, f"{name}/{each.name}")
     }
     if query in known:
-        return f"cannot find a service of {query}: {ADVICE}"
-    near = nearest(query, sorted(known))
+        return f"cannot find a service of {query}: {SERVES_HINT}"
+    near = closest_match(query, sorted(known))
     hint = f"did you mean {near}?" if near else "see `edgectl net`"
     return f"cannot find a service {query!r}; {hint}"
 
 
-def table(services: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
+def format_services(services: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
     """Format the table of `edgectl net`; wide output adds devices and all callers."""
     titles = ("SERVICE", "ADDRESS", "PORTS", "HEALTHY", "CALLERS")
     lines = (
@@ -130,22 +136,24 @@ def table(services: Iterable[ServiceRow], *, is_wide: bool = False) -> str:
             row.address,
             ", ".join(row.ports),
             f"{row.healthy}/{row.replicas}",
-            "; ".join(_caller_texts(row, len(row.callers) if is_wide else FEW)),
+            "; ".join(
+                _caller_texts(row, len(row.callers) if is_wide else LIST_ITEMS_SHOWN)
+            ),
             *((", ".join(row.nodes),) if is_wide else ()),
         )
         for row in services
     )
-    return tables.table((*titles, *(("NODES",) if is_wide else ())), lines)
+    return tables.format_table((*titles, *(("NODES",) if is_wide else ())), lines)
 
 
 def _caller_texts(row: ServiceRow, limit: int) -> Iterator[str]:
     if row.callers:
-        yield few(map(_format_caller, row.callers), limit)
+        yield join_some(map(_format_caller, row.callers), limit)
     if row.lan:
-        yield f"the LAN on {few(row.lan)}"
+        yield f"the LAN on {join_some(row.lan)}"
 
 
 def _format_caller(caller: str) -> str:
     """Format a caller: ``shop/*`` becomes ``all of shop``."""
-    whole = caller.removesuffix(ALL)
+    whole = caller.removesuffix(ALL_WORKLOADS)
     return caller if whole == caller else f"all of {whole}"

@@ -7,8 +7,8 @@ a secret nor anything a container printed; list free text as `MESSAGE`.
 from collections.abc import Mapping
 
 from edge.ctl.output.scrub import (
-    Entries,
-    Message,
+    EntriesRule,
+    MessageRule,
     Rule,
     keep,
     keep_keys,
@@ -16,8 +16,8 @@ from edge.ctl.output.scrub import (
     keep_program,
 )
 
-MESSAGE = Message()
-NAMED = Entries(keep)
+MESSAGE = MessageRule()
+PLAIN_MAPPING = EntriesRule(keep)
 """Labels, counters and other mappings from a name to one plain value."""
 
 
@@ -37,8 +37,8 @@ WORKLOAD = _fields(
     aliases calls accepts reload values publish reach needs""",
     image=IMAGE,
     disk=IMAGE,
-    require=NAMED,
-    prefer=NAMED,
+    require=PLAIN_MAPPING,
+    prefer=PLAIN_MAPPING,
     command=keep_program,
     entrypoint=keep_program,
     env=keep_keys,
@@ -54,9 +54,9 @@ WORKLOAD = _fields(
         command=keep_program,
     ),
     tmpfs=_fields("target size mode exec"),
-    ulimits=Entries(_fields("soft hard")),
-    sysctls=NAMED,
-    hosts=NAMED,
+    ulimits=EntriesRule(_fields("soft hard")),
+    sysctls=PLAIN_MAPPING,
+    hosts=PLAIN_MAPPING,
     log=_fields("keep size"),
     serves=_fields("port protocol"),
     run=_fields(
@@ -81,9 +81,9 @@ NODE = _fields(
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
     volumes=_fields("deployment volume slot from_image replaced"),
-    labels=NAMED,
-    revisions=NAMED,
-    held=NAMED,
+    labels=PLAIN_MAPPING,
+    revisions=PLAIN_MAPPING,
+    held=PLAIN_MAPPING,
     alarm=MESSAGE,
     reason=MESSAGE,
     trouble=MESSAGE,
@@ -123,8 +123,8 @@ EVENT = _fields(
 STATUS = _fields(
     """name device fleet site scheduling ready trust generation pid firewall
     written_at""",
-    labels=NAMED,
-    refusals=NAMED,
+    labels=PLAIN_MAPPING,
+    refusals=PLAIN_MAPPING,
     hub=MESSAGE,
     trouble=MESSAGE,
     replicas=_fields(
@@ -143,7 +143,7 @@ STATUS = _fields(
         slots=_fields(
             "slot holder mine term lease_left", waits=MESSAGE, homeless=MESSAGE
         ),
-        switches=Entries(MESSAGE),
+        switches=EntriesRule(MESSAGE),
     ),
 )
 PROGRAM = _fields("name package path executable version")
@@ -157,9 +157,9 @@ PODMAN_INFO = _fields(
         slirp4netns=PROGRAM,
         pasta=PROGRAM,
         networkBackendInfo=_fields("backend package path version", dns=PROGRAM),
-        cpuUtilization=NAMED,
+        cpuUtilization=PLAIN_MAPPING,
         distribution=_fields("distribution version codename variant"),
-        idMappings=Entries(_fields("container_id host_id size")),
+        idMappings=EntriesRule(_fields("container_id host_id size")),
         remoteSocket=_fields("path exists"),
         security=_fields(
             """apparmorEnabled capabilities rootless seccompEnabled seccompProfilePath
@@ -169,9 +169,9 @@ PODMAN_INFO = _fields(
     store=_fields(
         """configFile graphDriverName graphRoot graphRootAllocated graphRootUsed
         imageCopyTmpDir runRoot transientStore volumePath""",
-        containerStore=NAMED,
-        imageStore=NAMED,
-        graphStatus=NAMED,
+        containerStore=PLAIN_MAPPING,
+        imageStore=PLAIN_MAPPING,
+        graphStatus=PLAIN_MAPPING,
         graphOptions=keep_keys,
     ),
     registries=keep_keys,
@@ -196,11 +196,11 @@ FILES: Mapping[str, Rule] = {
     ),
     "nodes.json": NODE,
     "replicas.json": REPLICA,
-    "deployments.json": Entries(DEPLOYMENT),
-    "rollouts.json": Entries(ROLLOUT),
+    "deployments.json": EntriesRule(DEPLOYMENT),
+    "rollouts.json": EntriesRule(ROLLOUT),
     "alerts.json": _fields(alerts=ALERT, ended=ALERT),
     "events.json": EVENT,
-    "refusals.json": NAMED,
-    "devices.json": Entries(DEVICE),
+    "refusals.json": PLAIN_MAPPING,
+    "devices.json": EntriesRule(DEVICE),
 }
 """File name in the bundle → the fields that it may contain."""

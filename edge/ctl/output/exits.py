@@ -17,7 +17,7 @@ from edge.errors import (
 )
 
 
-class Exit(enum.IntEnum):
+class ExitCode(enum.IntEnum):
     """An exit code of edgectl."""
 
     OK = 0
@@ -33,69 +33,69 @@ class Exit(enum.IntEnum):
     """The shell's convention for SIGINT: 128 + 2."""
 
 
-MEANINGS = {
-    Exit.OK: "success",
-    Exit.FAILURE: "failure",
-    Exit.USAGE: "usage error",
-    Exit.NOT_FOUND: "not found",
-    Exit.NOT_ALLOWED: "not allowed",
-    Exit.UNREACHABLE: "hub unreachable",
-    Exit.ROLLOUT_FAILED: "rollout failed or rolled back",
-    Exit.TIMED_OUT: "timed out (the change continues)",
-    Exit.OVERTAKEN: "conflict with a newer change",
-    Exit.INTERRUPTED: "interrupted (submitted changes continue)",
+DESCRIPTIONS = {
+    ExitCode.OK: "success",
+    ExitCode.FAILURE: "failure",
+    ExitCode.USAGE: "usage error",
+    ExitCode.NOT_FOUND: "not found",
+    ExitCode.NOT_ALLOWED: "not allowed",
+    ExitCode.UNREACHABLE: "hub unreachable",
+    ExitCode.ROLLOUT_FAILED: "rollout failed or rolled back",
+    ExitCode.TIMED_OUT: "timed out (the change continues)",
+    ExitCode.OVERTAKEN: "conflict with a newer change",
+    ExitCode.INTERRUPTED: "interrupted (submitted changes continue)",
 }
 # HTTP 401 and 403 reject a caller, 404 a name, 409 a version that was used already.
-BY_STATUS = {
-    401: Exit.NOT_ALLOWED,
-    403: Exit.NOT_ALLOWED,
-    404: Exit.NOT_FOUND,
-    409: Exit.OVERTAKEN,
+BY_HTTP_STATUS = {
+    401: ExitCode.NOT_ALLOWED,
+    403: ExitCode.NOT_ALLOWED,
+    404: ExitCode.NOT_FOUND,
+    409: ExitCode.OVERTAKEN,
 }
 
 
-class Ended(EdgeError):  # noqa: N818 - not always an error
+class CommandExit(EdgeError):  # noqa: N818 - not always an error
     """Ends a command with a specific exit code and a message."""
 
-    def __init__(self, code: Exit, problem: str) -> None:
+    def __init__(self, code: ExitCode, problem: str) -> None:
         """Store the exit code with the message."""
         super().__init__(problem)
         self.code = code
 
 
-def code_of(error: EdgeError) -> Exit:
+def exit_code_for(error: EdgeError) -> ExitCode:
     """Return the exit code for an error."""
     match error:
-        case Ended():
+        case CommandExit():
             return error.code
         case RequestError():
-            return BY_STATUS.get(error.status, Exit.FAILURE)
+            return BY_HTTP_STATUS.get(error.status, ExitCode.FAILURE)
         case TrustError() | KeyMissing():
-            return Exit.NOT_ALLOWED
+            return ExitCode.NOT_ALLOWED
         case Unreachable():
-            return Exit.UNREACHABLE
+            return ExitCode.UNREACHABLE
         case LabMissing():
-            return Exit.NOT_FOUND
+            return ExitCode.NOT_FOUND
         case _:
-            return Exit.FAILURE
+            return ExitCode.FAILURE
 
 
-def not_found(problem: str) -> Ended:
+def not_found(problem: str) -> CommandExit:
     """Return the error for a name that does not exist (exit code 3)."""
-    return Ended(Exit.NOT_FOUND, problem)
+    return CommandExit(ExitCode.NOT_FOUND, problem)
 
 
 @contextmanager
-def first_call() -> Iterator[None]:
+def hint_if_unreachable() -> Iterator[None]:
     """Add a hint to the error if a hub address that was just typed is unreachable."""
     try:
         yield
     except Unreachable as error:
         advice = "check the address, and that `edge-hub` is running there"
-        raise Ended(Exit.UNREACHABLE, f"{error}; {advice}") from error
+        raise CommandExit(ExitCode.UNREACHABLE, f"{error}; {advice}") from error
 
 
-def epilogue() -> str:
+def help_epilog() -> str:
     """Return the line of `edgectl --help` that lists the exit codes."""
-    codes = ", ".join(f"{code.value} {text}" for code, text in MEANINGS.items())
+    codes = ", ".join(f"{code.value} {text}" for code, text in DESCRIPTIONS.items())
     return f"Exit codes: {codes}."

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 Level = Literal["ok", "warning", "problem"]
 MARKS: dict[Level, str] = {"ok": "✓", "warning": "!", "problem": "✗"}
-SUBJECT = 12
+SUBJECT_WIDTH = 12
 """Characters of the longest subject."""
 
 
@@ -30,21 +30,21 @@ def warning(subject: str, text: str, advice: str) -> Finding:
     return Finding(level="warning", subject=subject, text=text, advice=advice)
 
 
-def fine(subject: str, text: str, advice: str = "") -> Finding:
+def passed(subject: str, text: str, advice: str = "") -> Finding:
     """Return a finding for a check that passed."""
     return Finding(level="ok", subject=subject, text=text, advice=advice)
 
 
-def problems(findings: Iterable[Finding]) -> int:
+def count_problems(findings: Iterable[Finding]) -> int:
     """Return how many findings have the level ``problem``."""
     return sum(each.level == "problem" for each in findings)
 
 
-def lines(findings: Iterable[Finding]) -> str:
+def format_findings(findings: Iterable[Finding]) -> str:
     """Format findings for a terminal."""
     return "\n".join(map(_line, findings))
 
 
 def _line(finding: Finding) -> str:
-    advice = f"\n  {'':{SUBJECT}} → {finding.advice}" if finding.advice else ""
-    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT}} {finding.text}{advice}"
+    advice = f"\n  {'':{SUBJECT_WIDTH}} → {finding.advice}" if finding.advice else ""
+    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT_WIDTH}} {finding.text}{advice}"

@@ -9,14 +9,14 @@ from collections.abc import Callable, Sequence
 from typing import Protocol, TextIO
 
 from edge.ctl.output import terminal
-from edge.legible import plain
+from edge.text_utils import replace_unprintable
 
 UP, CLEAR = "\x1b[{}F", "\x1b[J"
 MARGIN = 1  # lines of the screen left for the prompt
-CUT = "…"
+ELLIPSIS = "…"
 
 
-class View(Protocol):
+class LiveView(Protocol):
     """A display for the progress of a rollout."""
 
     @property
@@ -27,12 +27,14 @@ class View(Protocol):
         """Display the state: a terminal draws ``picture``, a log prints ``news``."""
 
 
-class Log:
+class LogView:
     """Prints each new progress line to stderr."""
 
     is_live = False
 
-    def __init__(self, print_line: Callable[[str], None] = terminal.tell) -> None:
+    def __init__(
+        self, print_line: Callable[[str], None] = terminal.print_message
+    ) -> None:
         """Start with no lines printed."""
         self._print_line = print_line
         self._printed: frozenset[str] = frozenset()
@@ -45,7 +47,7 @@ class Log:
         self._printed = frozenset(news)
 
 
-class Screen:
+class TerminalView:
     """Redraws progress in place on a terminal; the last frame stays visible."""
 
     is_live = True
@@ -64,7 +66,8 @@ class Screen:
         """Draw the new frame over the previous one."""
         columns, rows = self._size()
         lines = [
-            _truncate(plain(line), columns) for line in fitted(picture, rows - MARGIN)
+            _truncate(replace_unprintable(line), columns)
+            for line in fit_lines(picture, rows - MARGIN)
         ]
         up = UP.format(self._drawn) if self._drawn else ""
         self._out.write(f"{up}{CLEAR}" + "".join(f"{line}\n" for line in lines))
@@ -72,12 +75,12 @@ class Screen:
         self._drawn = len(lines)
 
 
-def view() -> View:
+def create_view() -> LiveView:
     """Return a `TerminalView` if stderr is a terminal, else a `LogView`."""
-    return Screen(sys.stderr) if sys.stderr.isatty() else Log()
+    return TerminalView(sys.stderr) if sys.stderr.isatty() else LogView()
 
 
-def fitted(lines: Sequence[str], height: int) -> Sequence[str]:
+def fit_lines(lines: Sequence[str], height: int) -> Sequence[str]:
     """Return the lines that fit, followed by a count of the omitted ones."""
     if len(lines) <= height:
         return lines
@@ -86,4 +89,4 @@ def fitted(lines: Sequence[str], height: int) -> Sequence[str]:
 
 
 def _truncate(line: str, columns: int) -> str:
-    return line if len(line) < columns else f"{line[: columns - 2]}{CUT}"
+    return line if len(line) < columns else f"{line[: columns - 2]}{ELLIPSIS}"

@@ -17,8 +17,8 @@ QUOTED_MIN = 8
 _NAMED = (
     r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
 )
-NAME = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
-OPTION = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
+SECRET_NAME = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
+SECRET_OPTION = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
 PROGRAM = re.compile(r"[\w./+-]+")
 ORIGIN = re.compile(r"(\w+://)(?:\S*@)?([\w.:\[\]-]*)(.*)", re.DOTALL)
 PATTERNS = (
@@ -41,29 +41,34 @@ PATTERNS = (
         ),
         rf"\1{REMOVED}",
     ),
-    (re.compile(rf"({OPTION.pattern}\s+)[^\s-]\S*", re.IGNORECASE), rf"\1{REMOVED}"),
+    (
+        re.compile(rf"({SECRET_OPTION.pattern}\s+)[^\s-]\S*", re.IGNORECASE),
+        rf"\1{REMOVED}",
+    ),
     (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REMOVED),
     (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REMOVED),
 )
 """Patterns that look like a secret anywhere, each with its replacement."""
 
 
-class Entries(Struct, frozen=True):
+class EntriesRule(Struct, frozen=True):
     """A redaction rule for a mapping with any keys; ``rule`` covers each value."""
 
     rule: "Rule"
 
 
-class Message(Struct, frozen=True):
+class MessageRule(Struct, frozen=True):
     """A redaction rule for free text, which may quote values removed elsewhere."""
 
 
-Rule: TypeAlias = Mapping[str, "Rule"] | Entries | Message | Callable[[object], object]
+Rule: TypeAlias = (
+    Mapping[str, "Rule"] | EntriesRule | MessageRule | Callable[[object], object]
+)
 """What is kept of a value. A mapping lists the fields of an object, or of each object
 in a list."""
 
 
-def text(message: str, quoted: Sequence[str] = ()) -> str:
+def redact(message: str, quoted: Sequence[str] = ()) -> str:
     """Remove the ``quoted`` values and anything that looks like a secret from text."""
     for value in quoted:
         message = message.replace(value, REMOVED)
@@ -82,20 +87,22 @@ def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
         return rule(data)
     if isinstance(data, list | tuple):
         return [select(item, rule, quoted) for item in data]
-    if isinstance(rule, Message):
-        return text(data, quoted) if isinstance(data, str) else remove(data)
+    if isinstance(rule, MessageRule):
+        return redact(data, quoted) if isinstance(data, str) else remove(data)
     if not isinstance(data, Mapping):
         return remove(data)
     return {
-        text(str(key)): select(value, _rule_for(rule, str(key), value), quoted)
+        redact(str(key)): select(value, _rule_for(rule, str(key), value), quoted)
         for key, value in data.items()
     }
 
 
-def _rule_for(parent: Mapping[str, Rule] | Entries, key: str, value: object) -> Rule:
-    if not isinstance(parent, Entries):
+def _rule_for(
+    parent: Mapping[str, Rule] | EntriesRule, key: str, value: object
+) -> Rule:
+    if not isinstance(parent, EntriesRule):
         return parent.get(key, remove)
-    return remove if isinstance(value, str) and NAME.search(key) else parent.rule
+    return remove if isinstance(value, str) and SECRET_NAME.search(key) else parent.rule
 
 
 def keep(data: object) -> object:
@@ -104,7 +111,7 @@ def keep(data: object) -> object:
         return [keep(item) for item in data]
     if isinstance(data, Mapping):
         return remove(data)
-    return text(data) if isinstance(data, str) else data
+    return redact(data) if isinstance(data, str) else data
 
 
 def remove(data: object) -> object:
@@ -118,14 +125,14 @@ def keep_keys(data: object) -> object:
     """Keep the keys of a mapping, such as the names of variables."""
     if not isinstance(data, Mapping):
         return remove(data)
-    return {text(str(key)): REMOVED for key in data}
+    return {redact(str(key)): REMOVED for key in data}
 
 
 def keep_program(data: object) -> object:
     """Keep the program of a command: any argument may be a password."""
     match data:
         case [str(program), *arguments] if PROGRAM.fullmatch(program):
-            return [text(program), *[REMOVED] * len(arguments)]
+            return [redact(program), *[REMOVED] * len(arguments)]
         case _:
             return remove(data)
 

@@ -11,13 +11,13 @@ from typing import Any
 
 import msgspec
 
+from edge import units
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.output import units
 from edge.documents import Scope
-from edge.events.sought import happened_at
-from edge.legible import counted, plain
+from edge.events.query import happened_at
 from edge.model import MIB
+from edge.text_utils import pluralise, replace_unprintable
 from node.device import disk_space
 
 PS_FIELDS = (
@@ -43,11 +43,11 @@ NODE_FIELDS = (
     "revisions",
     "last_seen",
 )
-GAP = "  "
-NOTHING = "-"
-BETWEEN_RUNS = frozenset({"ready", "done"})
+COLUMN_GAP = "  "
+EMPTY_CELL = "-"
+IDLE_JOB_STATES = frozenset({"ready", "done"})
 """States of a job between runs, in which its next run and last result are shown."""
-UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
+AGE_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
 def to_json(value: object) -> str:
@@ -63,28 +63,32 @@ def to_yaml(value: object) -> str:
     return msgspec.yaml.encode(plain_value).decode().rstrip("\n")
 
 
-def to_line(value: object) -> str:
+def to_json_line(value: object) -> str:
     """Return a value as JSON on one line, for programs that read line by line."""
     return msgspec.json.encode(value).decode()
 
 
-def table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def format_table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format aligned columns; an empty cell under a title becomes a dash."""
     columns = (_column(*each) for each in zip(titles, *rows, strict=True))
-    return "\n".join(GAP.join(line).rstrip() for line in zip(*columns, strict=True))
+    return "\n".join(
+        COLUMN_GAP.join(line).rstrip() for line in zip(*columns, strict=True)
+    )
 
 
-def picked(row: object, fields: Iterable[str]) -> dict[str, Any]:
+def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
     """Return exactly these fields of a row, in this order."""
     return {field: getattr(row, field) for field in fields}
 
 
-def replica(row: ReplicaRow) -> dict[str, Any]:
+def replica_data(row: ReplicaRow) -> dict[str, Any]:
     """Return a row of `edgectl ps -o json`; the fields of a service never change."""
-    return picked(row, PS_FIELDS if row.job is None else JOB_FIELDS)
+    return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
-def replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
+def format_replicas(
+    rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False
+) -> str:
     """Format the table of `edgectl ps`, with a reason where there is one.
 
     A term above 1 means that a replica moved to another device. If none did, the TERM
@@ -99,63 +103,63 @@ def replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -
         "NODE": lambda row: row.node,
         "SITE": lambda row: row.site,
         "STATE": _state,
-        "SINCE": lambda row: age(row.since, now),
+        "SINCE": lambda row: format_age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
         "": _replica_note,
     }
     lines = ([cell(row) for cell in columns.values()] for row in replica_rows)
-    return table(tuple(columns), lines)
+    return format_table(tuple(columns), lines)
 
 
-def nodes(rows: Iterable[NodeRow], now: float, *, is_wide: bool = False) -> str:
+def format_nodes(rows: Iterable[NodeRow], now: float, *, is_wide: bool = False) -> str:
     """Format the table of `edgectl get nodes`; the last column explains the state."""
     titles = ("NAME", "STATE", "SITE", "LABELS", "REVISIONS", "LAST SEEN", "ADDRESS")
     more = ("VERSION", "HARDWARE", "ID") if is_wide else ()
     lines = (
         (
             *_node_cells(row, now),
-            *((row.version, hardware(row), row.id) if is_wide else ()),
-            row.reason or fullness(row),
+            *((row.version, format_hardware(row), row.id) if is_wide else ()),
+            row.reason or disk_warning(row),
         )
         for row in rows
     )
-    return table((*titles, *more, ""), lines)
+    return format_table((*titles, *more, ""), lines)
 
 
-def hardware(row: NodeRow) -> str:
+def format_hardware(row: NodeRow) -> str:
     """Describe a device's hardware, or return "" if it has not reported any."""
     facts = row.facts
     if facts is None:
         return ""
-    parts = (facts.model, facts.architecture, counted(facts.cpus, "cpu"))
+    parts = (facts.model, facts.architecture, pluralise(facts.cpus, "cpu"))
     memory, disk = f"{facts.memory // MIB} MiB", f"{facts.disk // MIB} MiB free disk"
     return ", ".join(part for part in (*parts, memory, disk) if part)
 
 
-def fullness(row: NodeRow) -> str:
+def disk_warning(row: NodeRow) -> str:
     """Return the warning for a device's full disk, or "" if it has enough space."""
     facts = row.facts
-    return disk_space.fullness(facts.disk, facts.disk_total) if facts else ""
+    return disk_space.disk_full_warning(facts.disk, facts.disk_total) if facts else ""
 
 
-def labels(pairs: Mapping[str, str]) -> str:
+def format_labels(pairs: Mapping[str, str]) -> str:
     """Format labels as ``role=sensor,floor=2``."""
     return ",".join(f"{key}={value}" for key, value in sorted(pairs.items()))
 
 
-def age(at: float, now: float) -> str:
+def format_age(at: float, now: float) -> str:
     """Format the time since ``at`` in its largest unit; "" if ``at`` is 0 (never)."""
     if not at:
         return ""
     seconds = max(0, int(now - at))
-    for size, unit in UNITS:
+    for size, unit in AGE_UNITS:
         if seconds >= size:
             return f"{seconds // size}{unit}"
     return "0s"
 
 
-def moment(at: float) -> str:
+def format_time(at: float) -> str:
     """Format a time in UTC, to the second; "?" if it is out of range."""
     try:
         return datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%d %H:%M:%S")
@@ -163,24 +167,24 @@ def moment(at: float) -> str:
         return "?"
 
 
-def event(entry: Event, *, is_wide: bool = False) -> str:
+def format_event(entry: Event, *, is_wide: bool = False) -> str:
     """Format one line of `edgectl events`; wide output starts with the event id."""
-    at = moment(happened_at(entry))
+    at = format_time(happened_at(entry))
     line = f"{at}  {entry.kind:12} {entry.subject:24} {entry.text}"
     return f"{entry.id:>7}  {line}" if is_wide else line
 
 
 def _column(title: str, *texts: str) -> list[str]:
     """Return a column's title and cells, padded to one width."""
-    empty = NOTHING if title else ""
-    cells = [title, *[plain(text) or empty for text in texts]]
+    empty = EMPTY_CELL if title else ""
+    cells = [title, *[replace_unprintable(text) or empty for text in texts]]
     width = max(map(len, cells))
     return [each.ljust(width) for each in cells]
 
 
 def _replica_note(row: ReplicaRow) -> str:
-    note = units.restarted(row.reason, row.restarts)
-    if row.healthy and row.state not in BETWEEN_RUNS:
+    note = units.format_restarts(row.reason, row.restarts)
+    if row.healthy and row.state not in IDLE_JOB_STATES:
         note = row.scale
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
     return "; ".join(filter(None, (note, left)))
@@ -196,17 +200,17 @@ def _node_cells(row: NodeRow, now: float) -> tuple[str, ...]:
         row.name,
         row.state,
         row.site,
-        labels(row.labels),
+        format_labels(row.labels),
         revisions,
-        age(row.last_seen, now),
+        format_age(row.last_seen, now),
         row.address,
     )
 
 
-def scope(limits: Scope) -> str:
+def format_scope(limits: Scope) -> str:
     """Format an operator's scope; "" if it is unrestricted."""
     if limits == Scope():
         return ""
     sites = ",".join(limits.sites) or "any site"
-    text = f"scope {limits.name}: {sites} {labels(limits.labels)}".rstrip()
+    text = f"scope {limits.name}: {sites} {format_labels(limits.labels)}".rstrip()
     return f"{text}, with host access" if limits.host else text

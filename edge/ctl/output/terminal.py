@@ -1,17 +1,17 @@
 """Prints data to stdout and messages to stderr.
 
-Control characters are removed first (`edge.legible`).
+Control characters are removed first (`edge.text_utils`).
 """
 
 import click
 
 from edge.errors import StoreError
-from edge.legible import plain
+from edge.text_utils import replace_unprintable
 
 
-def show(text: str) -> None:
+def print_data(text: str) -> None:
     """Print data, which may have several lines; raise `StoreError` on a full disk."""
-    write("".join(f"{plain(line)}\n" for line in text.split("\n")))
+    write("".join(f"{replace_unprintable(line)}\n" for line in text.split("\n")))
 
 
 def write(content: str | bytes) -> None:
@@ -31,12 +31,12 @@ def size() -> tuple[int, int]:
     return shutil.get_terminal_size()
 
 
-def tell(text: str) -> None:
+def print_message(text: str) -> None:
     """Print a one-line message to stderr."""
-    click.echo(plain(text), err=True)
+    click.echo(replace_unprintable(text), err=True)
 
 
-def tell_lines(text: str) -> None:
+def print_lines(text: str) -> None:
     """Print several lines to stderr; use it for our own text only, not remote input."""
     for line in text.split("\n"):
-        tell(line)
+        print_message(line)

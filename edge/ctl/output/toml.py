@@ -4,52 +4,61 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 
-WIDTH = 88
+LINE_WIDTH = 88
 """Characters; a longer array or table gets one line for each item."""
 _BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 
-def lines(table: Mapping[str, object]) -> Iterator[str]:
+def table_lines(table: Mapping[str, object]) -> Iterator[str]:
     """Yield the lines of a table, one for each key where that is short enough."""
     for name, value in table.items():
-        line = f"{key(name)} = {text(value)}"
-        if len(line) <= WIDTH or not value or isinstance(value, str):
+        line = f"{format_key(name)} = {format_value(value)}"
+        if len(line) <= LINE_WIDTH or not value or isinstance(value, str):
             yield line
         elif isinstance(value, Mapping):
-            pairs = (f"    {key(each)} = {text(it)}," for each, it in value.items())
-            yield from (f"{key(name)} = {{", *pairs, "}")
+            pairs = (
+                f"    {format_key(each)} = {format_value(it)},"
+                for each, it in value.items()
+            )
+            yield from (f"{format_key(name)} = {{", *pairs, "}")
         elif isinstance(value, list | tuple):
-            yield from (f"{key(name)} = [", *(f"    {text(e)}," for e in value), "]")
+            yield from (
+                f"{format_key(name)} = [",
+                *(f"    {format_value(e)}," for e in value),
+                "]",
+            )
         else:
             yield line
 
 
-def text(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value as TOML, whose strings are almost the same as JSON's."""
     if isinstance(value, Mapping):
-        pairs = (f"{key(name)} = {text(each)}" for name, each in value.items())
+        pairs = (
+            f"{format_key(name)} = {format_value(each)}" for name, each in value.items()
+        )
         return f"{{ {', '.join(pairs)} }}" if value else "{}"
     if isinstance(value, list | tuple):
-        return f"[{', '.join(map(text, value))}]"
+        return f"[{', '.join(map(format_value, value))}]"
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     return str(value).lower() if isinstance(value, bool) else repr(value)
 
 
-def key(name: str) -> str:
+def format_key(name: str) -> str:
     """Format a key, quoted if necessary."""
-    return name if _BARE.fullmatch(name) else text(name)
+    return name if _BARE.fullmatch(name) else format_value(name)
 
 
-def manifest(content: Mapping[str, object]) -> str:
+def format_manifest(content: Mapping[str, object]) -> str:
     """Return a whole manifest, with a header for each workload."""
     head = {name: each for name, each in content.items() if name != "workload"}
     plain = {name: each for name, each in head.items() if not isinstance(each, Mapping)}
-    output = [*lines(plain)]
+    output = [*table_lines(plain)]
     workloads = content.get("workload")
     for name, table in workloads.items() if isinstance(workloads, Mapping) else ():
-        output += ["", f"[workload.{name}]", *lines(table)]
+        output += ["", f"[workload.{name}]", *table_lines(table)]
     for name, table in head.items():
         if isinstance(table, Mapping):
-            output += ["", f"[{name}]", *lines(table)]
+            output += ["", f"[{name}]", *table_lines(table)]
     return "\n".join([*output, ""])

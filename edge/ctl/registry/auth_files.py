@@ -11,13 +11,13 @@ from collections.abc import Mapping
 
 import msgspec
 
-from edge import legible
+from edge import text_utils
 from edge.errors import ConfigError
 from edge.registry import access as accesses
-from edge.registry.access import DOCKER_HUB, Access
+from edge.registry.access import DOCKER_HUB, RegistryAccess
 
-HUB_KEY = "https://index.docker.io/v1/"
-HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})
+DOCKER_HUB_LEGACY_KEY = "https://index.docker.io/v1/"
+DOCKER_HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})
 TOKEN_USER = "<token>"  # noqa: S105 - the user name that marks an identity token
 
 
@@ -36,7 +36,7 @@ class AuthFile(msgspec.Struct, frozen=True, rename="camel"):
     creds_store: str | None = None
 
 
-class Helper(msgspec.Struct, frozen=True):
+class CredentialHelper(msgspec.Struct, frozen=True):
     """A credential helper program: ``docker-credential-<name>``."""
 
     name: str
@@ -49,45 +49,49 @@ class _HelperOutput(msgspec.Struct, frozen=True):
     secret: str = msgspec.field(name="Secret", default="")
 
 
-def read(content: bytes, path: str) -> AuthFile:
+def parse_auth_file(content: bytes, path: str) -> AuthFile:
     """Parse an auth file; raise a `ConfigError` that names the file."""
     try:
-        return msgspec.json.decode(legible.decoded(content) or "{}", type=AuthFile)
+        return msgspec.json.decode(
+            text_utils.decode_text(content) or "{}", type=AuthFile
+        )
     except (msgspec.MsgspecError, ValueError, RecursionError):
         problem = f"cannot read the logins in {path}: not a valid Podman or Docker"
         raise ConfigError(f"{problem} auth file; fix it, or log in again") from None
 
 
-def find(file: AuthFile, registry: str, repository: str) -> Access | Helper | None:
+def find_login(
+    file: AuthFile, registry: str, repository: str
+) -> RegistryAccess | CredentialHelper | None:
     """Return the login for an image, the credential helper that has it, or None."""
     spellings, helpers, auths = _spellings(registry), file.cred_helpers, file.auths
     for server in spellings:
         if name := (helpers or {}).get(server):
-            return Helper(name, spellings)
-    for key in accesses.places(f"{registry}/{repository}"):
+            return CredentialHelper(name, spellings)
+    for key in accesses.login_prefixes(f"{registry}/{repository}"):
         if login := _access((auths or {}).get(key)):
             return login
     for key, entry in (auths or {}).items():
         if _host(key) in spellings and (login := _access(entry)):
             return login
-    return Helper(file.creds_store, spellings) if file.creds_store else None
+    return CredentialHelper(file.creds_store, spellings) if file.creds_store else None
 
 
-def given(output: bytes) -> Access | None:
+def parse_helper_output(output: bytes) -> RegistryAccess | None:
     """Return the login that a credential helper printed, None if it is invalid."""
     try:
         login = msgspec.json.decode(output, type=_HelperOutput)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     if login.username == TOKEN_USER:
-        return Access(identity_token=login.secret)
-    return Access(username=login.username, password=login.secret)
+        return RegistryAccess(identity_token=login.secret)
+    return RegistryAccess(username=login.username, password=login.secret)
 
 
 def _spellings(registry: str) -> tuple[str, ...]:
     """Return a registry's possible auth file keys; Docker Hub has a legacy URL."""
-    if registry in HUB_NAMES:
-        return (HUB_KEY, *sorted(HUB_NAMES))
+    if registry in DOCKER_HUB_NAMES:
+        return (DOCKER_HUB_LEGACY_KEY, *sorted(DOCKER_HUB_NAMES))
     return (registry, f"https://{registry}")
 
 
@@ -100,12 +104,12 @@ def _host(key: str) -> str:
     return bare if bare == key else bare.partition("/")[0]
 
 
-def _access(entry: _Entry | None) -> Access | None:
+def _access(entry: _Entry | None) -> RegistryAccess | None:
     """Return an entry's login; an empty entry only means that a helper has it."""
     if entry is None:
         return None
     if entry.identitytoken:
-        return Access(identity_token=entry.identitytoken)
+        return RegistryAccess(identity_token=entry.identitytoken)
     name, password = entry.username or "", entry.password or ""
     if entry.auth:
         try:
@@ -113,17 +117,21 @@ def _access(entry: _Entry | None) -> Access | None:
         except ValueError:
             return None
         name, _, password = login.partition(":")
-    return Access(username=name, password=password.strip("\0")) if name else None
+    return (
+        RegistryAccess(username=name, password=password.strip("\0")) if name else None
+    )
 
 
-def authorities(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
+def ca_folders(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
     """Return the ``certs.d`` folders, which hold one CA subfolder per registry."""
     config = environment.get("XDG_CONFIG_HOME") or f"{home}/.config"
     folders = (f"{config}/containers", "/etc/containers", "/etc/docker")
     return tuple(f"{each}/certs.d" for each in folders)
 
 
-def places(environment: Mapping[str, str], home: str, user: int) -> tuple[str, ...]:
+def auth_file_paths(
+    environment: Mapping[str, str], home: str, user: int
+) -> tuple[str, ...]:
     """Return the paths of the auth files; the first one with a login wins."""
     if chosen := environment.get("REGISTRY_AUTH_FILE"):
         return (chosen,)

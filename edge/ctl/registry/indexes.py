@@ -16,7 +16,7 @@ from edge.errors import WireError
 from edge.model import Image, PlatformImage, Serve
 from edge.placement import platforms
 
-USUAL = frozenset({"amd64", "arm64", "arm/v7"})
+DEFAULT_ARCHITECTURES = frozenset({"amd64", "arm64", "arm/v7"})
 """The architectures to resolve while those of the fleet are unknown."""
 INDEX_TYPES = frozenset(
     {
@@ -24,21 +24,21 @@ INDEX_TYPES = frozenset(
         "application/vnd.docker.distribution.manifest.list.v2+json",
     }
 )
-PREFERRED = {"arm64": ("v8", "")}
+PREFERRED_VARIANTS = {"arm64": ("v8", "")}
 """Podman's variant preference by architecture; elsewhere it prefers no variant."""
-LEAST = 9
+LOWEST_RANK = 9
 """The rank of an entry that Podman picks only if there is no other."""
 PORT_MAX, SERVED_MAX = 65535, 128
 """The highest port number, and how many ports a workload may serve."""
-DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
-Shape = TypeVar("Shape", bound=msgspec.Struct)
+DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}")
+T = TypeVar("T", bound=msgspec.Struct)
 
 
 class _RegistryJson(msgspec.Struct, frozen=True):
     """A JSON object from a registry; unknown fields are ignored."""
 
 
-class Platform(_RegistryJson, frozen=True):
+class OciPlatform(_RegistryJson, frozen=True):
     """The operating system and architecture of an image or index entry."""
 
     architecture: str = ""
@@ -55,22 +55,22 @@ class Platform(_RegistryJson, frozen=True):
         return self.architecture
 
 
-class Entry(_RegistryJson, frozen=True, rename="camel"):
+class OciDescriptor(_RegistryJson, frozen=True, rename="camel"):
     """An OCI descriptor: a reference to a manifest, config or layer."""
 
     digest: str
     media_type: str = ""
-    platform: Platform | None = None
+    platform: OciPlatform | None = None
     size: int = 0
 
 
-class ManifestText(_RegistryJson, frozen=True, rename="camel"):
+class OciManifest(_RegistryJson, frozen=True, rename="camel"):
     """An image index if ``manifests`` is set, an image manifest if ``config`` is."""
 
     media_type: str = ""
-    config: Entry | None = None
-    manifests: tuple[Entry, ...] | None = None
-    layers: tuple[Entry, ...] = ()
+    config: OciDescriptor | None = None
+    manifests: tuple[OciDescriptor, ...] | None = None
+    layers: tuple[OciDescriptor, ...] = ()
 
 
 class OciRuntimeConfig(_RegistryJson, frozen=True, rename="pascal"):
@@ -82,13 +82,15 @@ class OciRuntimeConfig(_RegistryJson, frozen=True, rename="pascal"):
     """The keys are its `VOLUME` paths."""
 
 
-class ConfigText(_RegistryJson, frozen=True):
+class OciConfig(_RegistryJson, frozen=True):
     """An image's configuration, whose digest is the image's ID."""
 
     config: OciRuntimeConfig | None = None
 
 
-def served(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
+def with_exposed_ports(
+    known: Iterable[Serve], names: Iterable[str]
+) -> tuple[Serve, ...]:
     """Add an image's exposed ports to ``known``, up to a workload's limit."""
     ports = dict.fromkeys(known)
     for name in names:
@@ -102,11 +104,11 @@ def served(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
 
 def volume_paths(body: bytes) -> tuple[str, ...]:
     """Return the `VOLUME` paths in an image's configuration."""
-    config = read(body, ConfigText).config
+    config = decode_response(body, OciConfig).config
     return tuple(sorted((config.volumes if config else None) or ()))
 
 
-def read(body: bytes, struct_type: type[Shape]) -> Shape:
+def decode_response(body: bytes, struct_type: type[T]) -> T:
     """Decode a registry response; raise `WireError` if it is invalid."""
     try:
         return msgspec.json.decode(body, type=struct_type)
@@ -114,14 +116,16 @@ def read(body: bytes, struct_type: type[Shape]) -> Shape:
         raise WireError(f"cannot read the registry's answer: {error}") from error
 
 
-def digest(body: bytes) -> str:
+def content_digest(body: bytes) -> str:
     """Return the ``sha256:…`` digest by which a registry identifies these bytes."""
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
 
 
-def named(entries: Iterable[Entry]) -> dict[str, Entry]:
+def entries_by_architecture(
+    entries: Iterable[OciDescriptor],
+) -> dict[str, OciDescriptor]:
     """Return the best entry for each architecture, sorted by architecture."""
-    best: dict[str, Entry] = {}
+    best: dict[str, OciDescriptor] = {}
     for entry in entries:
         name = entry.platform.name if entry.platform else ""
         if name and _rank(entry) < _rank(best.get(name)):
@@ -129,49 +133,57 @@ def named(entries: Iterable[Entry]) -> dict[str, Entry]:
     return {name: best[name] for name in sorted(best)}
 
 
-def chosen(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
+def needed_architectures(
+    available: Collection[str], wanted: Collection[str]
+) -> frozenset[str]:
     """Return the ``available`` architectures that the ``wanted`` devices would run."""
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
-def merged(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
+def merge_with_signed(
+    image: Image, known: Iterable[Image], old: Collection[str] = ()
+) -> Image:
     """Merge an image with the platforms already signed for the same digest.
 
     This avoids needless changes: the signed platforms are kept while they suit every
     device. Devices with an architecture in ``old`` need the image ID to be signed.
     """
     by_arch = {each.architecture: each for each in image.platforms}
-    needed = {name for name, each in by_arch.items() if not platforms.is_unread(each)}
+    needed = {
+        name for name, each in by_arch.items() if not platforms.is_unresolved(each)
+    }
     for other in known:
         if (other.reference, other.digest) != (image.reference, image.digest):
             continue
-        read = {e.architecture for e in other.platforms if not platforms.is_unread(e)}
+        read = {
+            e.architecture for e in other.platforms if not platforms.is_unresolved(e)
+        }
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
             return msgspec.structs.replace(image, platforms=other.platforms)
         by_arch |= {
             e.architecture: e for e in other.platforms if e.architecture in read
         }
-    return msgspec.structs.replace(image, platforms=ordered(by_arch.values()))
+    return msgspec.structs.replace(image, platforms=sort_platforms(by_arch.values()))
 
 
-def ordered(platforms: Iterable[PlatformImage]) -> tuple[PlatformImage, ...]:
+def sort_platforms(platforms: Iterable[PlatformImage]) -> tuple[PlatformImage, ...]:
     """Return the platform images sorted by architecture."""
     return tuple(sorted(platforms, key=lambda each: each.architecture))
 
 
 def _best_match(architecture: str, available: Collection[str]) -> str:
     """Return which available architecture a device would run, "" for none."""
-    compatible = platforms.runs(architecture)
+    compatible = platforms.compatible_architectures(architecture)
     return next((name for name in compatible if name in available), "")
 
 
-def _rank(entry: Entry | None) -> int:
+def _rank(entry: OciDescriptor | None) -> int:
     """Return Podman's preference among entries of one architecture; 0 is the best."""
     if entry is None or entry.platform is None:
-        return LEAST
+        return LOWEST_RANK
     platform = entry.platform
     if platform.architecture == "arm":
         return 0
-    preferred = PREFERRED.get(platform.architecture, ("",))
+    preferred = PREFERRED_VARIANTS.get(platform.architecture, ("",))
     is_preferred = platform.variant in preferred
-    return preferred.index(platform.variant) if is_preferred else LEAST
+    return preferred.index(platform.variant) if is_preferred else LOWEST_RANK

@@ -9,15 +9,15 @@ import msgspec
 from edge import files
 from edge.ctl.output import terminal
 from edge.ctl.registry import auth_files
-from edge.ctl.registry.auth_files import AuthFile, Helper
+from edge.ctl.registry.auth_files import AuthFile, CredentialHelper
 from edge.errors import ConfigError
-from edge.registry.access import ANYBODY, Access
+from edge.registry.access import ANONYMOUS, RegistryAccess
 
-FILE_MAX = 1024 * 1024  # bytes
-HELPER_WITHIN = 60.0  # seconds; it may prompt the user to unlock a keyring
+MAX_FILE_BYTES = 1024 * 1024  # bytes
+HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a keyring
 
 
-class Logins:
+class LocalLogins:
     """Finds registry logins on this machine, reading each auth file only once."""
 
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
@@ -25,9 +25,9 @@ class Logins:
         self._environment = environment
         self._home = environment.get("HOME") or str(Path.home())
         self._files: tuple[AuthFile, ...] | None = None
-        self._helper_results: dict[tuple[str, str], Access | None] = {}
+        self._helper_results: dict[tuple[str, str], RegistryAccess | None] = {}
 
-    def find(self, registry: str, repository: str) -> Access:
+    def find(self, registry: str, repository: str) -> RegistryAccess:
         """Return the login for an image, or anonymous access if there is none.
 
         A broken file or helper is only a warning, because most images need no login.
@@ -36,24 +36,24 @@ class Logins:
         ca = self._ca_certificates(registry)
         return msgspec.structs.replace(login, ca=ca) if ca else login
 
-    def _login(self, registry: str, repository: str) -> Access:
+    def _login(self, registry: str, repository: str) -> RegistryAccess:
         if self._files is None:
             self._files = self._read()
         for file in self._files:
-            login = auth_files.find(file, registry, repository)
-            if isinstance(login, Helper):
+            login = auth_files.find_login(file, registry, repository)
+            if isinstance(login, CredentialHelper):
                 login = self._query_helper(login)
             if login is not None:
                 return login
-        return ANYBODY
+        return ANONYMOUS
 
     def _ca_certificates(self, registry: str) -> str:
         """Return the CA certificates from the registry's first ``certs.d`` folder."""
-        for place in auth_files.authorities(self._environment, self._home):
+        for place in auth_files.ca_folders(self._environment, self._home):
             folder = Path(place) / registry
             if folder.is_dir():
                 contents = (
-                    files.read(e, at_most=FILE_MAX) for e in folder.glob("*.crt")
+                    files.read(e, at_most=MAX_FILE_BYTES) for e in folder.glob("*.crt")
                 )
                 return b"\n".join(each or b"" for each in contents).decode(
                     "ascii", "replace"
@@ -61,17 +61,17 @@ class Logins:
         return ""
 
     def _read(self) -> tuple[AuthFile, ...]:
-        places = auth_files.places(self._environment, self._home, os.getuid())
+        places = auth_files.auth_file_paths(self._environment, self._home, os.getuid())
         parsed: list[AuthFile] = []
         for place in places:
             try:
-                text = files.read(Path(place), at_most=FILE_MAX)
-                parsed.append(auth_files.read(text or b"", place))
+                text = files.read(Path(place), at_most=MAX_FILE_BYTES)
+                parsed.append(auth_files.parse_auth_file(text or b"", place))
             except ConfigError as error:
-                terminal.tell(f"warning: {error}; continuing without it")
+                terminal.print_message(f"warning: {error}; continuing without it")
         return tuple(parsed)
 
-    def _query_helper(self, helper: Helper) -> Access | None:
+    def _query_helper(self, helper: CredentialHelper) -> RegistryAccess | None:
         """Query a credential helper, once for each spelling of the registry."""
         for server in helper.servers:
             key = (helper.name, server)
@@ -81,7 +81,7 @@ class Logins:
                 return login
         return None
 
-    def _run(self, name: str, server: str) -> Access | None:
+    def _run(self, name: str, server: str) -> RegistryAccess | None:
         import subprocess  # few machines have a helper
 
         program = f"docker-credential-{name}"
@@ -91,7 +91,7 @@ class Logins:
                 input=server.encode(),
                 stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,
-                timeout=HELPER_WITHIN,
+                timeout=HELPER_TIMEOUT,
                 env=dict(self._environment),
                 check=False,
             )
@@ -99,12 +99,16 @@ class Logins:
             problem = (
                 f"cannot ask {program} for the login of {server}: {_reason(error)}"
             )
-            terminal.tell(f"warning: {problem}; continuing without it")
+            terminal.print_message(f"warning: {problem}; continuing without it")
             return None
-        return auth_files.given(done.stdout) if done.returncode == 0 else None
+        return (
+            auth_files.parse_helper_output(done.stdout)
+            if done.returncode == 0
+            else None
+        )
 
 
 def _reason(error: Exception) -> str:
     if isinstance(error, OSError):
         return error.strerror or str(error)
-    return f"no answer in {HELPER_WITHIN:.0f} s"
+    return f"no answer in {HELPER_TIMEOUT:.0f} s"

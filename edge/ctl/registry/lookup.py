@@ -15,15 +15,15 @@ from typing import TypeVar
 from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import (
-    DIGEST,
+    DEFAULT_ARCHITECTURES,
+    DIGEST_PATTERN,
     INDEX_TYPES,
-    USUAL,
-    ConfigText,
-    Entry,
-    ManifestText,
-    Platform,
+    OciConfig,
+    OciDescriptor,
+    OciManifest,
+    OciPlatform,
 )
-from edge.ctl.registry.remembered import Remembered
+from edge.ctl.registry.manifest_cache import ManifestCache
 from edge.errors import (
     EdgeError,
     ManifestError,
@@ -38,21 +38,21 @@ from edge.model import Image, PlatformImage
 from edge.placement import platforms
 from edge.registry import access as accesses
 from edge.registry import mirrors
-from edge.registry.access import Access
-from edge.registry.client import Client
+from edge.registry.access import RegistryAccess
+from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
 from edge.registry.mirrors import PullSource
 
 NESTED_MAX = 3  # depth of nested indexes; more than two has never been seen
 ENTRIES_MAX = 256  # across all indexes of an image
-Entrance = Callable[[str, str], Access]
+AccessFinder = Callable[[str, str], RegistryAccess]
 """Returns the access settings for a registry and repository."""
-Found = TypeVar("Found")
-READ_MAX = 64 * 1024 * 1024  # a typical base layer is half this size
-DISK = re.compile(r"(\.?/)?disk/[^./][^/]*")
+T = TypeVar("T")
+MAX_LAYER_SCAN_BYTES = 64 * 1024 * 1024  # a typical base layer is half this size
+DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
-class NoEntry(ManifestError):  # noqa: N818 - reads as the state it names
+class RegistryAccessError(ManifestError):  # noqa: N818 - reads as the state it names
     """A registry requires a different login, certificate or TLS setting."""
 
     def __init__(self, image: str, problem: str) -> None:
@@ -61,14 +61,14 @@ class NoEntry(ManifestError):  # noqa: N818 - reads as the state it names
         self.image = image
 
 
-class Lookup:
+class ImageLookup:
     """Queries registries sequentially, with one persistent connection to each."""
 
-    def __init__(self, find_access: Entrance, cache: Remembered) -> None:
+    def __init__(self, find_access: AccessFinder, cache: ManifestCache) -> None:
         """No connection is opened until the first query."""
         self._find_access = find_access
         self._cache = cache
-        self._clients: dict[tuple[str, Access], Client] = {}
+        self._clients: dict[tuple[str, RegistryAccess], RegistryClient] = {}
         self._unreachable_mirrors: set[str] = set()
         """Mirrors that failed; they are not tried again during this command."""
         self._root_manifests: dict[Reference, bytes] = {}
@@ -78,19 +78,21 @@ class Lookup:
         for client in self._clients.values():
             client.close()
 
-    def begin(self, reference: Reference) -> None:
+    def prefetch(self, reference: Reference) -> None:
         """Fetch the manifest or index that a reference points to, ahead of `resolve`.
 
         Raises the same errors as `resolve`.
         """
         registry, name = reference.registry, reference.repository
         try:
-            body = self._query(registry, name, lambda repo: repo.top(reference))
+            body = self._query(
+                registry, name, lambda repo: repo.root_manifest(reference)
+            )
         except (RequestError, TrustError, TemporaryError) as error:
-            raise explained(reference, error) from error
+            raise explain_registry_error(reference, error) from error
         self._root_manifests[reference] = body
 
-    def image(self, reference: Reference, wanted: Collection[str]) -> Image:
+    def resolve(self, reference: Reference, wanted: Collection[str]) -> Image:
         """Resolve a reference, with image IDs for the architectures in ``wanted``.
 
         Other architectures get only the digests from the index. Raises `ManifestError`
@@ -98,7 +100,7 @@ class Lookup:
         access is denied, and `TemporaryError` if the registry is unreachable.
         """
         if reference not in self._root_manifests:
-            self.begin(reference)
+            self.prefetch(reference)
         registry, name = reference.registry, reference.repository
         body = self._root_manifests[reference]
         try:
@@ -107,10 +109,10 @@ class Lookup:
             what = f"{reference.name}:{reference.tag}"
             raise ManifestError(f"cannot run {what}: {error}") from error
         except (RequestError, TrustError, TemporaryError) as error:
-            raise explained(reference, error) from error
+            raise explain_registry_error(reference, error) from error
         return Image(
             reference=f"{registry}/{accesses.repository(registry, name)}",
-            digest=indexes.digest(body),
+            digest=indexes.content_digest(body),
             platforms=known,
             tag=reference.tag,
         )
@@ -119,14 +121,14 @@ class Lookup:
         """Return digest and compressed size of each layer of one manifest."""
         registry, _, repository = name.partition("/")
         body = self._query(registry, repository, lambda repo: repo.manifest(digest))
-        listing = indexes.read(body, ManifestText)
+        listing = indexes.decode_response(body, OciManifest)
         return {each.digest: max(0, each.size) for each in listing.layers}
 
-    def exposed(self, name: str, image_id: str) -> tuple[str, ...]:
+    def exposed_ports(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the ports that an image exposes, such as ``5432/tcp``."""
         registry, _, repository = name.partition("/")
         body = self._query(registry, repository, lambda repo: repo.blob(image_id))
-        config = indexes.read(body, ConfigText).config
+        config = indexes.decode_response(body, OciConfig).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
     def volumes(self, name: str, image_id: str) -> tuple[str, ...]:
@@ -140,12 +142,10 @@ class Lookup:
         registry, _, repository = name.partition("/")
         return self._query(registry, repository, lambda repo: repo.lacks_disk(digest))
 
-    def _query(
-        self, registry: str, name: str, ask: Callable[["_Repository"], Found]
-    ) -> Found:
+    def _query(self, registry: str, name: str, ask: Callable[["_Repository"], T]) -> T:
         """Run a query on the mirrors first, then on the registry if none answers."""
         access = self._find_access(registry, name)
-        *before, itself = mirrors.places(registry, name, access)
+        *before, itself = mirrors.pull_sources(registry, name, access)
         for place in before:
             try:
                 if place.registry not in self._unreachable_mirrors:
@@ -162,12 +162,12 @@ class Lookup:
             return
         self._unreachable_mirrors.add(mirror.registry)
         problem = f"cannot use the mirror of {registry}: {error}"
-        terminal.tell(f"warning: {problem}; continuing without it")
+        terminal.print_message(f"warning: {problem}; continuing without it")
 
     def _repository(self, place: PullSource) -> "_Repository":
         key = (place.registry, place.access)
         if key not in self._clients:
-            self._clients[key] = Client(*key)
+            self._clients[key] = RegistryClient(*key)
         return _Repository(self._clients[key], place.repository, self._cache)
 
 
@@ -178,12 +178,14 @@ class _UnusableImageError(EdgeError):
 class _Repository:
     """Queries about the images in one repository."""
 
-    def __init__(self, client: Client, repository: str, cache: Remembered) -> None:
+    def __init__(
+        self, client: RegistryClient, repository: str, cache: ManifestCache
+    ) -> None:
         self.repository = repository
         self._client = client
         self._cache = cache
 
-    def top(self, reference: Reference) -> bytes:
+    def root_manifest(self, reference: Reference) -> bytes:
         """Return the manifest or index for a reference's digest or current tag."""
         if reference.digest:
             return self.manifest(reference.digest)
@@ -193,10 +195,10 @@ class _Repository:
             raise
         except (RequestError, TemporaryError):
             digest = ""  # a HEAD response has no error text; the GET below gets it
-        if DIGEST.fullmatch(digest):
+        if DIGEST_PATTERN.fullmatch(digest):
             return self.manifest(digest)
         body = self._client.manifest(self.repository, reference.tag).body
-        self._cache.keep(indexes.digest(body), body)
+        self._cache.put(indexes.content_digest(body), body)
         return body
 
     def manifest(self, digest: str) -> bytes:
@@ -209,61 +211,69 @@ class _Repository:
         self, body: bytes, wanted: Collection[str]
     ) -> tuple[PlatformImage, ...]:
         """Return the image for each architecture, with its ID if it is ``wanted``."""
-        listing = indexes.read(body, ManifestText)
+        listing = indexes.decode_response(body, OciManifest)
         if listing.manifests is None:
             return (self._single(body, listing),)
         entries = self._entries(listing)
-        by_architecture = indexes.named(entries)
-        needed = indexes.chosen(by_architecture, wanted)
-        if needed or indexes.chosen(by_architecture, USUAL):
+        by_architecture = indexes.entries_by_architecture(entries)
+        needed = indexes.needed_architectures(by_architecture, wanted)
+        if needed or indexes.needed_architectures(
+            by_architecture, DEFAULT_ARCHITECTURES
+        ):
             return tuple(
                 self._platform(name, each)
                 if name in needed
-                else platforms.unread(name, each.digest)
+                else platforms.unresolved_platform(name, each.digest)
                 for name, each in by_architecture.items()
             )
         # An entry without a platform is the fallback for all architectures.
         bare = next((each for each in entries if each.platform is None), None)
         if bare is None:
-            raise _UnusableImageError(_missing(entries, {*wanted, *USUAL}))
+            raise _UnusableImageError(
+                _missing(entries, {*wanted, *DEFAULT_ARCHITECTURES})
+            )
         return (self._bare(bare),)
 
-    def _entries(self, listing: ManifestText, depth: int = 0) -> list[Entry]:
+    def _entries(self, listing: OciManifest, depth: int = 0) -> list[OciDescriptor]:
         """Return the image entries of an index and of its nested indexes."""
         if listing.manifests is not None and listing.config is not None:
             # CVE-2021-41190: readers would disagree about what it is.
             raise _UnusableImageError("it is an index and an image at once")
-        entries: list[Entry] = []
+        entries: list[OciDescriptor] = []
         for entry in (listing.manifests or ())[:ENTRIES_MAX]:
             if entry.media_type not in INDEX_TYPES:
                 entries.append(entry)
             elif depth < NESTED_MAX:
-                inner = indexes.read(self.manifest(entry.digest), ManifestText)
+                inner = indexes.decode_response(
+                    self.manifest(entry.digest), OciManifest
+                )
                 entries += self._entries(inner, depth + 1)
         return entries[:ENTRIES_MAX]
 
-    def _platform(self, name: str, entry: Entry) -> PlatformImage:
-        config = indexes.read(self.manifest(entry.digest), ManifestText).config
-        if config is None or not DIGEST.fullmatch(config.digest):
+    def _platform(self, name: str, entry: OciDescriptor) -> PlatformImage:
+        config = indexes.decode_response(
+            self.manifest(entry.digest), OciManifest
+        ).config
+        if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             what = f"{self._client.name}/{self.repository}@{entry.digest}"
             raise WireError(f"cannot read {what}: it has no config")
         return PlatformImage(
             architecture=name, manifest=entry.digest, image_id=config.digest
         )
 
-    def _bare(self, entry: Entry) -> PlatformImage:
+    def _bare(self, entry: OciDescriptor) -> PlatformImage:
         body = self.manifest(entry.digest)
-        return self._single(body, indexes.read(body, ManifestText))
+        return self._single(body, indexes.decode_response(body, OciManifest))
 
-    def _single(self, body: bytes, listing: ManifestText) -> PlatformImage:
+    def _single(self, body: bytes, listing: OciManifest) -> PlatformImage:
         """Return an image that is not in an index; its config names the platform."""
         config = listing.config
-        if config is None or not DIGEST.fullmatch(config.digest):
+        if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
-        platform = indexes.read(self.blob(config.digest), Platform)
+        platform = indexes.decode_response(self.blob(config.digest), OciPlatform)
         return PlatformImage(
             architecture=platform.name or "unknown",
-            manifest=indexes.digest(body),
+            manifest=indexes.content_digest(body),
             image_id=config.digest,
         )
 
@@ -275,9 +285,11 @@ class _Repository:
 
     def lacks_disk(self, digest: str) -> bool:
         """Return whether no layer contains a disk, reading as little as possible."""
-        for layer in reversed(indexes.read(self.manifest(digest), ManifestText).layers):
+        for layer in reversed(
+            indexes.decode_response(self.manifest(digest), OciManifest).layers
+        ):
             with self._client.blob(self.repository, layer.digest) as blob:
-                if may_be_in(blob.read):
+                if may_contain_disk(blob.read):
                     return False
         return True
 
@@ -286,17 +298,15 @@ class _Repository:
         if cached is not None:
             return cached
         body = fetch()
-        if indexes.digest(body) != digest:
+        if indexes.content_digest(body) != digest:
             what = f"{self._client.name}/{self.repository}@{digest}"
-            problem = (
-                f"cannot use {what}: the response has digest {indexes.digest(body)}"
-            )
+            problem = f"cannot use {what}: the response has digest {indexes.content_digest(body)}"
             raise ManifestError(f"{problem}; ask the registry's owner")
-        self._cache.keep(digest, body)
+        self._cache.put(digest, body)
         return body
 
 
-def explained(reference: Reference, error: EdgeError) -> EdgeError:
+def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
     """Convert a registry failure into an error with advice for the user."""
     registry = reference.registry
     image = f"{registry}/{reference.repository}"
@@ -308,20 +318,20 @@ def explained(reference: Reference, error: EdgeError) -> EdgeError:
             return ManifestError(f"{what}: the registry has no such image")
         case RequestError(reason="login-needed" | "login-refused"):
             problem = f"cannot read {reference.name}: it may not exist, or {error}"
-            return NoEntry(image, problem)
+            return RegistryAccessError(image, problem)
         case TrustError() | RequestError(reason="wants-tls"):
             advice = f"if it uses a private CA, run `{login} --ca FILE`"
-            return NoEntry(image, f"{error}; {advice}")
+            return RegistryAccessError(image, f"{error}; {advice}")
         case NoTls():
             advice = f"to allow plain HTTP, run `{login} --plain-http`"
-            return NoEntry(image, f"{error}; {advice}")
+            return RegistryAccessError(image, f"{error}; {advice}")
         case Unreachable():
             problem = f"cannot reach registry {registry}: {error}; is it up?"
             return TemporaryError(problem)
     return error
 
 
-def _missing(entries: Iterable[Entry], wanted: Collection[str]) -> str:
+def _missing(entries: Iterable[OciDescriptor], wanted: Collection[str]) -> str:
     """Return why an index has no image for the fleet's architectures."""
     names = {e.platform.name for e in entries if e.platform} - {""}
     if not names:
@@ -343,7 +353,9 @@ class _LimitedReader(io.BytesIO):
         return part
 
 
-def may_be_in(read: Callable[[int], bytes], at_most: int = READ_MAX) -> bool:
+def may_contain_disk(
+    read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES
+) -> bool:
     """Return False only if the whole layer was read and has no file in /disk.
 
     The disk is usually the first file, so even a layer of gigabytes costs one read. If
@@ -351,6 +363,8 @@ def may_be_in(read: Callable[[int], bytes], at_most: int = READ_MAX) -> bool:
     """
     try:
         with tarfile.open(fileobj=_LimitedReader(read, at_most), mode="r|*") as layer:
-            return any(DISK.fullmatch(e.name) and not e.isdir() for e in layer)
+            return any(
+                DISK_PATH_PATTERN.fullmatch(e.name) and not e.isdir() for e in layer
+            )
     except (tarfile.TarError, EOFError):  # too long, or packed with zstd
         return True

@@ -16,12 +16,12 @@ from typing import IO, Protocol, cast
 
 from edge.errors import ConfigError, WireError
 
-BLOCK = 16 * 1024
-ROOT = "…"
+BLOCK_SIZE = 16 * 1024
+UNNAMED_ROOT = "…"
 """A placeholder for an archive's top folder if it has no name."""
 
 
-class Pieces(Protocol):
+class ByteStream(Protocol):
     """The byte stream of a remote call."""
 
     def send(self, content: bytes) -> None:
@@ -31,10 +31,10 @@ class Pieces(Protocol):
         """Return the next bytes, None at the end."""
 
 
-class Pipe:
+class StreamFile:
     """Adapts a call's stream to the file object that `tarfile` needs."""
 
-    def __init__(self, stream: Pieces) -> None:
+    def __init__(self, stream: ByteStream) -> None:
         """Start with an empty buffer."""
         self._stream = stream
         self._buffer = b""
@@ -55,17 +55,17 @@ class Pipe:
         return content[:size]
 
 
-def pack(source: Path, name: str, stream: Pieces) -> None:
+def pack(source: Path, name: str, stream: ByteStream) -> None:
     """Send a file or folder under ``name``; symlinks inside it stay symlinks."""
     resolved = source.resolve()
     if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", Pipe(stream)),
+            fileobj=cast("IO[bytes]", StreamFile(stream)),
             mode="w|",
             format=tarfile.PAX_FORMAT,
-            bufsize=BLOCK,
+            bufsize=BLOCK_SIZE,
         ) as archive:
             archive.add(resolved, name, filter=_strip_owner)
     except OSError as error:
@@ -73,11 +73,11 @@ def pack(source: Path, name: str, stream: Pieces) -> None:
         raise ConfigError(problem) from error
 
 
-def unpack(stream: Pieces, target: Path) -> Iterator[str]:
+def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
         with tarfile.open(
-            fileobj=cast("IO[bytes]", Pipe(stream)), mode="r|", bufsize=BLOCK
+            fileobj=cast("IO[bytes]", StreamFile(stream)), mode="r|", bufsize=BLOCK_SIZE
         ) as archive:
             for member in _rooted_members(archive):
                 yield from _write(archive, member, target)
@@ -95,9 +95,9 @@ def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         if is_bare is None:
             is_bare = member.name.strip("/") in {"", "."}
         if is_bare:
-            member.name = f"{ROOT}/{member.name.lstrip('/')}"
+            member.name = f"{UNNAMED_ROOT}/{member.name.lstrip('/')}"
             if member.islnk():
-                member.linkname = f"{ROOT}/{member.linkname.lstrip('/')}"
+                member.linkname = f"{UNNAMED_ROOT}/{member.linkname.lstrip('/')}"
         yield member
 
 

@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from edge.ctl.remote.stream import Stream
+from edge.ctl.remote.stream import CallStream
 from edge.errors import EdgeError, StoreError
-from edge.legible import INSTEAD
-from edge.remote import terminal
-from edge.remote.bodies import Size
+from edge.remote import exec_stream
+from edge.remote.bodies import TerminalSize
+from edge.text_utils import REPLACEMENT_CHARACTER
 
-READ = 8 * 1024  # bytes; a paste, or a part of a file
+READ_SIZE = 8 * 1024  # bytes; a paste, or a part of a file
 ALLOWED_CONTROLS = frozenset("\n\t")
 
 
@@ -37,29 +37,30 @@ class OutputSanitizer:
         """Return the sanitised chunk; a split character waits for the next chunk."""
         return self._replace_controls(self._decoder.decode(content))
 
-    def rest(self) -> bytes:
+    def flush(self) -> bytes:
         """Return the buffered remainder at the end of the stream."""
         return self._replace_controls(self._decoder.decode(b"", final=True))
 
     def _replace_controls(self, text: str) -> bytes:
         text = text.replace("\r\n", "\n")
         shown = (
-            e if e.isprintable() or e in ALLOWED_CONTROLS else INSTEAD for e in text
+            e if e.isprintable() or e in ALLOWED_CONTROLS else REPLACEMENT_CHARACTER
+            for e in text
         )
         return "".join(shown).encode()
 
 
-def size() -> Size:
+def terminal_size() -> TerminalSize:
     """Return the terminal's actual size, ignoring ``COLUMNS``."""
     try:
         columns, rows = os.get_terminal_size(sys.stdin.fileno())
     except OSError:
         columns, rows = shutil.get_terminal_size()
-    return Size(columns=max(columns, 1), rows=max(rows, 1))
+    return TerminalSize(columns=max(columns, 1), rows=max(rows, 1))
 
 
 @contextmanager
-def raw() -> Iterator[None]:
+def raw_mode() -> Iterator[None]:
     """Put the terminal in raw mode for a block, so that Ctrl-C is forwarded too."""
     descriptor = sys.stdin.fileno()
     before = termios.tcgetattr(descriptor)
@@ -70,19 +71,19 @@ def raw() -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
-def feed(stream: Stream) -> None:
+def forward_stdin(stream: CallStream) -> None:
     """Send stdin to the device from a separate thread, until end of file."""
 
     def read() -> None:
         with suppress(EdgeError):  # the thread that reads the output reports it
-            while content := os.read(sys.stdin.fileno(), READ):
-                stream.send(terminal.INPUT + content)
+            while content := os.read(sys.stdin.fileno(), READ_SIZE):
+                stream.send(exec_stream.STDIN + content)
             stream.finish()
 
     threading.Thread(target=read, name="input", daemon=True).start()
 
 
-def follow_size(stream: Stream) -> None:
+def forward_resizes(stream: CallStream) -> None:
     """Send the new terminal size to the device whenever the window is resized."""
 
     def on_resize(_number: int, _frame: object) -> None:
@@ -91,17 +92,20 @@ def follow_size(stream: Stream) -> None:
 
     def send() -> None:
         with suppress(EdgeError):
-            stream.send(terminal.resized(size()))
+            stream.send(exec_stream.encode_resize(terminal_size()))
 
     signal.signal(signal.SIGWINCH, on_resize)
 
 
-def show(stream: Stream, *, is_raw: bool) -> int:
+def print_output(stream: CallStream, *, is_raw: bool) -> int:
     """Print the remote program's output until it exits; return its exit code.
 
     Control characters are replaced on a terminal, unless ``is_raw``.
     """
-    outputs = {terminal.OUTPUT: sys.stdout.buffer, terminal.ERRORS: sys.stderr.buffer}
+    outputs = {
+        exec_stream.STDOUT: sys.stdout.buffer,
+        exec_stream.STDERR: sys.stderr.buffer,
+    }
     sanitizers = {
         kind: OutputSanitizer()
         for kind, place in outputs.items()
@@ -110,13 +114,13 @@ def show(stream: Stream, *, is_raw: bool) -> int:
     code = 0
     while (piece := stream.take()) is not None:
         kind, content = piece[:1], piece[1:]
-        if kind == terminal.ENDED:
-            code = terminal.exit_code(content)
+        if kind == exec_stream.EXIT:
+            code = exec_stream.decode_exit_code(content)
         elif kind in outputs:
             sanitizer = sanitizers.get(kind)
             _write(outputs[kind], sanitizer.clean(content) if sanitizer else content)
     for kind, sanitizer in sanitizers.items():
-        _write(outputs[kind], sanitizer.rest())
+        _write(outputs[kind], sanitizer.flush())
     return code
 
 

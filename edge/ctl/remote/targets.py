@@ -4,13 +4,13 @@ from collections.abc import Iterable
 
 from edge import names
 from edge.api.nodes import ReplicaRow
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.legible import few
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.text_utils import join_some
 
-Rows = tuple[ReplicaRow, ...]
+ReplicaRows = tuple[ReplicaRow, ...]
 
 
-def matching(rows: Iterable[ReplicaRow], text: str) -> Rows:
+def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
     """Return the replicas that a name refers to; raise if there are none.
 
     The name is tried as a replica, a workload and a deployment; the first match wins.
@@ -23,16 +23,16 @@ def matching(rows: Iterable[ReplicaRow], text: str) -> Rows:
     raise not_found(f"cannot find a replica {text!r} on any device; see `edgectl ps`")
 
 
-def one(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
+def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     """Return the replica to connect to, preferring a healthy one.
 
     Raises if the name matches several workloads.
     """
-    matches = matching(rows, text)
+    matches = matching_replicas(rows, text)
     workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
     if len(workloads) > 1:
-        problem = f"cannot choose: {text!r} matches {few(workloads)}"
-        raise Ended(Exit.USAGE, f"{problem}; name one of them")
+        problem = f"cannot choose: {text!r} matches {join_some(workloads)}"
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))
 
 

@@ -7,23 +7,24 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import names
+from edge import names, units
 from edge.api.nodes import NodeRow, ReplicaRow, VolumeStatusRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import tables, units
-from edge.ctl.output.exits import Ended, Exit, not_found
-from edge.ctl.remote import inquiry
-from edge.legible import few
-from edge.placement.left_behind import LeftBehind, detached
-from edge.remote.bodies import KeptVolume, KeptVolumes, ListVolumes, OfVolume
+from edge.ctl.output import tables
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import fanout
+from edge.placement.left_behind import LeftBehindVolume, detached_volumes
+from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeRequest
+from edge.remote.bodies import VolumeListing as BodiesVolumeListing
+from edge.text_utils import join_some
 from edge.trust import Ledger, authority
 
 PREFIX = "volume/"
 """Distinguishes a volume from a workload in an argument that accepts both."""
 LEFT_BEHIND = "left-behind"
-NAME = names.NAME.pattern
-SPELLING = re.compile(
+NAME = names.NAME_PATTERN.pattern
+VOLUME_REFERENCE = re.compile(
     rf"(?:{PREFIX})?(?P<of>{NAME})/(?P<volume>{NAME})(?:@(?P<node>{NAME}))?"
 )
 
@@ -48,53 +49,64 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
         return f"{self.deployment}/{self.volume}@{self.node}"
 
 
-class Stock(Struct, frozen=True, kw_only=True):
+class VolumeListing(Struct, frozen=True, kw_only=True):
     """The devices' volumes, and the error of each device that could not list them."""
 
     volumes: tuple[VolumeRow, ...]
     unheard: Mapping[str, str]
 
 
-def named(text: str) -> tuple[OfVolume, str]:
+def parse_reference(text: str) -> tuple[VolumeRequest, str]:
     """Parse ``shop/data@n1`` into volume and device; the device is optional."""
-    match = SPELLING.fullmatch(text)
+    match = VOLUME_REFERENCE.fullmatch(text)
     if match is None:
         problem = f"cannot parse the volume name {text!r}"
-        raise Ended(Exit.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
-    return OfVolume(deployment=match["of"], volume=match["volume"]), match["node"] or ""
+        raise CommandExit(ExitCode.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
+    return VolumeRequest(deployment=match["of"], volume=match["volume"]), match[
+        "node"
+    ] or ""
 
 
-def ask(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Stock:
+def list_volumes(
+    fleet: Fleet, nodes: Collection[str], *, has_sizes: bool
+) -> VolumeListing:
     """Return the volumes of these devices, or of all in the operator's scope."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
-    fleet.warn()
+    fleet.print_warnings()
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
-        raise not_found(f"cannot find a device {few(unknown)}; see `edgectl get nodes`")
-    scope = fleet.me.scope
+        raise not_found(
+            f"cannot find a device {join_some(unknown)}; see `edgectl get nodes`"
+        )
+    scope = fleet.own_operator.scope
     own = {e.name for e in rows if authority.covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
-        raise Ended(Exit.NOT_ALLOWED, f"cannot query {few(beyond)}: outside your scope")
+        raise CommandExit(
+            ExitCode.NOT_ALLOWED,
+            f"cannot query {join_some(beyond)}: outside your scope",
+        )
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}
-    body = ListVolumes(has_sizes=has_sizes)
-    result = inquiry.ask_each(fleet, sorted(selected - offline), "volumes", body)
-    listing = stock(result, offline, fleet.ledger)
+    body = ListVolumesRequest(has_sizes=has_sizes)
+    result = fanout.call_devices(fleet, sorted(selected - offline), "volumes", body)
+    listing = build_listing(result, offline, fleet.ledger)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
     return with_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
 
 
 def with_left_behind(
-    listing: Stock,
+    listing: VolumeListing,
     nodes: Sequence[NodeRow],
     replicas: Sequence[ReplicaRow],
     ledger: Ledger,
-) -> Stock:
+) -> VolumeListing:
     """Mark the unused volumes whose replica moved away as ``left-behind``."""
     left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
-    left.update(detached(ledger.deployments, device_rows.nodes(nodes, ledger)))
+    left.update(
+        detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger))
+    )
     rows = (
         replace(row, state=LEFT_BEHIND)
         if row.state == "unused" and row.name in left
@@ -105,11 +117,11 @@ def with_left_behind(
 
 
 def left_behind(
-    listing: Stock,
+    listing: VolumeListing,
     nodes: Iterable[NodeRow],
     replicas: Iterable[ReplicaRow],
     ledger: Ledger,
-) -> tuple[LeftBehind, ...]:
+) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica moved; older devices only list their volumes."""
     by_node: dict[str, list[VolumeStatusRow]] = {}
     for row in listing.volumes:
@@ -124,24 +136,26 @@ def left_behind(
     return device_rows.left_behind(complete, replicas, ledger)
 
 
-def stock(result: inquiry.Inquiry, offline: Collection[str], ledger: Ledger) -> Stock:
+def build_listing(
+    result: fanout.FanoutResult, offline: Collection[str], ledger: Ledger
+) -> VolumeListing:
     """Combine the devices' responses into one listing."""
     errors = dict.fromkeys(offline, "it is offline")
-    for node, why in result.missing.items():
+    for node, why in result.errors.items():
         errors[node] = why.removeprefix(f"{node}: ").removeprefix("cannot volumes: ")
     rows: list[VolumeRow] = []
-    for node, response in result.told.items():
+    for node, response in result.responses.items():
         try:
-            volumes = msgspec.convert(response, KeptVolumes).volumes
+            volumes = msgspec.convert(response, BodiesVolumeListing).volumes
         except msgspec.ValidationError as error:
             errors[node] = f"cannot parse the response: {error}"
         else:
             rows += [_row(each, node, ledger) for each in volumes]
     rows.sort(key=lambda each: each.name)
-    return Stock(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
+    return VolumeListing(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
 
 
-def _row(volume: KeptVolume, node: str, ledger: Ledger) -> VolumeRow:
+def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
     idle = "unused" if volume.deployment in ledger.deployments else "orphaned"
     return VolumeRow(
         deployment=volume.deployment,
@@ -154,40 +168,44 @@ def _row(volume: KeptVolume, node: str, ledger: Ledger) -> VolumeRow:
     )
 
 
-def one(listing: Stock, wanted: OfVolume) -> VolumeRow:
+def find_volume(listing: VolumeListing, wanted: VolumeRequest) -> VolumeRow:
     """Return the only volume with a name; raise if another device may have one too."""
     key = (wanted.deployment, wanted.volume)
     rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
-    unlisted = few(
-        (f"{node}: {why}" for node, why in listing.unheard.items()), joint="; "
+    unlisted = join_some(
+        (f"{node}: {why}" for node, why in listing.unheard.items()), separator="; "
     )
     if not rows and unlisted:
-        raise Ended(Exit.FAILURE, f"cannot find {wanted.title} ({unlisted})")
+        raise CommandExit(ExitCode.FAILURE, f"cannot find {wanted.title} ({unlisted})")
     if not rows:
         raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
     if len(rows) > 1 or unlisted:
         why = f"others may have it, too ({unlisted})" if unlisted else "several have it"
         problem = f"cannot choose a device for {wanted.title}: {why}"
-        raise Ended(Exit.USAGE, f"{problem}; name one: {few(e.name for e in rows)}")
+        raise CommandExit(
+            ExitCode.USAGE, f"{problem}; name one: {join_some(e.name for e in rows)}"
+        )
     return rows[0]
 
 
-def size(row: VolumeRow) -> str:
-    text = "not counted" if row.size is None else units.size(row.size)
+def format_volume_size(row: VolumeRow) -> str:
+    text = "not counted" if row.size is None else units.exact_size(row.size)
     return f"{text}B" if text.isdecimal() else text
 
 
-def table(listing: Stock) -> str:
+def format_volumes(listing: VolumeListing) -> str:
     """Format the table of `edgectl volumes`."""
     rows = (
         (
             f"{e.deployment}/{e.volume}",
             e.node,
-            size(e),
+            format_volume_size(e),
             e.state,
-            few(e.used_by),
+            join_some(e.used_by),
             e.scope,
         )
         for e in listing.volumes
     )
-    return tables.table(("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows)
+    return tables.format_table(
+        ("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows
+    )

@@ -11,18 +11,18 @@
 
 import msgspec
 
-from edge.ctl.hub.answers import Stage, Unit
+from edge.ctl.hub.rollout_views import RolloutView, UnitView
 from edge.names import Slot, replica_of
 
-TAKEN_BACK = frozenset({"failed", "aborted"})
-FAILED = "a device failed"
+ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
+DEFAULT_FAILURE_REASON = "a device failed"
 
 
-class Going(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutInProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The rollout has not finished yet."""
 
 
-class Done(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutDone(msgspec.Struct, frozen=True, kw_only=True):
     """The rollout finished; ``waiting`` devices are offline and update later."""
 
     waiting: tuple[str, ...] = ()
@@ -30,55 +30,62 @@ class Done(msgspec.Struct, frozen=True, kw_only=True):
     """A remaining problem, such as a device that rolled back on its own."""
 
 
-class Ready(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutReady(msgspec.Struct, frozen=True, kw_only=True):
     """Blue-green is ready to promote; ``waiting`` devices are offline."""
 
     waiting: tuple[str, ...] = ()
 
 
-class Failed(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutFailed(msgspec.Struct, frozen=True, kw_only=True):
     """The rollout failed or was aborted; ``problem`` is the error message."""
 
     problem: str
 
 
-class Held(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutStalled(msgspec.Struct, frozen=True, kw_only=True):
     """The rollout paused by itself and needs an operator's decision."""
 
     problem: str
 
 
-class Overtaken(msgspec.Struct, frozen=True, kw_only=True):
+class RolloutSuperseded(msgspec.Struct, frozen=True, kw_only=True):
     """A later revision was signed."""
 
     version: int
 
 
-Outcome = Going | Done | Ready | Failed | Held | Overtaken
+RolloutOutcome = (
+    RolloutInProgress
+    | RolloutDone
+    | RolloutReady
+    | RolloutFailed
+    | RolloutStalled
+    | RolloutSuperseded
+)
 
 
-def judge(stage: Stage, version: int) -> Outcome:
+def classify_rollout(stage: RolloutView, version: int) -> RolloutOutcome:
     """Return the outcome so far of the rollout of revision ``version``."""
     if stage.version > version:
-        return Overtaken(version=stage.version)
+        return RolloutSuperseded(version=stage.version)
     if stage.version < version:
-        return Going()
+        return RolloutInProgress()
     if stage.phase in {"done", "promotable"}:
         return _success(stage)
-    if stage.phase in TAKEN_BACK:
-        return Failed(problem=_failure_message(stage))
-    if stage.phase == "paused" and not is_paused_by_hand(stage):
-        return Held(problem=_stalled_message(stage))
-    return Going()
+    if stage.phase in ROLLED_BACK_PHASES:
+        return RolloutFailed(problem=_failure_message(stage))
+    if stage.phase == "paused" and not is_paused_by_operator(stage):
+        return RolloutStalled(problem=_stalled_message(stage))
+    return RolloutInProgress()
 
 
-def _success(stage: Stage) -> Done | Ready:
+def _success(stage: RolloutView) -> RolloutDone | RolloutReady:
     if stage.phase == "promotable":
-        return Ready(waiting=_offline_pending(stage))
-    return Done(waiting=_offline_pending(stage), remark=stage.reason)
+        return RolloutReady(waiting=_offline_pending(stage))
+    return RolloutDone(waiting=_offline_pending(stage), remark=stage.reason)
 
 
-def ending(stage: Stage, took: str = "") -> str:
+def format_success(stage: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
     what, after = f"{stage.name}: revision {stage.version}", took and f" ({took})"
     if stage.phase != "promotable":
@@ -89,55 +96,57 @@ def ending(stage: Stage, took: str = "") -> str:
     return f"{what} runs beside revision {stage.fallback}{after}: {promote}, {abort}"
 
 
-def is_paused_by_hand(stage: Stage) -> bool:
+def is_paused_by_operator(stage: RolloutView) -> bool:
     command = stage.control
     if command is None or stage.phase != "paused":
         return False
     return command.action == "pause" and command.target == stage.version
 
 
-def failures(stage: Stage) -> tuple[Unit, ...]:
+def failed_replicas(stage: RolloutView) -> tuple[UnitView, ...]:
     """Return the replicas on which the new revision failed."""
     return tuple(each for each in stage.units if each.bad)
 
 
-def is_hopeless(stage: Stage) -> bool:
+def failed_everywhere(stage: RolloutView) -> bool:
     """Return whether the new revision failed on every replica."""
-    return bool(stage.units) and len(failures(stage)) == len(stage.units)
+    return bool(stage.units) and len(failed_replicas(stage)) == len(stage.units)
 
 
-def _offline_pending(stage: Stage) -> tuple[str, ...]:
+def _offline_pending(stage: RolloutView) -> tuple[str, ...]:
     return tuple(sorted({each.node for each in stage.units if _is_missing(each)}))
 
 
-def _is_missing(unit: Unit) -> bool:
+def _is_missing(unit: UnitView) -> bool:
     return not unit.online and unit.version != unit.wanted
 
 
-def _failure_message(stage: Stage) -> str:
+def _failure_message(stage: RolloutView) -> str:
     subject = f"cannot deploy revision {stage.version} of {stage.name}"
-    otherwise = "an operator aborted it" if stage.phase == "aborted" else FAILED
+    otherwise = (
+        "an operator aborted it" if stage.phase == "aborted" else DEFAULT_FAILURE_REASON
+    )
     back = f"; rolled back to revision {stage.fallback}" if stage.fallback else ""
     return f"{subject}: {_why(stage, otherwise)}{back}"
 
 
-def _stalled_message(stage: Stage) -> str:
+def _stalled_message(stage: RolloutView) -> str:
     subject = f"cannot continue revision {stage.version} of {stage.name}"
     abort = f"`edgectl rollout abort {stage.name}`"
     advice = f"`edgectl rollout resume {stage.name}` or {abort}"
-    if is_hopeless(stage):
+    if failed_everywhere(stage):
         advice = f"{abort}, or `edgectl deploy` a fixed revision"
-    elif failures(stage):
+    elif failed_replicas(stage):
         resume = f"`edgectl rollout resume {stage.name}` skips the failed devices"
         advice = f"{resume}, {abort} rolls it back"
-    return f"{subject}: {_why(stage, FAILED)}; it is paused: {advice}"
+    return f"{subject}: {_why(stage, DEFAULT_FAILURE_REASON)}; it is paused: {advice}"
 
 
-def _why(stage: Stage, otherwise: str) -> str:
+def _why(stage: RolloutView, otherwise: str) -> str:
     """Return the hub's reason, plus the first failed device if it names none."""
     reason = stage.reason or otherwise
-    unnamed = [each for each in failures(stage) if each.node not in reason]
-    if not unnamed or len(unnamed) < len(failures(stage)):
+    unnamed = [each for each in failed_replicas(stage) if each.node not in reason]
+    if not unnamed or len(unnamed) < len(failed_replicas(stage)):
         return reason
     first = unnamed[0]
     detail = f": {first.reason}" if first.reason else ""

@@ -11,17 +11,18 @@ from types import MappingProxyType
 
 import msgspec
 
+from edge import units
 from edge.api.deployments import Revision
-from edge.ctl.hub.answers import Stage, Unit
-from edge.ctl.output import tables, units
+from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.ctl.output import tables
 from edge.ctl.rollout import control
-from edge.ctl.rollout.outcome import failures, is_paused_by_hand
+from edge.ctl.rollout.outcome import failed_replicas, is_paused_by_operator
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
 
-LOGS_MAX = 3  # other failed devices are only named
-LINES_MAX = 20
-PHASES: Mapping[str, str] = MappingProxyType(
+MAX_LOGS_SHOWN = 3  # other failed devices are only named
+MAX_LOG_LINES = 20
+PHASE_LABELS: Mapping[str, str] = MappingProxyType(
     {
         "idle": "has no rollout in progress",
         "waiting": "waiting for its window",
@@ -32,8 +33,8 @@ PHASES: Mapping[str, str] = MappingProxyType(
         "aborted": "aborted, rolled back",
     }
 )
-BACK = frozenset({"going-back", "failed", "aborted"})
-PAGE = "docs/images.md"
+ROLLBACK_PHASES = frozenset({"going-back", "failed", "aborted"})
+IMAGES_DOC = "docs/images.md"
 """The manual page with tested settings for popular images."""
 
 _REFUSED = r"(?:operation not permitted|permission denied)"
@@ -41,7 +42,7 @@ _BECOMES_A_USER = (
     r"chown|chgrp|chmod|find:|gosu|su-exec|setpriv|s6-\w*setuidgid|usermod|groupmod|"
     r"initgroups|set(?:e|res)?[ug]id|setgroups|set groups|switching to"
 )
-HABITS = (
+LOG_HINTS = (
     (
         re.compile(rf"(?:{_BECOMES_A_USER}).*{_REFUSED}", re.IGNORECASE),
         "its entrypoint tries to switch user: set that user in `user`",
@@ -71,7 +72,7 @@ HABITS = (
 )
 
 
-class Tally(msgspec.Struct, frozen=True, kw_only=True):
+class WaveCounts(msgspec.Struct, frozen=True, kw_only=True):
     """The number of replicas of one wave in each state; each is counted once."""
 
     total: int
@@ -81,10 +82,10 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True):
     offline: int
 
 
-def tally(stage: Stage, wave: int) -> Tally:
+def count_wave(stage: RolloutView, wave: int) -> WaveCounts:
     """Count the replicas of a wave by state; waves are numbered from 1."""
     states = [_replica_state(stage, each) for each in stage.units if each.wave == wave]
-    return Tally(
+    return WaveCounts(
         total=len(states),
         proved=states.count("proved"),
         changing=states.count("changing"),
@@ -93,7 +94,7 @@ def tally(stage: Stage, wave: int) -> Tally:
     )
 
 
-def title(stage: Stage) -> str:
+def format_summary(stage: RolloutView) -> str:
     """Return a one-line summary of the rollout."""
     over = f", replacing {stage.fallback}" if stage.fallback else ""
     kind = f" ({stage.strategy}{over})" if stage.strategy else ""
@@ -103,38 +104,38 @@ def title(stage: Stage) -> str:
     return f"{line}, wave {stage.wave} of {stage.waves}"
 
 
-def reason(stage: Stage) -> str:
+def phase_reason(stage: RolloutView) -> str:
     """Return the hub's reason for the current phase, or ""."""
-    return "" if is_paused_by_hand(stage) else stage.reason
+    return "" if is_paused_by_operator(stage) else stage.reason
 
 
-def clock(stage: Stage, now: float) -> str:
+def format_countdown(stage: RolloutView, now: float) -> str:
     """Return the disruption budget in use and the time left; "" once finished."""
     left = (stage.deadline or 0.0) - now
     if stage.phase == "waiting":
-        return f"it opens in {units.span(left)}" if left > 0 else ""
+        return f"it opens in {units.format_duration(left)}" if left > 0 else ""
     if stage.phase not in {"rolling", "paused", "going-back"}:
         return ""
     parts = [f"{stage.unavailable} unavailable, {stage.allowed} allowed"]
-    if not stage.strategy or strategies.of(stage.strategy).has_two_sets:
+    if not stage.strategy or strategies.get_strategy(stage.strategy).has_two_sets:
         parts = []  # there is no disruption budget, or the old replicas still serve
     if stage.phase == "rolling" and left > 0:
-        parts.append(f"{units.span(left)} left to become healthy")
+        parts.append(f"{units.format_duration(left)} left to become healthy")
     return ", ".join(parts)
 
 
-def stranded(stage: Stage) -> tuple[str, ...]:
+def stranded_hint(stage: RolloutView) -> tuple[str, ...]:
     """Return a hint line if some devices are blocked for lack of health proofs."""
     if not stage.stranded:
         return ()
-    action = "abort" if stage.phase in BACK else "promote"
-    names = control.stranded(stage)
+    action = "abort" if stage.phase in ROLLBACK_PHASES else "promote"
+    names = control.format_stranded(stage)
     return (
         f"no health proofs remain for {names}: `edgectl rollout {action} {stage.name}`",
     )
 
 
-def absent(stage: Stage) -> tuple[str, ...]:
+def offline_hint(stage: RolloutView) -> tuple[str, ...]:
     """Return a hint line if all devices that could verify the revision are offline."""
     if stage.phase != "rolling" or stage.wave >= stage.waves or stage.stranded:
         return ()
@@ -147,15 +148,15 @@ def absent(stage: Stage) -> tuple[str, ...]:
     return (f"all devices that could verify it are offline: {step}",)
 
 
-def waves(stage: Stage) -> tuple[str, ...]:
+def format_waves(stage: RolloutView) -> tuple[str, ...]:
     """Return a line for each wave."""
     return tuple(
-        _wave(stage, number, tally(stage, number))
+        _wave(stage, number, count_wave(stage, number))
         for number in range(1, stage.waves + 1)
     )
 
 
-def devices(stage: Stage) -> tuple[str, ...]:
+def format_replicas(stage: RolloutView) -> tuple[str, ...]:
     """Return a line for each replica that needs mentioning, failures first."""
     ranks = {"failed": 0, "changing": 1, "back": 2, "offline": 3}
     if not stage.strategy:
@@ -170,39 +171,54 @@ def devices(stage: Stage) -> tuple[str, ...]:
     return tuple(line for rank, _, _, line in shown if rank in ranks.values())
 
 
-def news(stage: Stage) -> tuple[str, ...]:
+def log_lines(stage: RolloutView) -> tuple[str, ...]:
     """Return the lines for log output; the caller prints those that are new."""
-    head = ": ".join(part for part in (title(stage), reason(stage)) if part)
-    return (head, *stranded(stage), *absent(stage), *waves(stage), *devices(stage))
+    head = ": ".join(
+        part for part in (format_summary(stage), phase_reason(stage)) if part
+    )
+    return (
+        head,
+        *stranded_hint(stage),
+        *offline_hint(stage),
+        *format_waves(stage),
+        *format_replicas(stage),
+    )
 
 
-def picture(stage: Stage, now: float) -> tuple[str, ...]:
+def screen_lines(stage: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
-    notes = [part for part in (reason(stage), clock(stage, now)) if part]
-    notes += (*stranded(stage), *absent(stage))
-    return (title(stage), *_indented((*notes, *waves(stage), *devices(stage))))
+    notes = [
+        part for part in (phase_reason(stage), format_countdown(stage, now)) if part
+    ]
+    notes += (*stranded_hint(stage), *offline_hint(stage))
+    return (
+        format_summary(stage),
+        *_indented((*notes, *format_waves(stage), *format_replicas(stage))),
+    )
 
 
-def trouble(stage: Stage) -> tuple[str, ...]:
+def format_failures(stage: RolloutView) -> tuple[str, ...]:
     """Return each failed replica's reason and last log lines."""
-    failed = failures(stage)
+    failed = failed_replicas(stage)
     lines: list[str] = []
-    for replica in failed[:LOGS_MAX]:
+    for replica in failed[:MAX_LOGS_SHOWN]:
         lines.append(f"{_label(replica)} failed: {replica.reason or 'no reason given'}")
-        lines += _indented(replica.last_lines[-LINES_MAX:])
-        lines += (f"→ {hint}" for hint in advice(replica.last_lines))
-    more = len(failed) - LOGS_MAX
+        lines += _indented(replica.last_lines[-MAX_LOG_LINES:])
+        lines += (f"→ {hint}" for hint in hints_from_log(replica.last_lines))
+    more = len(failed) - MAX_LOGS_SHOWN
     if more > 0:
-        others = ", ".join(sorted({replica.node for replica in failed[LOGS_MAX:]}))
+        others = ", ".join(
+            sorted({replica.node for replica in failed[MAX_LOGS_SHOWN:]})
+        )
         lines.append(f"and {more} more failed, on {others}")
     return tuple(lines)
 
 
-def history(rows: Iterable[Revision]) -> str:
+def format_history(rows: Iterable[Revision]) -> str:
     """Return the revisions of a deployment as a table, newest first."""
     titles = ("REVISION", "SIGNED", "WORKLOADS", "")
     shown = sorted(rows, key=lambda row: -row.version)
-    return tables.table(titles, (_revision(row) for row in shown))
+    return tables.format_table(titles, (_revision(row) for row in shown))
 
 
 def _revision(row: Revision) -> tuple[str, ...]:
@@ -210,20 +226,20 @@ def _revision(row: Revision) -> tuple[str, ...]:
     if row.deleted:
         note = "deleted" + (", newest" if row.is_newest else "")
     workloads = str(row.workloads) if not row.deleted else ""
-    return str(row.version), tables.moment(row.issued_at), workloads, note
+    return str(row.version), tables.format_time(row.issued_at), workloads, note
 
 
-def _phase(stage: Stage) -> str:
+def _phase(stage: RolloutView) -> str:
     if stage.phase == "paused":
-        return "paused by an operator" if is_paused_by_hand(stage) else "paused"
+        return "paused by an operator" if is_paused_by_operator(stage) else "paused"
     if stage.phase == "going-back":
         return f"rolling back to revision {stage.fallback}"
     if stage.phase == "failed" and not stage.fallback:
         return "failed"
-    return PHASES.get(stage.phase, stage.phase)
+    return PHASE_LABELS.get(stage.phase, stage.phase)
 
 
-def _wave(stage: Stage, number: int, counts: Tally) -> str:
+def _wave(stage: RolloutView, number: int, counts: WaveCounts) -> str:
     line = f"wave {number} of {stage.waves}: {counts.proved} of {counts.total} verified"
     if not stage.strategy:
         line = f"{counts.proved} of {counts.total} healthy"
@@ -238,7 +254,7 @@ def _wave(stage: Stage, number: int, counts: Tally) -> str:
     return ", ".join((line, *extras))
 
 
-def _replica_state(stage: Stage, unit: Unit) -> str:
+def _replica_state(stage: RolloutView, unit: UnitView) -> str:
     """Return a replica's progress state, checking the most important first."""
     if unit.bad:
         return "failed"
@@ -246,14 +262,18 @@ def _replica_state(stage: Stage, unit: Unit) -> str:
     is_proved = is_new and (unit.proved if stage.strategy else unit.healthy)
     if not unit.online and not is_proved:
         return "offline"
-    if stage.phase in BACK and stage.fallback and unit.version != unit.wanted:
+    if (
+        stage.phase in ROLLBACK_PHASES
+        and stage.fallback
+        and unit.version != unit.wanted
+    ):
         return "back"
     if is_proved:
         return "proved"
     return "changing" if is_new or unit.wanted == stage.version else "waits"
 
 
-def _format_replica(stage: Stage, unit: Unit) -> str:
+def _format_replica(stage: RolloutView, unit: UnitView) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     at = f"revision {unit.version}" if unit.version else "no revision"
     match _replica_state(stage, unit):
@@ -275,7 +295,7 @@ def _format_replica(stage: Stage, unit: Unit) -> str:
             return f"{_label(unit)}: {unit.state or 'starting'}{why}"
 
 
-def _label(unit: Unit) -> str:
+def _label(unit: UnitView) -> str:
     place = f" on {unit.node}" if unit.node else ""
     return f"{replica_of(Slot(unit.slot))}{place}"
 
@@ -284,7 +304,7 @@ def _indented(lines: Iterable[str]) -> tuple[str, ...]:
     return tuple(f"  {line}" for line in lines)
 
 
-def advice(lines: Iterable[str]) -> tuple[str, ...]:
+def hints_from_log(lines: Iterable[str]) -> tuple[str, ...]:
     """Return hints for well-known errors in a failed container's last log lines.
 
     Most images expect to start as root with fourteen capabilities. Here they start with
@@ -292,7 +312,7 @@ def advice(lines: Iterable[str]) -> tuple[str, ...]:
     """
     log = tuple(lines)
     return tuple(
-        f"{hint} ({PAGE})"
-        for pattern, hint in HABITS
+        f"{hint} ({IMAGES_DOC})"
+        for pattern, hint in LOG_HINTS
         if any(pattern.search(line) for line in log)
     )

@@ -16,14 +16,14 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from edge import placement
-from edge.ctl.fleet.approval import Device
+from edge.ctl.fleet.approval import MemberDevice
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, workload_of
-from edge.placement import Held, NodeView, sizes, slot_kinds, together
+from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds
 
 
-class Sites(msgspec.Struct, frozen=True, kw_only=True):
+class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
     """The devices that may hold secrets, and the current placement."""
 
     nodes: tuple[NodeView, ...]
@@ -31,19 +31,23 @@ class Sites(msgspec.Struct, frozen=True, kw_only=True):
     current: Mapping[Slot, Held]
 
 
-def recipients(deployment: Deployment, name: str, sites: Sites) -> tuple[NodeName, ...]:
+def choose_recipients(
+    deployment: Deployment, name: str, sites: RecipientCandidates
+) -> tuple[NodeName, ...]:
     """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
     names: set[NodeName] = set()
-    deployment = sizes.largest(deployment)  # autoscaling cannot seal secrets later
+    deployment = replica_counts.at_max_scale(
+        deployment
+    )  # autoscaling cannot seal secrets later
     for workload in _consumers(deployment, name):
         names |= _of_workload(deployment, workload, name, sites)
     return tuple(sorted(names))
 
 
-def users(
+def current_consumers(
     deployment: Deployment,
     name: str,
-    devices: Mapping[str, Device],
+    devices: Mapping[str, MemberDevice],
     running: Iterable[tuple[str, str]],
 ) -> set[str]:
     """Return the devices that run a consumer of the secret and may keep doing so.
@@ -60,11 +64,11 @@ def users(
     }
 
 
-def everywhere(
-    deployment: Deployment, name: str, devices: Iterable[Device]
+def per_device_consumers(
+    deployment: Deployment, name: str, devices: Iterable[MemberDevice]
 ) -> set[str]:
     """Return the devices matched by a per-device workload that uses the secret."""
-    consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_bound(e)]
+    consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_per_device(e)]
     return {
         device.name
         for device in devices
@@ -76,13 +80,13 @@ def _consumers(deployment: Deployment, name: str) -> list[Workload]:
     return [each for each in deployment.workloads if name in each.secrets]
 
 
-def _is_eligible(workload: Workload, device: Device) -> bool:
+def _is_eligible(workload: Workload, device: MemberDevice) -> bool:
     """Return whether signed site and labels allow the workload on the device."""
     refusal = placement.eligible(workload, site=device.site, labels=device.labels)
     return refusal is None
 
 
-def obstacles(deployment: Deployment) -> tuple[str, ...]:
+def fact_selector_problems(deployment: Deployment) -> tuple[str, ...]:
     """Return a message for each workload with secrets that selects by a fact."""
     return tuple(
         f"{workload.name}: cannot hold secrets, because it requires {key}; "
@@ -93,17 +97,17 @@ def obstacles(deployment: Deployment) -> tuple[str, ...]:
     )
 
 
-def wanted(deployment: Deployment) -> tuple[str, ...]:
+def secret_names(deployment: Deployment) -> tuple[str, ...]:
     """Return the short names of all secrets a deployment uses, sorted."""
     names = {name for workload in deployment.workloads for name in workload.secrets}
     return tuple(sorted(names))
 
 
 def _of_workload(
-    deployment: Deployment, workload: Workload, name: str, sites: Sites
+    deployment: Deployment, workload: Workload, name: str, sites: RecipientCandidates
 ) -> set[NodeName]:
-    group = together.company(deployment, workload)
-    if slot_kinds.is_bound(workload):
+    group = colocation.colocated_workloads(deployment, workload)
+    if slot_kinds.is_per_device(workload):
         return {
             node.name
             for node in sites.nodes
@@ -114,7 +118,9 @@ def _of_workload(
         }
     secret = f"{deployment.name}/{name}"
     holders = {node.name for node in sites.nodes if secret in node.sealed}
-    secrets = frozenset(f"{deployment.name}/{each}" for each in wanted(deployment))
+    secrets = frozenset(
+        f"{deployment.name}/{each}" for each in secret_names(deployment)
+    )
     with_secrets = tuple(_sealed(node, secrets) for node in sites.nodes)
     places = set(_places(deployment, workload, with_secrets, sites.current))
     rest = [node for node in with_secrets if node.name not in places]
@@ -160,7 +166,7 @@ def _chosen(
     Ports and memory in use are ignored, because a standby is needed only later.
     """
     chosen: set[NodeName] = set()
-    group = together.company(deployment, workload)
+    group = colocation.colocated_workloads(deployment, workload)
     each_once = tuple(msgspec.structs.replace(each, replicas=1) for each in group)
     single = msgspec.structs.replace(deployment, workloads=each_once)
     # Data is ignored too: a replica would wait for the device that has its data.

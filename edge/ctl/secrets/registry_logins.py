@@ -12,54 +12,55 @@ from functools import partial
 import msgspec
 
 from edge import trust
-from edge.ctl.fleet.approval import Device
+from edge.ctl.fleet.approval import MemberDevice
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.registry.asking import Task
-from edge.ctl.secrets import pullers, sealed
-from edge.ctl.secrets.handout import Handout, Maker
-from edge.ctl.secrets.sealed import Value
+from edge.ctl.registry.resolver import BackgroundTask
+from edge.ctl.secrets import login_recipients, sealed
+from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment
 from edge.errors import EdgeError, RequestError, TemporaryError, TrustError, WireError
 from edge.registry import access as accesses
-from edge.registry.access import OWNER, Access
-from edge.registry.client import Client
+from edge.registry.access import SECRET_OWNER, RegistryAccess
+from edge.registry.client import RegistryClient
 
-PREFIX = f"secret/{OWNER}/"
-TRIED_FOR = 15.0  # seconds for one registry
+STREAM_PREFIX = f"secret/{SECRET_OWNER}/"
+CHECK_TIMEOUT = 15.0  # seconds for one registry
 
 
-def learn(opened: Fleet, images: Iterable[str]) -> None:
+def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
     """Fetch the logins for these images' registries and repository prefixes."""
-    places = {place for each in images for place in accesses.places(each)}
+    places = {place for each in images for place in accesses.login_prefixes(each)}
     names = map(accesses.secret_name, sorted(places))
     opened.fetch(*(f"secret/{each}/" for each in names))
 
 
-def known(opened: Fleet) -> dict[str, Access]:
+def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
     """Return the logins sealed to this operator, by registry or repository prefix.
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
     names = [name for name in opened.boxes if accesses.is_secret_name(name)]
     logins = (_decrypt(opened, name) for name in sorted(names))
-    return {each.registry: each for each in logins if each and not each.is_over}
+    return {each.registry: each for each in logins if each and not each.is_logged_out}
 
 
-def usable(opened: Fleet, scope: str) -> dict[str, Access]:
+def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
     """Return the logins that devices use for the images of a scope."""
-    logins = known(opened)
+    logins = decrypt_logins(opened)
 
     def scope_of(place: str) -> str:
         box = opened.boxes.get(accesses.secret_name(place))
         return box.scope if box else ""
 
     chosen = (
-        accesses.chosen_for(each, [scope], logins.get, scope_of) for each in logins
+        accesses.select_access_for_scopes(each, [scope], logins.get, scope_of)
+        for each in logins
     )
     return {each.registry: logins[each.registry] for each in chosen if each}
 
 
-def refused(opened: Fleet) -> dict[str, str]:
+def rejected_logins(opened: Fleet) -> dict[str, str]:
     """Return the registries that reject the fleet's login, with their reason.
 
     A registry that is unreachable from here is skipped, as devices may still reach it.
@@ -67,23 +68,26 @@ def refused(opened: Fleet) -> dict[str, str]:
     """
     logins = {
         name: own
-        for name, each in known(opened).items()
-        if not (own := msgspec.structs.replace(each, mirror=None)).is_over
+        for name, each in decrypt_logins(opened).items()
+        if not (own := msgspec.structs.replace(each, mirror=None)).is_logged_out
     }
-    checks = {name: Task(partial(_check_login, each)) for name, each in logins.items()}
+    checks = {
+        name: BackgroundTask(partial(_check_login, each))
+        for name, each in logins.items()
+    }
     reasons: dict[str, str] = {}
     for name, task in checks.items():
         with suppress(TemporaryError):
-            if why := task.answer(TRIED_FOR):
+            if why := task.result(CHECK_TIMEOUT):
                 reasons[name] = why
     return reasons
 
 
-def _check_login(login: Access) -> str:
+def _check_login(login: RegistryAccess) -> str:
     """Return why a registry rejects a login, or ""."""
     try:
-        with Client(accesses.registry(login.registry), login) as client:
-            client.check()
+        with RegistryClient(accesses.registry_of(login.registry), login) as client:
+            client.check_login()
     except RequestError as error:
         return str(error)
     except EdgeError:
@@ -91,58 +95,68 @@ def _check_login(login: Access) -> str:
     return ""
 
 
-def names(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
+def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
     """Return the registries whose logins are among these secret names."""
     wanted = {name for name in secrets if accesses.is_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(each for each in known(opened) if accesses.secret_name(each) in wanted)
+    return tuple(
+        each for each in decrypt_logins(opened) if accesses.secret_name(each) in wanted
+    )
 
 
-def of(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
+def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
     return tuple(
         each
-        for each in pullers.places([deployment])
+        for each in login_recipients.login_prefixes([deployment])
         if accesses.secret_name(each) in opened.boxes
     )
 
 
-def share(maker: Maker, registry: str, deployments: Iterable[Deployment]) -> Handout:
+def share_login(
+    maker: SecretDistributor, registry: str, deployments: Iterable[Deployment]
+) -> SecretChanges:
     """Seal a registry's login for the devices that may need it and lack it."""
     opened, name = maker.holders.opened, accesses.secret_name(registry)
     box = opened.boxes.get(name)
-    if box is None or opened.me.scope.name not in {"", box.scope}:
-        return Handout()
+    if box is None or opened.own_operator.scope.name not in {"", box.scope}:
+        return SecretChanges()
     devices = _devices(maker, registry, deployments)
-    heads = sealed.copies(opened.ledger, name, box.scope)
-    if not sealed.lacking(heads, box.version, maker.keys(devices, box.scope)):
-        return Handout()
+    heads = sealed.copy_versions(opened.ledger, name, box.scope)
+    if not sealed.recipients_without(
+        heads, box.version, maker.recipient_keys(devices, box.scope)
+    ):
+        return SecretChanges()
     login = _decrypt(opened, name)
-    if login is None or login.is_over:
-        return Handout()
-    value = Value(
+    if login is None or login.is_logged_out:
+        return SecretChanges()
+    value = PlainSecret(
         fleet=box.fleet,
         name=name,
         version=box.version,
         content=accesses.encode(login),
         scope=box.scope,
     )
-    return maker.share(value, maker.holders.able(devices, box.scope), _title(login))
+    return maker.share_value(
+        value, maker.holders.eligible_devices(devices, box.scope), _title(login)
+    )
 
 
-def renew(maker: Maker, login: Access, deployments: Iterable[Deployment]) -> Handout:
+def replace_login(
+    maker: SecretDistributor, login: RegistryAccess, deployments: Iterable[Deployment]
+) -> SecretChanges:
     """Seal a new login for all who may need it, and all who hold the old one.
 
     A logout also replaces the old login in this way.
     """
     opened, name = maker.holders.opened, accesses.secret_name(login.registry)
-    scope = opened.me.scope.name
+    scope = opened.own_operator.scope.name
     holding = opened.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(maker, login.registry, deployments)}
-    if login.is_over:
+    if login.is_logged_out:
         wanted.clear()
-    devices = maker.holders.able(
+    devices = maker.holders.eligible_devices(
         (
             each
             for each in maker.holders.members.values()
@@ -150,22 +164,22 @@ def renew(maker: Maker, login: Access, deployments: Iterable[Deployment]) -> Han
         ),
         scope,
     )
-    keys = maker.keys(devices, scope)
-    versions = [opened.memory.next_version(f"secret/{name}/{each}") for each in keys]
-    value = Value(
+    keys = maker.recipient_keys(devices, scope)
+    versions = [opened.store.next_version(f"secret/{name}/{each}") for each in keys]
+    value = PlainSecret(
         fleet=opened.context.fleet,
         name=name,
         version=max(versions),
         content=sealed.check_value(accesses.encode(login)),
         scope=scope,
     )
-    return maker.share(value, devices, _title(login))
+    return maker.share_value(value, devices, _title(login))
 
 
-def holders(opened: Fleet, registry: str) -> tuple[str, ...]:
+def login_holders(opened: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
     heads = opened.ledger.secrets.get(accesses.secret_name(registry), {})
-    newest, members = sealed.newest(heads), opened.ledger.members
+    newest, members = sealed.newest_version(heads), opened.ledger.members
     return tuple(
         sorted(
             members[recipient].member.name
@@ -176,12 +190,14 @@ def holders(opened: Fleet, registry: str) -> tuple[str, ...]:
 
 
 def _devices(
-    maker: Maker, registry: str, deployments: Iterable[Deployment]
-) -> tuple[Device, ...]:
-    return pullers.pullers(deployments, registry, maker.holders.members.values())
+    maker: SecretDistributor, registry: str, deployments: Iterable[Deployment]
+) -> tuple[MemberDevice, ...]:
+    return login_recipients.devices_needing_login(
+        deployments, registry, maker.holders.members.values()
+    )
 
 
-def _decrypt(opened: Fleet, name: str) -> Access | None:
+def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
     """Decrypt a login that was sealed to this operator, None if that fails."""
     box = opened.boxes[name]
     try:
@@ -191,7 +207,7 @@ def _decrypt(opened: Fleet, name: str) -> Access | None:
         return None
 
 
-def _title(login: Access) -> str:
+def _title(login: RegistryAccess) -> str:
     """Return a login's description for messages."""
     is_mirror = login.mirror is not None and not login.has_login
     return f"the {'mirror of' if is_mirror else 'login for'} {login.registry}"

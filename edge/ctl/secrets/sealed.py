@@ -17,11 +17,11 @@ from edge.names import is_name
 from edge.sealing import Signer
 from edge.trust import Ledger, readers
 
-VALUE_MAX = 64 * 1024
-OPERATOR = "operator:"
+MAX_VALUE_BYTES = 64 * 1024
+OPERATOR_PREFIX = "operator:"
 
 
-class Value(Struct, frozen=True, kw_only=True):
+class PlainSecret(Struct, frozen=True, kw_only=True):
     """A secret's decrypted value; it never leaves this machine in this form."""
 
     fleet: str
@@ -37,7 +37,7 @@ class Value(Struct, frozen=True, kw_only=True):
         return f"Value(name={self.name!r}, version={self.version})"
 
 
-def check_name(name: str) -> tuple[str, str]:
+def split_secret_name(name: str) -> tuple[str, str]:
     """Return (deployment, short name); raise `ConfigError` for an invalid name."""
     deployment, separator, short = name.partition("/")
     if not (separator and is_name(deployment) and is_name(short)):
@@ -50,19 +50,21 @@ def check_value(content: bytes) -> bytes:
     """Return the value; raise `ConfigError` when it is empty or too large."""
     if not content:
         raise ConfigError("cannot set an empty secret; `edgectl delete` stops its use")
-    if len(content) > VALUE_MAX:
+    if len(content) > MAX_VALUE_BYTES:
         problem = f"cannot set a secret of {len(content)} bytes"
-        raise ConfigError(f"{problem}: at most {VALUE_MAX}")
+        raise ConfigError(f"{problem}: at most {MAX_VALUE_BYTES}")
     return content
 
 
-def operators(trust: Trust, scope: str, now: float) -> dict[str, str]:
+def operator_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
     """Return recipient → sealing key for operators who may read a scope's secrets."""
-    return {f"{OPERATOR}{each.key}": each.seal for each in readers(trust, scope, now)}
+    return {
+        f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)
+    }
 
 
-def seal(
-    value: Value, recipients: Mapping[str, str], signer: Signer, now: float
+def seal_secret(
+    value: PlainSecret, recipients: Mapping[str, str], signer: Signer, now: float
 ) -> tuple[Secret, ...]:
     """Return one sealed document per recipient (id → sealing key), sorted by id."""
     return tuple(
@@ -71,7 +73,7 @@ def seal(
     )
 
 
-def copies(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
+def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
     """Return recipient → version for the copies of a secret that belong to ``scope``.
 
     A secret may be set before its deployment exists. An operator who later takes that
@@ -85,14 +87,14 @@ def copies(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
     }
 
 
-def foreign(name: str, scope: str) -> str:
+def other_scope_message(name: str, scope: str) -> str:
     """Return the message for a secret that exists but belongs to another scope."""
     whose = f"scope {scope!r}" if scope else "the whole fleet"
     problem = f"{name} was set before its deployment belonged to {whose}"
     return f"{problem}; set it again if this deployment should have it"
 
 
-def lacking(
+def recipients_without(
     heads: Mapping[str, int], version: int, recipients: Iterable[str]
 ) -> tuple[str, ...]:
     """Return the recipients that hold no copy of this version, sorted.
@@ -102,12 +104,16 @@ def lacking(
     return tuple(sorted(each for each in recipients if heads.get(each, 0) < version))
 
 
-def newest(heads: Mapping[str, int]) -> int:
+def newest_version(heads: Mapping[str, int]) -> int:
     """Return the newest version operators hold of a secret, 0 when it was never set."""
-    return max((n for key, n in heads.items() if key.startswith(OPERATOR)), default=0)
+    return max(
+        (n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0
+    )
 
 
-def _seal(value: Value, recipient: str, key: str, signer: Signer, now: float) -> Secret:
+def _seal(
+    value: PlainSecret, recipient: str, key: str, signer: Signer, now: float
+) -> Secret:
     inside = SecretValue(
         fleet=value.fleet,
         name=value.name,

@@ -10,58 +10,64 @@ import shlex
 from collections.abc import Callable
 from pathlib import Path
 
-from edge.image.content import bill, payload, recipe, tools
-from edge.image.content.parts import Parts, Wishes
+from edge.image.content import payload, recipe, sbom, tools
+from edge.image.content.parts import BuildOptions, ImageParts
 from edge.image.content.recipe import Recipe
 
-Report = Callable[[str, float], None]
+ProgressCallback = Callable[[str, float], None]
 """Called with the current activity and the overall progress from 0 to 1."""
-BLOCK = "262144"
+SQUASHFS_BLOCK_BYTES = "262144"
 """Larger blocks save 2 % of space but cost memory on every read."""
-OUT = "tutti-out"
+BOOT_FILES_DIR = "tutti-out"
 """Where the last hook leaves all `ImageParts` other than the root file system."""
-LEVEL = "level=9"
+ZSTD_LEVEL = "level=9"
 """Level 15 makes the root 7 % smaller but takes six times as long."""
-SQUASH = (
+TAR2SQFS_COMMAND = (
     *("tar2sqfs", "--quiet", "--force", "--no-skip", "--compressor=zstd"),
-    *(f"--comp-extra={LEVEL}", f"--block-size={BLOCK}"),
+    *(f"--comp-extra={ZSTD_LEVEL}", f"--block-size={SQUASHFS_BLOCK_BYTES}"),
 )
-SETTING_UP, INSTALLED = 0.15, 0.75
+PROGRESS_FETCHED, PROGRESS_INSTALLED = 0.15, 0.75
 """Overall progress before and after the packages are installed."""
-STEP = 0.0013
+PROGRESS_PER_LINE = 0.0013
 """Progress per line of dpkg output. There are two lines for each of 230 packages."""
 
 
-def stage(spec: Recipe, options: Wishes, folder: Path, report: Report) -> Parts:
+def build_parts(
+    spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback
+) -> ImageParts:
     """Build the parts of an image as files in the empty directory ``folder``.
 
     Raises:
         ImageError: a tool is missing or failed; includes its last output.
     """
     report("building edge-node", 0.0)
-    payload.make(spec, options, folder / "payload")
+    payload.create(spec, options, folder / "payload")
     _install(spec, options, folder, report)
     return _collect_parts(spec, folder, report)
 
 
-def _install(spec: Recipe, options: Wishes, folder: Path, report: Report) -> None:
-    progress = SETTING_UP
+def _install(
+    spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback
+) -> None:
+    progress = PROGRESS_FETCHED
 
     def on_line(line: str) -> None:
         nonlocal progress
         if line.startswith(("Setting up ", "Unpacking ")):
-            progress = min(progress + STEP, INSTALLED)
+            progress = min(progress + PROGRESS_PER_LINE, PROGRESS_INSTALLED)
             report(line.partition(" (")[0].lower(), progress)
 
-    report("fetching packages", SETTING_UP / 2)
+    report("fetching packages", PROGRESS_FETCHED / 2)
     # Our hook builds the initrd once. The kernel package would build it twice, the
     # first time before all of its contents are installed.
-    epoch = str(payload.epoch_of(spec.common))
+    epoch = str(payload.source_date_epoch(spec.common))
     extra = {"SOURCE_DATE_EPOCH": epoch, "INITRD": "No"}
-    tools.follow(*command(spec, options, folder), heard=on_line, extra=extra)
+    tools.stream_command(
+        *mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra
+    )
 
 
-def command(spec: Recipe, options: Wishes, folder: Path) -> list[str]:
+def mmdebstrap_command(spec: Recipe, options: BuildOptions, folder: Path) -> list[str]:
     """Return the command that writes root.tar and the boot files to ``folder``."""
     hooks = spec.common / "hooks"
     components = "main,non-free-firmware" if options.has_firmware else "main"
@@ -74,13 +80,13 @@ def command(spec: Recipe, options: Wishes, folder: Path) -> list[str]:
         "--skip=cleanup",
         f"--architectures={spec.architecture}",
         f"--components={components}",
-        f"--include={','.join(recipe.packages(spec, options))}",
-        *(f"--dpkgopt={each}" for each in recipe.excludes(spec)),
+        f"--include={','.join(recipe.debian_packages(spec, options))}",
+        *(f"--dpkgopt={each}" for each in recipe.dpkg_path_filters(spec)),
         f'--essential-hook={_quoted(hooks / "essential")} "$1"',
         f"--customize-hook=sync-in {_quoted(folder / 'payload')} /",
         f'--customize-hook={_quoted(hooks / "customize")} "$1"',
-        f"--customize-hook=copy-out /{OUT} {_quoted(folder)}",
-        f'--customize-hook=rm -rf "$1"/{OUT}',
+        f"--customize-hook=copy-out /{BOOT_FILES_DIR} {_quoted(folder)}",
+        f'--customize-hook=rm -rf "$1"/{BOOT_FILES_DIR}',
         spec.suite,
         str(folder / "root.tar"),
     ]
@@ -91,38 +97,40 @@ def _quoted(path: Path) -> str:
     return shlex.quote(str(path))
 
 
-def _collect_parts(spec: Recipe, folder: Path, report: Report) -> Parts:
-    report("compressing the root file system", INSTALLED)
-    root, out = folder / "root.squashfs", folder / OUT
-    epoch = payload.epoch_of(spec.common)
+def _collect_parts(spec: Recipe, folder: Path, report: ProgressCallback) -> ImageParts:
+    report("compressing the root file system", PROGRESS_INSTALLED)
+    root, out = folder / "root.squashfs", folder / BOOT_FILES_DIR
+    epoch = payload.source_date_epoch(spec.common)
     tar = folder / "root.tar"
-    tools.call(*SQUASH, root, data=tar, extra={"SOURCE_DATE_EPOCH": str(epoch)})
+    tools.run_command(
+        *TAR2SQFS_COMMAND, root, data=tar, env={"SOURCE_DATE_EPOCH": str(epoch)}
+    )
     tar.unlink()
     report("writing the bill of materials", 1.0)
     digest = _digest(root)
     entries = [
-        *bill.debian((out / "packages").read_text()),
-        *bill.python((spec.common / "requirements.lock").read_text()),
+        *sbom.parse_debian_packages((out / "packages").read_text()),
+        *sbom.parse_requirements((spec.common / "requirements.lock").read_text()),
     ]
     package_list, spdx = folder / "packages", folder / "spdx.json"
-    package_list.write_text(bill.pinned(entries))
-    spdx.write_text(bill.write(spec.title, digest, entries, epoch))
-    return Parts(
+    package_list.write_text(sbom.render_purl_list(entries))
+    spdx.write_text(sbom.render_spdx(spec.title, digest, entries, epoch))
+    return ImageParts(
         architecture=spec.architecture,
         title=spec.title,
         root=root,
         kernel=out / "vmlinuz",
         initrd=out / "initrd.img",
         loader=out / "loader.efi",
-        options=recipe.options(spec),
+        options=recipe.kernel_cmdline(spec),
         packages=package_list,
-        bill=spdx,
-        extra=extras(out / "esp"),
+        sbom=spdx,
+        extra=extra_esp_files(out / "esp"),
         epoch=epoch,
     )
 
 
-def extras(folder: Path) -> tuple[tuple[str, Path], ...]:
+def extra_esp_files(folder: Path) -> tuple[tuple[str, Path], ...]:
     """Return the files that a board's boot ROM reads, by their path in the ESP."""
     paths = sorted(path for path in folder.rglob("*") if path.is_file())
     return tuple((str(path.relative_to(folder)), path) for path in paths)

@@ -9,7 +9,7 @@ Architecture = Literal["amd64", "arm64"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wishes:
+class BuildOptions:
     """The operator's options for a build, in addition to the recipe.
 
     ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the
@@ -21,7 +21,7 @@ class Wishes:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Parts:
+class ImageParts:
     """The built files that an image is assembled from, all in the work directory.
 
     ``root`` is a squashfs, ``loader`` the EFI binary of systemd-boot, ``options`` the
@@ -39,6 +39,6 @@ class Parts:
     loader: Path
     options: str
     packages: Path
-    bill: Path
+    sbom: Path
     extra: tuple[tuple[str, Path], ...] = ()
     epoch: int

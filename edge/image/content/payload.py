@@ -11,52 +11,52 @@ from pathlib import Path
 import edge
 from edge.errors import ImageError
 from edge.image.content import tools, wheels
-from edge.image.content.parts import Wishes
+from edge.image.content.parts import BuildOptions
 from edge.image.content.recipe import Recipe
-from edge.install import apparmor, hook
+from edge.install import apparmor, oci_hook
 
 FALLBACK_EPOCH = 1_735_689_600
 """2025-01-01. Keeps builds reproducible when the source has no git history."""
-UNITS = "usr/lib/systemd/system"
-CONFIGURATION = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
+UNIT_DIR = "usr/lib/systemd/system"
+CONFIG_DIR_PATTERN = re.compile(r"^ConfigurationDirectory=(.*)$", re.MULTILINE)
 
 
-def make(recipe: Recipe, options: Wishes, folder: Path) -> None:
+def create(recipe: Recipe, options: BuildOptions, folder: Path) -> None:
     """Create the payload in the new directory ``folder``.
 
     Raises:
         ImageError: Tutti's wheel cannot be built, or a dependency has no wheel.
     """
-    source = source_of(recipe.common)
-    furnish(source, recipe.common, folder)
+    source = source_root(recipe.common)
+    copy_system_files(source, recipe.common, folder)
     lock = recipe.common / "requirements.lock"
-    wheels.install(source, lock, recipe.architecture, folder)
-    hook_file = folder / hook.FOLDER[1:] / hook.NAME
+    wheels.create_venv(source, lock, recipe.architecture, folder)
+    hook_file = folder / oci_hook.HOOKS_DIR[1:] / oci_hook.FILE_NAME
     hook_file.parent.mkdir(parents=True)
-    hook_file.write_text(hook.definition(f"/{wheels.HOME}/{wheels.PACKAGES}"))
-    fulfil(folder, options)
-    level(folder, epoch_of(recipe.common))
+    hook_file.write_text(oci_hook.render(f"/{wheels.VENV_DIR}/{wheels.SITE_PACKAGES}"))
+    configure_ssh(folder, options)
+    normalise_metadata(folder, source_date_epoch(recipe.common))
 
 
-def source_of(common: Path) -> Path:
+def source_root(common: Path) -> Path:
     """Return Tutti's source: the recipes' git clone, or edgectl's site-packages."""
     clone = common.parent.parent
     is_clone = (clone / "pyproject.toml").is_file()
     return clone if is_clone else Path(edge.__file__).parents[1]
 
 
-def epoch_of(common: Path) -> int:
+def source_date_epoch(common: Path) -> int:
     """Return SOURCE_DATE_EPOCH if it is set, or else the last commit's time."""
     if value := os.environ.get("SOURCE_DATE_EPOCH", ""):
         return int(value)
     try:
-        output = tools.call("git", "-C", common, "log", "-1", "--format=%ct")
+        output = tools.run_command("git", "-C", common, "log", "-1", "--format=%ct")
         return int(output)
     except (ImageError, ValueError):
         return FALLBACK_EPOCH
 
 
-def furnish(source: Path, common: Path, payload: Path) -> None:
+def copy_system_files(source: Path, common: Path, payload: Path) -> None:
     """Copy settings and units, and create each unit's ``ConfigurationDirectory``.
 
     systemd normally creates those itself, but cannot in a read-only /etc, and the unit
@@ -64,28 +64,28 @@ def furnish(source: Path, common: Path, payload: Path) -> None:
     """
     shutil.copytree(common / "tree", payload, symlinks=True)
     # Has no effect unless a recipe adds the package apparmor.
-    rules = payload / apparmor.RULES.path[1:]
+    rules = payload / apparmor.RULES_FILE.path[1:]
     rules.parent.mkdir(parents=True, exist_ok=True)
-    rules.write_text(apparmor.RULES.text)
-    shutil.copytree(source / "node" / "systemd", payload / UNITS, dirs_exist_ok=True)
-    for unit in filter(Path.is_file, (payload / UNITS).rglob("*")):
-        for names in CONFIGURATION.findall(unit.read_text()):
+    rules.write_text(apparmor.RULES_FILE.text)
+    shutil.copytree(source / "node" / "systemd", payload / UNIT_DIR, dirs_exist_ok=True)
+    for unit in filter(Path.is_file, (payload / UNIT_DIR).rglob("*")):
+        for names in CONFIG_DIR_PATTERN.findall(unit.read_text()):
             for name in names.split():
                 (payload / "etc" / name).mkdir(parents=True, exist_ok=True)
 
 
-def fulfil(payload: Path, options: Wishes) -> None:
+def configure_ssh(payload: Path, options: BuildOptions) -> None:
     """Install the operator's SSH key, or remove the SSH files if there is none."""
     if not options.ssh_key:
         shutil.rmtree(payload / "etc" / "ssh")
-        (payload / UNITS / "tutti-ssh-keys.service").unlink()
+        (payload / UNIT_DIR / "tutti-ssh-keys.service").unlink()
         return
     keys = payload / "etc" / "tutti" / "authorized_keys"
     keys.parent.mkdir(exist_ok=True)
     keys.write_text(f"{options.ssh_key.strip()}\n")
 
 
-def level(payload: Path, epoch: int) -> None:
+def normalise_metadata(payload: Path, epoch: int) -> None:
     """Set fixed file modes and timestamps, so that builds are reproducible."""
     for path in (payload, *sorted(payload.rglob("*"))):
         if not path.is_symlink():

@@ -11,11 +11,11 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from edge.install.programs import OURS
+from edge.install.extras import TUTTI_PACKAGES
 
-MODULE_NAME = re.compile(rf"({'|'.join(OURS)})(\.\w+)+")
+MODULE_NAME = re.compile(rf"({'|'.join(TUTTI_PACKAGES)})(\.\w+)+")
 """A dotted name in a string, as passed to ``python -m`` or `import_module`."""
-PUBLIC = ("joinfile.py", "staging/*.py")
+PUBLIC_MODULES = ("joinfile.py", "staging/*.py")
 """Public modules in `edge` (docs/compatibility.md) that are kept even if unused.
 `edge.manifest` is not among them: it needs tomli, which only edgectl's package has."""
 
@@ -26,7 +26,7 @@ def prune(site: Path, package: str) -> None:
     A data file is kept if the Python package around it is kept.
     """
     used = _used_modules(site, package)
-    for name in OURS:
+    for name in TUTTI_PACKAGES:
         for path in sorted((site / name).rglob("*.py")):
             if path in used or not path.exists():
                 continue
@@ -39,7 +39,9 @@ def prune(site: Path, package: str) -> None:
 def _used_modules(site: Path, package: str) -> set[Path]:
     used: set[Path] = set()
     pending = list((site / package).rglob("*.py"))
-    pending += [path for pattern in PUBLIC for path in (site / "edge").glob(pattern)]
+    pending += [
+        path for pattern in PUBLIC_MODULES for path in (site / "edge").glob(pattern)
+    ]
     while pending:
         if (path := pending.pop()) not in used:
             used.add(path)
@@ -65,7 +67,7 @@ def _referenced_names(site: Path, path: Path) -> Iterator[str]:
 def _module_files(site: Path, name: str) -> list[Path]:
     """Return the files that importing ``name`` runs: the module and its packages."""
     parts = name.split(".")
-    if parts[0] not in OURS:
+    if parts[0] not in TUTTI_PACKAGES:
         return []
     stems = [site.joinpath(*parts[: count + 1]) for count in range(len(parts))]
     files = [stem / "__init__.py" for stem in stems]

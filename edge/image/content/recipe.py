@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any, get_args
 
 from edge.errors import ImageError
-from edge.image.content.parts import Architecture, Wishes
+from edge.image.content.parts import Architecture, BuildOptions
 
 FILE_MAX = 64 * 1024
 """Size limit of a recipe's files in bytes. Real ones are under 3,000."""
-FIELDS = {
+FIELD_TYPES = {
     "title": str,
     "suite": str,
     "architecture": str,
@@ -23,9 +23,11 @@ FIELDS = {
     "firmware": list,
     "options": str,
 }
-SSH = "openssh-server"
+SSH_PACKAGE = "openssh-server"
 """Installed only if the operator provides an SSH key."""
-ROOT_OPTIONS = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
+BASE_KERNEL_CMDLINE = (
+    "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
+)
 """Names the root partition, and reboots 10 seconds after a kernel panic."""
 
 
@@ -47,7 +49,7 @@ class Recipe:
     options: str
 
 
-def names(folder: Path) -> list[str]:
+def list_recipes(folder: Path) -> list[str]:
     return sorted(each.parent.name for each in folder.glob("*/recipe.toml"))
 
 
@@ -58,8 +60,8 @@ def read(folder: Path, name: str) -> Recipe:
         ImageError: it does not exist or is invalid.
     """
     path = folder / name / "recipe.toml"
-    if name not in names(folder):
-        known = ", ".join(names(folder)) or "none"
+    if name not in list_recipes(folder):
+        known = ", ".join(list_recipes(folder)) or "none"
         raise ImageError(f"cannot find the recipe {name!r} in {folder}; found: {known}")
     try:
         table = tomllib.loads(_read_text(path))
@@ -77,9 +79,9 @@ def _parse(path: Path, table: dict[str, Any]) -> Recipe:
 
 
 def _validate(table: dict[str, Any]) -> str:
-    if unknown := sorted(table.keys() - FIELDS.keys()):
-        return f"unknown field {unknown[0]!r}; expected one of {', '.join(FIELDS)}"
-    for field, kind in FIELDS.items():
+    if unknown := sorted(table.keys() - FIELD_TYPES.keys()):
+        return f"unknown field {unknown[0]!r}; expected one of {', '.join(FIELD_TYPES)}"
+    for field, kind in FIELD_TYPES.items():
         if not isinstance(table.get(field), kind):
             return f"{field} must be a {'list' if kind is list else 'string'}"
     if not all(isinstance(p, str) for p in [*table["packages"], *table["firmware"]]):
@@ -89,29 +91,29 @@ def _validate(table: dict[str, Any]) -> str:
     return ""
 
 
-def packages(recipe: Recipe, build_options: Wishes) -> tuple[str, ...]:
+def debian_packages(recipe: Recipe, build_options: BuildOptions) -> tuple[str, ...]:
     """Return the names of the Debian packages to install, sorted."""
-    selected = {*lines(recipe.common / "packages"), *recipe.packages}
+    selected = {*read_list(recipe.common / "packages"), *recipe.packages}
     if build_options.has_firmware:
         selected.update(recipe.firmware)
     if build_options.ssh_key:
-        selected.add(SSH)
+        selected.add(SSH_PACKAGE)
     return tuple(sorted(selected))
 
 
-def excludes(recipe: Recipe) -> tuple[str, ...]:
+def dpkg_path_filters(recipe: Recipe) -> tuple[str, ...]:
     """Return the dpkg options that leave files out, in order."""
     return tuple(
         f"path-include={line[1:]}" if line.startswith("!") else f"path-exclude={line}"
-        for line in lines(recipe.common / "exclude")
+        for line in read_list(recipe.common / "exclude")
     )
 
 
-def options(recipe: Recipe) -> str:
-    return f"{ROOT_OPTIONS} {recipe.options}"
+def kernel_cmdline(recipe: Recipe) -> str:
+    return f"{BASE_KERNEL_CMDLINE} {recipe.options}"
 
 
-def lines(path: Path) -> list[str]:
+def read_list(path: Path) -> list[str]:
     """Return the lines of a list file, without comments and blank lines."""
     stripped = (line.strip() for line in _read_text(path).splitlines())
     return [line for line in stripped if line and not line.startswith("#")]

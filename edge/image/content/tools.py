@@ -13,9 +13,9 @@ from typing import IO
 
 from edge.errors import ImageError
 
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The Debian package that provides each program.
-PACKAGES = {
+DEBIAN_PACKAGES = {
     "mmdebstrap": "mmdebstrap",
     "tar2sqfs": "squashfs-tools-ng",
     "unsquashfs": "squashfs-tools",
@@ -34,30 +34,30 @@ PACKAGES = {
     "qemu-system-aarch64": "qemu-system-arm",
 }
 # Errors quote the end of a program's output, where the cause usually is.
-SAID_MAX = 2000
-LAST_LINES = 12
-SHOWN_MAX = 80
+MAX_ERROR_CHARS = 2000
+MAX_ERROR_LINES = 12
+MAX_COMMAND_CHARS = 80
 
 
-def find(name: str) -> str:
+def find_program(name: str) -> str:
     """Return the full path of a program.
 
     Raises:
         ImageError: it is not installed; names the package that provides it.
     """
-    path = shutil.which(name, path=PATH)
+    path = shutil.which(name, path=SEARCH_PATH)
     if path is None:
-        package = PACKAGES.get(name, name)
+        package = DEBIAN_PACKAGES.get(name, name)
         raise ImageError(
             f"cannot find the program {name}: install the Debian package {package}"
         )
     return path
 
 
-def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
+def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return an environment without the user's settings, locale or time zone."""
     return {
-        "PATH": PATH,
+        "PATH": SEARCH_PATH,
         "HOME": os.environ.get("HOME", "/"),
         "LC_ALL": "C.UTF-8",
         "TZ": "UTC",
@@ -66,11 +66,11 @@ def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
     }
 
 
-def call(
+def run_command(
     *argv: str | Path,
     data: bytes | Path = b"",
-    extra: Mapping[str, str] | None = None,
-    within: float = 600.0,
+    env: Mapping[str, str] | None = None,
+    timeout: float = 600.0,
 ) -> bytes:
     """Run a program and return its standard output.
 
@@ -79,15 +79,15 @@ def call(
     Raises:
         ImageError: it is missing, failed or timed out; quotes its last output.
     """
-    command = [find(str(argv[0])), *map(str, argv[1:])]
+    command = [find_program(str(argv[0])), *map(str, argv[1:])]
     try:
         with _open_input(data) as stdin:
             result = subprocess.run(
                 command,
                 stdin=stdin,
                 capture_output=True,
-                env=environment(extra),
-                timeout=within,
+                env=clean_environment(env),
+                timeout=timeout,
                 check=True,
             )
     except subprocess.CalledProcessError as error:
@@ -95,9 +95,9 @@ def call(
             _join_lines(error.stderr.decode(errors="replace"))
             or f"exit code {error.returncode}"
         )
-        raise ImageError(f"cannot run {shown(argv)}: {reason}") from error
+        raise ImageError(f"cannot run {format_command(argv)}: {reason}") from error
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise ImageError(f"cannot run {shown(argv)}: {error}") from error
+        raise ImageError(f"cannot run {format_command(argv)}: {error}") from error
     return result.stdout
 
 
@@ -114,8 +114,8 @@ def _open_input(data: bytes | Path) -> Iterator[IO[bytes]]:
             yield file
 
 
-def follow(
-    *argv: str | Path, heard: Callable[[str], None], extra: Mapping[str, str]
+def stream_command(
+    *argv: str | Path, on_line: Callable[[str], None], env: Mapping[str, str]
 ) -> None:
     """Run a slow program and pass each line of its output to ``on_line``.
 
@@ -124,8 +124,8 @@ def follow(
     Raises:
         ImageError: it is missing or failed; quotes its last output.
     """
-    command = [find(str(argv[0])), *map(str, argv[1:])]
-    last: deque[str] = deque(maxlen=LAST_LINES)
+    command = [find_program(str(argv[0])), *map(str, argv[1:])]
+    last: deque[str] = deque(maxlen=MAX_ERROR_LINES)
     with subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,
@@ -133,27 +133,27 @@ def follow(
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
-        env=environment(extra),
+        env=clean_environment(env),
     ) as process:
         try:
             for line in process.stdout or ():
                 last.append(line)
-                heard(line.rstrip())
+                on_line(line.rstrip())
         except BaseException:
             process.terminate()
             raise
     if process.returncode:
         reason = _join_lines("".join(last)) or f"exit code {process.returncode}"
-        raise ImageError(f"cannot run {shown(argv)}: {reason}")
+        raise ImageError(f"cannot run {format_command(argv)}: {reason}")
 
 
-def shown(argv: tuple[str | Path, ...]) -> str:
+def format_command(argv: tuple[str | Path, ...]) -> str:
     """Format a command as a shell line, shortened for an error message."""
     text = shlex.join(map(str, argv))
-    return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}…"
+    return text if len(text) <= MAX_COMMAND_CHARS else f"{text[:MAX_COMMAND_CHARS]}…"
 
 
 def _join_lines(output: str) -> str:
     """Join output into one line, as error messages have only one."""
     lines = (" ".join(line.split()) for line in output.splitlines())
-    return "; ".join(filter(None, lines))[-SAID_MAX:]
+    return "; ".join(filter(None, lines))[-MAX_ERROR_CHARS:]

@@ -15,19 +15,19 @@ from pathlib import Path
 from edge.errors import ImageError
 from edge.image.content import pruning, tools
 from edge.image.content.parts import Architecture
-from edge.install.programs import OURS
+from edge.install.extras import TUTTI_PACKAGES
 
-PLATFORMS: dict[Architecture, str] = {
+UV_PLATFORMS: dict[Architecture, str] = {
     "amd64": "x86_64-manylinux_2_36",
     "arm64": "aarch64-manylinux_2_36",
 }
 """uv's names for the target platforms. Debian 12 has glibc 2.36."""
-PYTHON = "3.11"
-PACKAGES = f"lib/python{PYTHON}/site-packages"
-HOME = "opt/tutti"
-DATA = ".data/"
+PYTHON_VERSION = "3.11"
+SITE_PACKAGES = f"lib/python{PYTHON_VERSION}/site-packages"
+VENV_DIR = "opt/tutti"
+WHEEL_DATA_DIR = ".data/"
 """The part of a wheel that goes outside site-packages: here, the documentation."""
-SCRIPT = """\
+SCRIPT_TEMPLATE = """\
 #!{home}/bin/python
 import sys
 
@@ -35,31 +35,33 @@ from {module} import {function}
 
 sys.exit({function}())
 """
-SETTINGS = f"""\
+PYVENV_CFG = f"""\
 home = /usr/bin
 include-system-site-packages = false
-version = {PYTHON}
+version = {PYTHON_VERSION}
 """
 WHEEL_MAX = 32 * 1024 * 1024
 """Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
 
 
-def install(source: Path, lock: Path, architecture: Architecture, root: Path) -> None:
+def create_venv(
+    source: Path, lock: Path, architecture: Architecture, root: Path
+) -> None:
     """Create the environment below ``root``, with Tutti's packages from ``source``.
 
     Raises:
         ImageError: a wheel is missing, a hash differs, or there is no network.
     """
-    home = root / HOME
-    target = home / PACKAGES
+    home = root / VENV_DIR
+    target = home / SITE_PACKAGES
     target.mkdir(parents=True)
-    fetch(lock, architecture, PYTHON, target)
-    add_ours(source, target)
+    install_dependencies(lock, architecture, PYTHON_VERSION, target)
+    install_tutti(source, target)
     pruning.prune(target, "node")
-    (home / "pyvenv.cfg").write_text(SETTINGS)
+    (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
-    (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON}")
-    write_script(home / "bin" / "edge-node", f"/{HOME}", target)
+    (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON_VERSION}")
+    write_script(home / "bin" / "edge-node", f"/{VENV_DIR}", target)
 
 
 def write_script(script: Path, home: str, site: Path) -> None:
@@ -74,7 +76,9 @@ def write_script(script: Path, home: str, site: Path) -> None:
         for entry in distribution.entry_points.select(
             group="console_scripts", name=script.name
         ):
-            text = SCRIPT.format(home=home, module=entry.module, function=entry.attr)
+            text = SCRIPT_TEMPLATE.format(
+                home=home, module=entry.module, function=entry.attr
+            )
             script.write_text(text)
             script.chmod(0o755)
             return
@@ -82,7 +86,9 @@ def write_script(script: Path, home: str, site: Path) -> None:
     raise ImageError(f"{problem}; reinstall tutti-edge, or build from a clone")
 
 
-def fetch(lock: Path, architecture: Architecture, python: str, target: Path) -> None:
+def install_dependencies(
+    lock: Path, architecture: Architecture, python: str, target: Path
+) -> None:
     """Install a lock file's wheels into ``target``, for another platform.
 
     Raises:
@@ -90,13 +96,13 @@ def fetch(lock: Path, architecture: Architecture, python: str, target: Path) -> 
     """
     _uv(
         "pip", "install", "--target", str(target), "--python-version", python,
-        "--python-platform", PLATFORMS[architecture], "--require-hashes", "--no-deps",
+        "--python-platform", UV_PLATFORMS[architecture], "--require-hashes", "--no-deps",
         "--only-binary", ":all:", "--link-mode", "copy", "--requirements", str(lock),
     )  # fmt: skip
     _remove_install_records(target)
 
 
-def add_ours(source: Path, target: Path) -> None:
+def install_tutti(source: Path, target: Path) -> None:
     """Copy Tutti's packages into ``target``.
 
     ``source`` is a git clone, or the site-packages directory of edgectl.
@@ -105,7 +111,7 @@ def add_ours(source: Path, target: Path) -> None:
         with tempfile.TemporaryDirectory() as folder:
             unpack(build(source, Path(folder)), target)
         return
-    patterns = (*OURS, "tutti_edge-*.dist-info")
+    patterns = (*TUTTI_PACKAGES, "tutti_edge-*.dist-info")
     roots = (path for name in patterns for path in source.glob(name))
     for file in (each for path in roots for each in path.rglob("*") if each.is_file()):
         name = str(file.relative_to(source))
@@ -129,7 +135,7 @@ def _uv(*argv: str) -> None:
     if uv is None:
         problem = "cannot find the program uv, which downloads the dependencies"
         raise ImageError(f"{problem}: run `pip install uv` in edgectl's environment")
-    tools.call(uv, "--quiet", *argv, *python, extra=dict(os.environ))
+    tools.run_command(uv, "--quiet", *argv, *python, env=dict(os.environ))
 
 
 def _remove_install_records(target: Path) -> None:
@@ -150,7 +156,9 @@ def unpack(wheel: Path, target: Path) -> None:
         ImageError: the unpacked wheel would exceed `WHEEL_MAX`.
     """
     with zipfile.ZipFile(wheel) as archive:
-        members = [each for each in archive.infolist() if DATA not in each.filename]
+        members = [
+            each for each in archive.infolist() if WHEEL_DATA_DIR not in each.filename
+        ]
         if sum(each.file_size for each in members) > WHEEL_MAX:
             raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
         for each in members:

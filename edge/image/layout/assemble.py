@@ -6,18 +6,20 @@ from pathlib import Path
 
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.content.parts import Parts
-from edge.image.layout import fat, gpt, loader
-from edge.image.layout.card import Card
-from edge.image.layout.gpt import Table
+from edge.image.content.parts import ImageParts
+from edge.image.layout import fat, gpt, systemd_boot
+from edge.image.layout.card import CardContents
+from edge.image.layout.gpt import PartitionTable
 
-Report = Callable[[str, float], None]
+ProgressCallback = Callable[[str, float], None]
 """Called with the current activity and the progress from 0 to 1."""
-CHUNK = 1024 * 1024
-SQUASHFS = b"hsqs"
+CHUNK_BYTES = 1024 * 1024
+SQUASHFS_MAGIC = b"hsqs"
 
 
-def assemble(parts: Parts, card: Card, image: Path, report: Report) -> Table:
+def assemble(
+    parts: ImageParts, card: CardContents, image: Path, report: ProgressCallback
+) -> PartitionTable:
     """Write a raw image to the new file ``image``; return its partitions.
 
     Raises:
@@ -25,45 +27,51 @@ def assemble(parts: Parts, card: Card, image: Path, report: Report) -> Table:
     """
     report("writing the partition table", 0.0)
     digest, size = _digest(parts.root), parts.root.stat().st_size
-    table = gpt.plan(parts.architecture, size, digest)
+    table = gpt.plan_partitions(parts.architecture, size, digest)
     with image.open("xb") as file:
         file.truncate(table.size)
-    tools.call("sfdisk", "--quiet", image, data=gpt.script(table).encode())
+    tools.run_command(
+        "sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode()
+    )
     report("writing the boot partition", 0.1)
     _write_esp(parts, image, table)
     write_card(card, image, table, parts.epoch)
     report("writing the root file system", 0.4)
-    _copy(parts.root, image, table[gpt.ROOT_A].start)
+    _copy(parts.root, image, table[gpt.ROOT_A_NAME].start)
     report("", 1.0)
     return table
 
 
-def write_card(card: Card, image: Path, table: Table, epoch: int) -> None:
+def write_card(
+    card: CardContents, image: Path, table: PartitionTable, epoch: int
+) -> None:
     """Reformat the TUTTI partition and write the card's files to it."""
-    partition = table[gpt.CARD]
-    volume = fat.at(image, partition, epoch)
-    fat.make(volume, 16, gpt.volume_id(partition.guid))
-    fat.put(volume, card.files)
+    partition = table[gpt.CARD_NAME]
+    volume = fat.partition_volume(image, partition, epoch)
+    fat.format_volume(volume, 16, gpt.volume_id(partition.guid))
+    fat.write_files(volume, card.files)
 
 
-def _write_esp(parts: Parts, image: Path, table: Table) -> None:
-    partition = table[gpt.ESP]
-    volume = fat.at(image, partition, parts.epoch)
-    fat.make(volume, 32, gpt.volume_id(partition.guid))
+def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
+    partition = table[gpt.ESP_NAME]
+    volume = fat.partition_volume(image, partition, parts.epoch)
+    fat.format_volume(volume, 32, gpt.volume_id(partition.guid))
     files: dict[str, bytes | Path] = {
-        loader.NAMES[parts.architecture]: parts.loader,
-        loader.SETTINGS_NAME: loader.SETTINGS.encode(),
-        loader.ENTRY_NAME: loader.entry(parts.title, parts.options).encode(),
-        loader.KERNEL_NAME: parts.kernel,
-        loader.INITRD_NAME: parts.initrd,
+        systemd_boot.LOADER_PATHS[parts.architecture]: parts.loader,
+        systemd_boot.CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),
+        systemd_boot.ENTRY_PATH: systemd_boot.render_entry(
+            parts.title, parts.options
+        ).encode(),
+        systemd_boot.KERNEL_PATH: parts.kernel,
+        systemd_boot.INITRD_PATH: parts.initrd,
         **dict(parts.extra),
     }
-    fat.put(volume, files)
+    fat.write_files(volume, files)
 
 
 def _digest(root: Path) -> str:
     with root.open("rb") as file:
-        if file.read(len(SQUASHFS)) != SQUASHFS:
+        if file.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
             raise ImageError(f"cannot make an image of {root}: it is not a squashfs")
         file.seek(0)
         return hashlib.file_digest(file, "sha256").hexdigest()
@@ -72,5 +80,5 @@ def _digest(root: Path) -> str:
 def _copy(root: Path, image: Path, start: int) -> None:
     with root.open("rb") as source, image.open("r+b") as target:
         target.seek(start)
-        while chunk := source.read(CHUNK):
+        while chunk := source.read(CHUNK_BYTES):
             target.write(chunk)

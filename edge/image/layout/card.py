@@ -12,8 +12,8 @@ from edge.documents import Voucher
 from edge.errors import ConfigError
 from edge.networkfile import NetworkFile
 
-JOIN, NETWORK, README = "join.toml", "network.toml", "README.txt"
-NO_NETWORK = """\
+JOIN_FILE, NETWORK_FILE, README_FILE = "join.toml", "network.toml", "README.txt"
+NETWORK_TEMPLATE = """\
 # Network settings. If this file is empty, the device uses DHCP. It is read at every
 # boot. Uncomment the lines you need:
 #
@@ -29,7 +29,7 @@ NO_NETWORK = """\
 # ssid = "shop"
 # password = "your Wi-Fi password"
 """
-TEXT = """\
+README_TEXT = """\
 This device belongs to a fleet that is managed by Tutti.
 
 join.toml     Lets the device join the fleet. Anyone who has this file can add devices,
@@ -43,25 +43,29 @@ fingerprint on its screen and its serial console.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Card:
+class CardContents:
     """The validated files of the TUTTI partition; "" stands for a missing file."""
 
     join: str = ""
-    network: str = NO_NETWORK
+    network: str = NETWORK_TEMPLATE
 
     @property
     def files(self) -> dict[str, bytes]:
         """The file contents by name."""
-        texts = {JOIN: self.join, NETWORK: self.network, README: TEXT}
+        texts = {
+            JOIN_FILE: self.join,
+            NETWORK_FILE: self.network,
+            README_FILE: README_TEXT,
+        }
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property
-    def terms(self) -> Voucher | None:
+    def voucher(self) -> Voucher | None:
         """The join file's enrolment voucher, or None without a join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 
 
-def join_text(text: str, hubs: tuple[str, ...], now: float) -> str:
+def prepare_join_file(text: str, hubs: tuple[str, ...], now: float) -> str:
     """Validate a join file and return its text, with ``hubs`` replaced if given.
 
     Raises:
@@ -76,7 +80,7 @@ def join_text(text: str, hubs: tuple[str, ...], now: float) -> str:
     return joinfile.render(replace(join, hubs=hubs)) if hubs else text
 
 
-def network_text(text: str, wifi: str = "") -> str:
+def prepare_network_file(text: str, wifi: str = "") -> str:
     """Validate ``network.toml`` and return its text, with ``wifi`` appended.
 
     Raises:

@@ -10,20 +10,20 @@ from pathlib import Path, PurePosixPath
 
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.layout.gpt import SECTOR, Partition
+from edge.image.layout.gpt import SECTOR_BYTES, Partition
 
-BLOCK = 1024
+MKFS_BLOCK_BYTES = 1024
 """The unit of the size argument of mkfs.vfat."""
-CLUSTER = 4
+SECTORS_PER_CLUSTER = 4
 """By default mkfs.vfat derives this from the size of the whole image, which gives a
 FAT32 too few clusters. With four, 64 MiB make a FAT16 and 160 MiB a FAT32."""
 FILE_MAX = 1024 * 1024
 """Size limit in bytes for reading. Only settings files are read."""
-FULL = ("disk full", "no free cluster")
+DISK_FULL_MESSAGES = ("disk full", "no free cluster")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Volume:
+class FatVolume:
     """A FAT file system that begins ``start`` bytes into ``image``."""
 
     image: Path
@@ -38,14 +38,14 @@ class Volume:
         return f"{self.image}@@{self.start}"
 
     @property
-    def variables(self) -> dict[str, str]:
+    def environment(self) -> dict[str, str]:
         """Environment variables for mtools. Only floppies need its geometry check."""
         return {"SOURCE_DATE_EPOCH": str(self.epoch), "MTOOLS_SKIP_CHECK": "1"}
 
 
-def at(image: Path, partition: Partition, epoch: int) -> Volume:
+def partition_volume(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the volume in a partition of an image."""
-    return Volume(
+    return FatVolume(
         image=image,
         start=partition.start,
         size=partition.size,
@@ -54,44 +54,44 @@ def at(image: Path, partition: Partition, epoch: int) -> Volume:
     )
 
 
-def make(volume: Volume, bits: int, volume_id: str) -> None:
+def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:
     """Create an empty file system; ``bits`` is 16 or 32."""
-    tools.call(
-        *("mkfs.vfat", f"--offset={volume.start // SECTOR}"),
-        *("-F", str(bits), "-s", str(CLUSTER), "-i", volume_id),
-        *(volume.image, str(volume.size // BLOCK)),
-        extra=volume.variables,
+    tools.run_command(
+        *("mkfs.vfat", f"--offset={volume.start // SECTOR_BYTES}"),
+        *("-F", str(bits), "-s", str(SECTORS_PER_CLUSTER), "-i", volume_id),
+        *(volume.image, str(volume.size // MKFS_BLOCK_BYTES)),
+        env=volume.environment,
     )
     # mkfs.vfat would give the label entry the current time.
     _mtools(volume, "mlabel", f"::{volume.label}")
 
 
-def put(volume: Volume, files: Mapping[str, bytes | Path]) -> None:
+def write_files(volume: FatVolume, files: Mapping[str, bytes | Path]) -> None:
     """Write files in order, by their paths in the volume, replacing existing ones.
 
     Raises:
         ImageError: the volume is full or has no file system.
     """
     for folder in _folders(files):
-        if f"{folder.name}/" not in names(volume, _folder_name(folder.parent)):
+        if f"{folder.name}/" not in list_folder(volume, _folder_name(folder.parent)):
             _mtools(volume, "mmd", f"::/{folder}")
     for name, content in files.items():
         _mtools(volume, "mcopy", "-D", "o", "-", f"::/{name}", data=content)
 
 
-def remove(volume: Volume, name: str) -> None:
+def remove(volume: FatVolume, name: str) -> None:
     """Remove a file if it exists."""
     _mtools(volume, "mdel", f"::/{name}", ignore_error="not found")
 
 
-def read(volume: Volume, name: str) -> bytes | None:
+def read(volume: FatVolume, name: str) -> bytes | None:
     """Return the content of a file, or None if it does not exist.
 
     Raises:
         ImageError: the volume has no file system, or the file is too large.
     """
     path = PurePosixPath(name)
-    existing = {each.lower() for each in names(volume, _folder_name(path.parent))}
+    existing = {each.lower() for each in list_folder(volume, _folder_name(path.parent))}
     if path.name.lower() not in existing:
         return None
     content = _mtools(volume, "mtype", f"::/{name}")
@@ -100,7 +100,7 @@ def read(volume: Volume, name: str) -> bytes | None:
     return content
 
 
-def names(volume: Volume, folder: str = "") -> list[str]:
+def list_folder(volume: FatVolume, folder: str = "") -> list[str]:
     """Return the names in a folder. Folder names end in a slash."""
     printed = _mtools(volume, "mdir", "-b", f"::/{folder}", ignore_error="not found")
     prefix = f"::/{folder}/" if folder else "::/"
@@ -117,7 +117,7 @@ def _folder_name(folder: PurePosixPath) -> str:
 
 
 def _mtools(
-    volume: Volume,
+    volume: FatVolume,
     name: str,
     *arguments: str,
     data: bytes | Path = b"",
@@ -125,12 +125,12 @@ def _mtools(
 ) -> bytes:
     command = (name, "-i", volume.drive, *arguments)
     try:
-        return tools.call(*command, data=data, extra=volume.variables)
+        return tools.run_command(*command, data=data, env=volume.environment)
     except ImageError as error:
         message = str(error).lower()
         if ignore_error and ignore_error in message:
             return b""
-        if any(sign in message for sign in FULL):
+        if any(sign in message for sign in DISK_FULL_MESSAGES):
             problem = f"cannot write to partition {volume.label}: it is full"
             raise ImageError(problem) from error
         raise

@@ -12,21 +12,26 @@ from typing import Any
 
 from edge.errors import ImageError
 
-SECTOR = 512
+SECTOR_BYTES = 512
 MIB = 1024 * 1024
-FIRST = MIB
+FIRST_OFFSET = MIB
 """Offset of the first partition, and the alignment of all partitions."""
-TAIL = MIB
+BACKUP_TABLE_BYTES = MIB
 """Space for the backup partition table at the end of an image."""
 ESP_SIZE = 160 * MIB
 """Holds two kernels with 16 MiB initrds and the Raspberry Pi firmware, twice over."""
 CARD_SIZE = 64 * MIB
 """The smallest size that every operating system formats and reads as FAT."""
-SLOT_LEAST = 384 * MIB
+MIN_SLOT_SIZE = 384 * MIB
 """2.5 times the current root file system, so that future versions fit too."""
-SLOT_STEP = 64 * MIB
-ESP, CARD, ROOT_A, ROOT_B = "TUTTI-ESP", "TUTTI", "tutti-root-a", "tutti-root-b"
-STATE = "tutti-state"
+SLOT_SIZE_STEP = 64 * MIB
+ESP_NAME, CARD_NAME, ROOT_A_NAME, ROOT_B_NAME = (
+    "TUTTI-ESP",
+    "TUTTI",
+    "tutti-root-a",
+    "tutti-root-b",
+)
+STATE_NAME = "tutti-state"
 ESP_TYPE = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
 DATA_TYPE = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
 """The "basic data" type, which any computer shows as a drive."""
@@ -34,7 +39,7 @@ ROOT_TYPES: Mapping[str, str] = {
     "amd64": "4F68BCE3-E8CD-4DB1-96E7-FBCAF984B709",
     "arm64": "B921B045-1DF0-41C3-AF44-4C6F280D3FAE",
 }
-SPACE = hashlib.sha256(b"tutti image").digest()[:16]
+GUID_NAMESPACE = hashlib.sha256(b"tutti image").digest()[:16]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +54,7 @@ class Partition:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Table:
+class PartitionTable:
     """A disk's GUID, its size in bytes, and its partitions in order."""
 
     guid: str
@@ -60,36 +65,40 @@ class Table:
         return {each.name: each for each in self.partitions}[name]
 
 
-def plan(architecture: str, root_bytes: int, digest: str) -> Table:
+def plan_partitions(architecture: str, root_bytes: int, digest: str) -> PartitionTable:
     """Return the partition table for a root file system of this size and SHA-256."""
     kind, slot = ROOT_TYPES[architecture], slot_size(root_bytes)
     layout = (
-        (ESP, ESP_TYPE, ESP_SIZE),
-        (CARD, DATA_TYPE, CARD_SIZE),
-        (ROOT_A, kind, slot),
-        (ROOT_B, kind, slot),
+        (ESP_NAME, ESP_TYPE, ESP_SIZE),
+        (CARD_NAME, DATA_TYPE, CARD_SIZE),
+        (ROOT_A_NAME, kind, slot),
+        (ROOT_B_NAME, kind, slot),
     )
-    partitions, start = [], FIRST
+    partitions, start = [], FIRST_OFFSET
     for name, type_guid, size in layout:
-        guid = guid_of(digest, name)
+        guid = derive_guid(digest, name)
         partitions.append(
             Partition(name=name, kind=type_guid, start=start, size=size, guid=guid)
         )
         start += size
-    return Table(
-        guid=guid_of(digest, "disk"), size=start + TAIL, partitions=tuple(partitions)
+    return PartitionTable(
+        guid=derive_guid(digest, "disk"),
+        size=start + BACKUP_TABLE_BYTES,
+        partitions=tuple(partitions),
     )
 
 
 def slot_size(root_bytes: int) -> int:
     """Return the size in bytes of each of the two root partitions (A/B slots)."""
-    steps = -(-root_bytes // SLOT_STEP)
-    return max(SLOT_LEAST, steps * SLOT_STEP)
+    steps = -(-root_bytes // SLOT_SIZE_STEP)
+    return max(MIN_SLOT_SIZE, steps * SLOT_SIZE_STEP)
 
 
-def guid_of(digest: str, name: str) -> str:
+def derive_guid(digest: str, name: str) -> str:
     """Derive a GUID (UUID version 5) from the root's digest and a name."""
-    hashed = hashlib.sha1(SPACE + f"{digest}/{name}".encode(), usedforsecurity=False)
+    hashed = hashlib.sha1(
+        GUID_NAMESPACE + f"{digest}/{name}".encode(), usedforsecurity=False
+    )
     raw = bytearray(hashed.digest()[:16])
     raw[6] = raw[6] & 0x0F | 0x50
     raw[8] = raw[8] & 0x3F | 0x80
@@ -102,17 +111,17 @@ def volume_id(guid: str) -> str:
     return guid[:8]
 
 
-def script(table: Table) -> str:
+def sfdisk_script(table: PartitionTable) -> str:
     """Render the table as input for sfdisk."""
     lines = (
-        f"start={each.start // SECTOR}, size={each.size // SECTOR}, "
+        f"start={each.start // SECTOR_BYTES}, size={each.size // SECTOR_BYTES}, "
         f'type={each.kind}, uuid={each.guid}, name="{each.name}"'
         for each in table.partitions
     )
     return "\n".join(("label: gpt", f"label-id: {table.guid}", *lines)) + "\n"
 
 
-def parse(output: bytes) -> Table:
+def parse(output: bytes) -> PartitionTable:
     """Parse the output of ``sfdisk --json``.
 
     Raises:
@@ -121,8 +130,8 @@ def parse(output: bytes) -> Table:
     table: dict[str, Any] = json.loads(output)["partitiontable"]
     if table.get("label") != "gpt":
         raise ImageError("cannot use the partition table: it is not GPT")
-    sector = int(table.get("sectorsize", SECTOR))
-    return Table(
+    sector = int(table.get("sectorsize", SECTOR_BYTES))
+    return PartitionTable(
         guid=str(table["id"]),
         size=(int(table["lastlba"]) + 1) * sector,
         partitions=tuple(
@@ -138,7 +147,7 @@ def parse(output: bytes) -> Table:
     )
 
 
-def architecture_of(table: Table) -> str:
+def detect_architecture(table: PartitionTable) -> str:
     """Return an image's architecture from its root partition type, or ""."""
     kinds = {kind: name for name, kind in ROOT_TYPES.items()}
-    return kinds.get(table[ROOT_A].kind.upper(), "")
+    return kinds.get(table[ROOT_A_NAME].kind.upper(), "")

@@ -12,20 +12,20 @@ from msgspec import Struct
 from edge.errors import ImageError
 from edge.image.content import tools
 
-SUITE = "bookworm"
-SCRIPTS = Path(__file__).parent / "scripts"
-START = "/tutti/start"
-PACKAGES = ("busybox-static", "qemu-utils", "socat")
-FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
-FETCH_WITHIN = 3600.0  # seconds, for 60 MB
+DEBIAN_SUITE = "bookworm"
+SCRIPTS_DIR = Path(__file__).parent / "scripts"
+ENTRYPOINT = "/tutti/start"
+COMMON_PACKAGES = ("busybox-static", "qemu-utils", "socat")
+COMMON_FILES = ("bin/busybox", "usr/bin/qemu-img", "usr/bin/socat")
+FETCH_TIMEOUT = 3600.0  # seconds, for 60 MB
 # From elf(5), for 64-bit little-endian files.
-MAGIC = b"\x7fELF\x02\x01"
-HEADER = struct.Struct("<40xQ12xH")  # offset and number of sections
-SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, string table
-DYNAMIC, NEEDED = 6, 1
+ELF_MAGIC = b"\x7fELF\x02\x01"
+ELF_HEADER = struct.Struct("<40xQ12xH")  # offset and number of sections
+ELF_SECTION = struct.Struct("<4xI16xQQI20x")  # type, offset, size, string table
+SHT_DYNAMIC, DT_NEEDED = 6, 1
 
 
-class Processor(Struct, frozen=True, kw_only=True):
+class QemuTarget(Struct, frozen=True, kw_only=True):
     """The QEMU packages, dynamic loader and firmware files of one architecture."""
 
     name: str
@@ -34,8 +34,8 @@ class Processor(Struct, frozen=True, kw_only=True):
     files: tuple[str, ...]
 
 
-PROCESSORS = {
-    "amd64": Processor(
+TARGETS = {
+    "amd64": QemuTarget(
         name="x86_64",
         packages=("qemu-system-x86", "ovmf"),
         loader="lib64/ld-linux-x86-64.so.2",
@@ -47,7 +47,7 @@ PROCESSORS = {
             "usr/share/seabios/vgabios-stdvga.bin",
         ),
     ),
-    "arm64": Processor(
+    "arm64": QemuTarget(
         name="aarch64",
         packages=("qemu-system-arm", "qemu-efi-aarch64"),
         loader="lib/ld-linux-aarch64.so.1",
@@ -56,34 +56,34 @@ PROCESSORS = {
 }
 
 
-def unpack(architecture: str, root: Path) -> None:
+def unpack_packages(architecture: str, root: Path) -> None:
     """Download the Debian packages and unpack them into the new folder ``root``."""
-    packages = (*PACKAGES, *PROCESSORS[architecture].packages)
-    tools.call(
+    packages = (*COMMON_PACKAGES, *TARGETS[architecture].packages)
+    tools.run_command(
         *("mmdebstrap", "--variant=extract", "--mode=chrootless", "--skip=check/qemu"),
         f"--architectures={architecture}",
         f"--include={','.join(packages)}",
-        *(SUITE, root),
-        within=FETCH_WITHIN,
+        *(DEBIAN_SUITE, root),
+        timeout=FETCH_TIMEOUT,
     )
 
 
-def files(architecture: str, root: Path) -> dict[str, Path]:
+def collect_files(architecture: str, root: Path) -> dict[str, Path]:
     """Map each path in the image to its source file, mostly below ``root``."""
-    target = PROCESSORS[architecture]
+    target = TARGETS[architecture]
     folder = f"lib/{target.name}-linux-gnu"
     paths = {target.loader: _find(root, f"{folder}/{Path(target.loader).name}")}
-    pending = [*FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]
+    pending = [*COMMON_FILES, *target.files, f"usr/bin/qemu-system-{target.name}"]
     while pending:
         name = pending.pop()
         if name not in paths:
             paths[name] = _find(root, name)
             libraries = _needed_libraries(paths[name].read_bytes())
             pending += [f"{folder}/{each}" for each in libraries]
-    return paths | {f"tutti/{each.name}": each for each in SCRIPTS.iterdir()}
+    return paths | {f"tutti/{each.name}": each for each in SCRIPTS_DIR.iterdir()}
 
 
-def licences(root: Path) -> dict[str, Path]:
+def collect_licences(root: Path) -> dict[str, Path]:
     """Return the copyright files of the packages in ``root``, by image path."""
     paths = (each for each in root.glob("usr/share/doc/*/copyright") if each.is_file())
     return {str(each.relative_to(root)): each for each in paths}
@@ -91,16 +91,18 @@ def licences(root: Path) -> dict[str, Path]:
 
 def _needed_libraries(content: bytes) -> tuple[str, ...]:
     """Return the shared libraries that an ELF file needs, such as ``libc.so.6``."""
-    if not content.startswith(MAGIC):
+    if not content.startswith(ELF_MAGIC):
         return ()
-    start, count = HEADER.unpack_from(content)
-    sections = [*SECTION.iter_unpack(content[start : start + count * SECTION.size])]
+    start, count = ELF_HEADER.unpack_from(content)
+    sections = [
+        *ELF_SECTION.iter_unpack(content[start : start + count * ELF_SECTION.size])
+    ]
     offsets = (
         sections[strings][1] + value
         for kind, at, size, strings in sections
-        if kind == DYNAMIC
+        if kind == SHT_DYNAMIC
         for tag, value in struct.iter_unpack("<qQ", content[at : at + size])
-        if tag == NEEDED
+        if tag == DT_NEEDED
     )
     return tuple(content[at : content.index(0, at)].decode() for at in offsets)
 

@@ -21,39 +21,45 @@ from edge.errors import ImageError
 from edge.image.content import payload, pruning, tools, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import debian, locks
-from edge.image.package.debian import EDGECTL, HUB, NODE, PYTHONS, Package
-from edge.install import apparmor, hook, packages, steps
+from edge.image.package.debian import (
+    EDGECTL_PACKAGE,
+    HUB_PACKAGE,
+    NODE_PACKAGE,
+    PYTHON_VERSIONS,
+    DebianPackage,
+)
+from edge.install import apparmor, oci_hook, packages, steps
 
-SOURCE = Path(__file__).parents[3]
-SITE = "lib/python3/site-packages"
-SETTINGS = "home = /usr/bin\ninclude-system-site-packages = false\n"
-HANDED_OUT = "share/packages"
+SOURCE_ROOT = Path(__file__).parents[3]
+SITE_PACKAGES = "lib/python3/site-packages"
+PYVENV_CFG = "home = /usr/bin\ninclude-system-site-packages = false\n"
+DEVICE_PACKAGES_DIR = "share/packages"
 """Where the hub finds the device packages, and edgectl their digests."""
-SUMS = "SHA256SUMS"
+CHECKSUMS_FILE = "SHA256SUMS"
 
-Fill = Callable[[Path], None]
+AddFiles = Callable[[Path], None]
 """Adds further files to a package's Python environment."""
 
 
 def main() -> None:
     """Build everything into the directory in ``argv[1]``, by default ``dist``."""
     out = Path(sys.argv[1] if len(sys.argv) > 1 else "dist").absolute()
-    os.environ["SOURCE_DATE_EPOCH"] = str(payload.epoch_of(SOURCE))
+    os.environ["SOURCE_DATE_EPOCH"] = str(payload.source_date_epoch(SOURCE_ROOT))
     try:
         shutil.rmtree(out, ignore_errors=True)
         out.mkdir(parents=True)
-        os.chdir(SOURCE)  # hatchling builds the current directory
+        os.chdir(SOURCE_ROOT)  # hatchling builds the current directory
         build = ("-Pm", "hatchling", "build", "-d", out)
-        tools.call(sys.executable, *build, extra=dict(os.environ))
+        tools.run_command(sys.executable, *build, env=dict(os.environ))
         _build_debs(next(out.glob("*.whl")))
-        (out / SUMS).write_text(sums(out))
+        (out / CHECKSUMS_FILE).write_text(render_checksums(out))
     except (ImageError, OSError) as error:
         sys.exit(f"package: {error}")
     for path in sorted(out.iterdir()):
         print(f"{path.stat().st_size / 1e6:6.1f} MB  {path}")
 
 
-def sums(folder: Path) -> str:
+def render_checksums(folder: Path) -> str:
     """Return the digests of the files in a folder, in the format of sha256sum."""
     return "".join(
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
@@ -66,22 +72,27 @@ def _build_debs(wheel: Path) -> None:
     with tempfile.TemporaryDirectory() as name:
         devices = Path(name)
         for each in architectures:
-            shutil.copy(make(NODE, each, wheel), devices)
+            shutil.copy(build_deb(NODE_PACKAGE, each, wheel), devices)
 
         def add_device_packages(home: Path) -> None:
-            shutil.copytree(devices, home / HANDED_OUT)
+            shutil.copytree(devices, home / DEVICE_PACKAGES_DIR)
 
         def add_checksums(home: Path) -> None:
-            (home / HANDED_OUT).mkdir(parents=True)
-            (home / HANDED_OUT / SUMS).write_text(sums(devices))
+            (home / DEVICE_PACKAGES_DIR).mkdir(parents=True)
+            (home / DEVICE_PACKAGES_DIR / CHECKSUMS_FILE).write_text(
+                render_checksums(devices)
+            )
 
         for each in architectures:
-            make(HUB, each, wheel, add_device_packages)
-            make(EDGECTL, each, wheel, add_checksums)
+            build_deb(HUB_PACKAGE, each, wheel, add_device_packages)
+            build_deb(EDGECTL_PACKAGE, each, wheel, add_checksums)
 
 
-def make(
-    package: Package, arch: Architecture, wheel: Path, add_files: Fill = lambda _: None
+def build_deb(
+    package: DebianPackage,
+    arch: Architecture,
+    wheel: Path,
+    add_files: AddFiles = lambda _: None,
 ) -> Path:
     """Build a Debian package next to Tutti's ``wheel`` and return its path.
 
@@ -91,30 +102,36 @@ def make(
     deb = wheel.parent / f"{package.name}_{__version__}_{arch}.deb"
     with tempfile.TemporaryDirectory() as name:
         root = Path(name) / "root"
-        home = root / package.home[1:]
+        home = root / package.venv[1:]
         _create_venv(package, arch, wheel, home)
         add_files(home)
-        add_system(package, root)
-        payload.level(root, payload.epoch_of(SOURCE))
+        add_system_files(package, root)
+        payload.normalise_metadata(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // 1024
-        add_control(package, root, debian.control(package, __version__, arch, size))
+        add_control_files(
+            package, root, debian.render_control(package, __version__, arch, size)
+        )
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
-        tools.call("dpkg-deb", *pack, root, deb)
+        tools.run_command("dpkg-deb", *pack, root, deb)
     return deb
 
 
-def _create_venv(package: Package, arch: Architecture, wheel: Path, home: Path) -> None:
-    site = home / SITE
+def _create_venv(
+    package: DebianPackage, arch: Architecture, wheel: Path, home: Path
+) -> None:
+    site = home / SITE_PACKAGES
     site.mkdir(parents=True)
-    names = locks.needed(
+    names = locks.transitive_dependencies(
         "tutti-edge", package.extra, lambda each: metadata.requires(each) or ()
     )
     lock = home.parent / "lock"
-    lock.write_text(locks.part((SOURCE / "requirements.lock").read_text(), names))
-    for python in PYTHONS:
+    lock.write_text(
+        locks.filter_lock((SOURCE_ROOT / "requirements.lock").read_text(), names)
+    )
+    for python in PYTHON_VERSIONS:
         fetched = home.parent / python
-        wheels.fetch(lock, arch, python, fetched)
+        wheels.install_dependencies(lock, arch, python, fetched)
         shutil.copytree(fetched, site, dirs_exist_ok=True)
         shutil.rmtree(fetched)
         (home / "lib" / f"python{python}").symlink_to("python3")
@@ -122,53 +139,55 @@ def _create_venv(package: Package, arch: Architecture, wheel: Path, home: Path) 
     add_program(package, wheel, home)
 
 
-def add_program(package: Package, wheel: Path, home: Path) -> None:
+def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
     """Add Tutti's modules, the Python link and the command to the environment."""
-    wheels.unpack(wheel, home / SITE)
+    wheels.unpack(wheel, home / SITE_PACKAGES)
     # edgectl needs everything: it runs hubs and devices in labs, and builds images.
-    if package is not EDGECTL:
-        pruning.prune(home / SITE, package.source)
-    (home / "pyvenv.cfg").write_text(SETTINGS)
+    if package is not EDGECTL_PACKAGE:
+        pruning.prune(home / SITE_PACKAGES, package.source)
+    (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
-    wheels.write_script(home / "bin" / package.program, package.home, home / SITE)
+    wheels.write_script(
+        home / "bin" / package.program, package.venv, home / SITE_PACKAGES
+    )
 
 
-def add_system(package: Package, root: Path) -> None:
+def add_system_files(package: DebianPackage, root: Path) -> None:
     """Add the files outside the environment: command link, units, config, manual."""
     (root / "usr" / "bin").mkdir()
     link = root / "usr" / "bin" / package.program
     link.symlink_to(f"../lib/{package.name}/bin/{package.program}")
-    units = SOURCE / package.source / "systemd"
+    units = SOURCE_ROOT / package.source / "systemd"
     for unit in units.rglob("*") if package.units else ():
         if unit.is_file():
-            path = root / steps.PACKAGED[1:] / unit.relative_to(units)
+            path = root / steps.PACKAGE_UNIT_DIR[1:] / unit.relative_to(units)
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(steps.placed(unit.read_text(), package.home))
-    if package is NODE:
-        for file in (packages.PODMAN, apparmor.RULES):
+            path.write_text(steps.relocate_unit(unit.read_text(), package.venv))
+    if package is NODE_PACKAGE:
+        for file in (packages.PODMAN_CONFIG, apparmor.RULES_FILE):
             path = root / file.path[1:]
             path.parent.mkdir(parents=True)
             path.write_text(file.text)
-        path = root / hook.FOLDER[1:] / hook.NAME
+        path = root / oci_hook.HOOKS_DIR[1:] / oci_hook.FILE_NAME
         path.parent.mkdir(parents=True)
-        path.write_text(hook.definition(f"{package.home}/{SITE}"))
+        path.write_text(oci_hook.render(f"{package.venv}/{SITE_PACKAGES}"))
     manual = root / "usr" / "share" / "doc" / package.name
     no_pictures = shutil.ignore_patterns("images")
-    shutil.copytree(SOURCE / "docs", manual / "docs", ignore=no_pictures)
-    shutil.copy(SOURCE / "README.md", manual)
-    shutil.copy(SOURCE / "LICENSE", manual / "copyright")
-    changes = (SOURCE / "CHANGELOG.md").read_bytes()
+    shutil.copytree(SOURCE_ROOT / "docs", manual / "docs", ignore=no_pictures)
+    shutil.copy(SOURCE_ROOT / "README.md", manual)
+    shutil.copy(SOURCE_ROOT / "LICENSE", manual / "copyright")
+    changes = (SOURCE_ROOT / "CHANGELOG.md").read_bytes()
     (manual / "changelog.gz").write_bytes(gzip.compress(changes, mtime=0))
-    (root / package.home[1:] / "share" / "doc").mkdir(parents=True)
-    (root / package.home[1:] / "share" / "doc" / "tutti").symlink_to(
+    (root / package.venv[1:] / "share" / "doc").mkdir(parents=True)
+    (root / package.venv[1:] / "share" / "doc" / "tutti").symlink_to(
         f"/usr/share/doc/{package.name}"
     )
 
 
-def add_control(package: Package, root: Path, control: str) -> None:
+def add_control_files(package: DebianPackage, root: Path, control: str) -> None:
     """Add dpkg's control file, maintainer scripts and list of conffiles."""
-    files = {"control": control, **debian.scripts(package)}
+    files = {"control": control, **debian.maintainer_scripts(package)}
     in_etc = sorted(filter(Path.is_file, root.glob("etc/**/*")))
     settings = [f"/{path.relative_to(root)}" for path in in_etc]
     if settings:

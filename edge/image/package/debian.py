@@ -9,19 +9,19 @@ from dataclasses import dataclass
 
 from edge.install import packages
 
-LIBRARY = "/usr/lib"
-PYTHONS = ("3.11", "3.13")
+LIB_DIR = "/usr/lib"
+PYTHON_VERSIONS = ("3.11", "3.13")
 """The Python versions of Debian 12 and 13.
 
 They share one site-packages directory, because compiled modules have different file
 names for each version.
 """
-TOO_NEW = "3.14"
+FIRST_UNSUPPORTED_PYTHON = "3.14"
 """The packages contain no compiled modules for this version or later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Package:
+class DebianPackage:
     """A Debian package of one Tutti program.
 
     ``program`` and ``extra`` are names in pyproject.toml, and ``source`` is the
@@ -35,56 +35,61 @@ class Package:
     program: str
     source: str
     extra: str
-    about: str
+    description: str
     depends: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
-    purged: tuple[str, ...] = ()
-    purge_first: str = ""
+    purge_paths: tuple[str, ...] = ()
+    purge_command: str = ""
     after_upgrade: str = ""
 
     @property
-    def home(self) -> str:
+    def venv(self) -> str:
         """Return the path of the package's Python environment."""
-        return f"{LIBRARY}/{self.name}"
+        return f"{LIB_DIR}/{self.name}"
 
 
-NODE = Package(
+NODE_PACKAGE = DebianPackage(
     name="tutti-node",
     program="edge-node",
     source="node",
     extra="node",
-    about="device daemon that runs signed container deployments",
-    depends=tuple(packages.DEVICE),
+    description="device daemon that runs signed container deployments",
+    depends=tuple(packages.DEVICE_PACKAGES),
     units=("edge-guard.service", "edge-node.service"),
-    purged=(
+    purge_paths=(
         *("/var/lib/tutti-node", "/run/tutti-node"),
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml"),
     ),
-    purge_first="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f",
+    purge_command="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f",
     after_upgrade="node.boot.selftest",
 )
-HUB = Package(
+HUB_PACKAGE = DebianPackage(
     name="tutti-hub",
     program="edge-hub",
     source="hub",
     extra="hub,postgres",
-    about="hub that schedules deployments on a fleet of devices",
-    depends=tuple(packages.HUB),
+    description="hub that schedules deployments on a fleet of devices",
+    depends=tuple(packages.HUB_PACKAGES),
     units=("edge-hub.service",),
-    purged=("/var/lib/tutti-hub", "/var/lib/private/tutti-hub"),
+    purge_paths=("/var/lib/tutti-hub", "/var/lib/private/tutti-hub"),
 )
-EDGECTL = Package(
+EDGECTL_PACKAGE = DebianPackage(
     name="tutti-edgectl",
     program="edgectl",
     source="edge",
     extra="cli",
-    about="command-line tool to deploy to and monitor a fleet",
+    description="command-line tool to deploy to and monitor a fleet",
 )
 
 
-def control(package: Package, version: str, architecture: str, kibibytes: int) -> str:
+def render_control(
+    package: DebianPackage, version: str, architecture: str, kibibytes: int
+) -> str:
     """Render the control file; ``kibibytes`` is the installed size."""
-    python = (f"python3 (>= {PYTHONS[0]})", f"python3 (<< {TOO_NEW})")
+    python = (
+        f"python3 (>= {PYTHON_VERSIONS[0]})",
+        f"python3 (<< {FIRST_UNSUPPORTED_PYTHON})",
+    )
     fields = {
         "Package": package.name,
         "Version": version,
@@ -94,12 +99,12 @@ def control(package: Package, version: str, architecture: str, kibibytes: int) -
         "Depends": ", ".join((*python, *package.depends)),
         "Section": "admin",
         "Priority": "optional",
-        "Description": f"Tutti: {package.about}",
+        "Description": f"Tutti: {package.description}",
     }
     return "".join(f"{key}: {value}\n" for key, value in fields.items())
 
 
-def scripts(package: Package) -> Mapping[str, str]:
+def maintainer_scripts(package: DebianPackage) -> Mapping[str, str]:
     bodies = {
         "postinst": _postinst(package),
         "prerm": _prerm(package),
@@ -108,7 +113,7 @@ def scripts(package: Package) -> Mapping[str, str]:
     return {name: f"#!/bin/sh\nset -e\n{text}" for name, text in bodies.items()}
 
 
-def _postinst(package: Package) -> str:
+def _postinst(package: DebianPackage) -> str:
     restarts = "".join(
         f"    if systemctl -q is-active {unit}; then\n"
         f"        deb-systemd-invoke restart {unit}\n    fi\n"
@@ -116,11 +121,11 @@ def _postinst(package: Package) -> str:
     )
     # Bytecode only speeds up starts, so a failure here must not fail the installation.
     compile_all = (
-        f"{package.home}/bin/python -m compileall -q {package.home}/lib/python3"
+        f"{package.venv}/bin/python -m compileall -q {package.venv}/lib/python3"
     )
     # It prints its own warning. A failure must not keep the old daemon running.
     module = package.after_upgrade
-    check = f"    {package.home}/bin/python -Pm {module} || true\n" if module else ""
+    check = f"    {package.venv}/bin/python -Pm {module} || true\n" if module else ""
     return (
         f'[ "$1" = configure ] || exit 0\n{compile_all} >/dev/null || true\n'
         "if [ -d /run/systemd/system ]; then\n"
@@ -128,9 +133,9 @@ def _postinst(package: Package) -> str:
     )
 
 
-def _prerm(package: Package) -> str:
+def _prerm(package: DebianPackage) -> str:
     """Also delete bytecode: dpkg does not own it and would leave its folders."""
-    clean = f"find {package.home}/lib -name __pycache__ -prune -exec rm -rf {{}} +\n"
+    clean = f"find {package.venv}/lib -name __pycache__ -prune -exec rm -rf {{}} +\n"
     if not package.units:
         return clean
     units = " ".join(reversed(package.units))
@@ -141,13 +146,13 @@ def _prerm(package: Package) -> str:
     )
 
 
-def _postrm(package: Package) -> str:
+def _postrm(package: DebianPackage) -> str:
     reload = "if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi\n"
-    if not package.purged:
+    if not package.purge_paths:
         return reload
-    first = f"{package.purge_first} || true\n" if package.purge_first else ""
+    first = f"{package.purge_command} || true\n" if package.purge_command else ""
     return (
         f'{reload}[ "$1" = purge ] || exit 0\n{first}'
-        f"rm -rf {' '.join(package.purged)}\n"
+        f"rm -rf {' '.join(package.purge_paths)}\n"
         "rmdir --ignore-fail-on-non-empty /etc/tutti 2>/dev/null || true\n"
     )

@@ -5,13 +5,15 @@ from collections.abc import Callable, Iterable
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from edge.image.package.debian import PYTHONS
+from edge.image.package.debian import PYTHON_VERSIONS
 
-Requires = Callable[[str], Iterable[str]]
+RequirementsLookup = Callable[[str], Iterable[str]]
 """Returns the requirement strings in a distribution's metadata."""
 
 
-def needed(name: str, extra: str, requires: Requires) -> frozenset[str]:
+def transitive_dependencies(
+    name: str, extra: str, requires: RequirementsLookup
+) -> frozenset[str]:
     """Return the names of all distributions that ``name[extra]`` depends on."""
     names: set[str] = set()
     todo = [(name, each) for each in extra.split(",")]
@@ -29,11 +31,11 @@ def _applies(requirement: Requirement, extra: str) -> bool:
     marker = requirement.marker
     return marker is None or any(
         marker.evaluate({"extra": extra, "python_version": python})
-        for python in PYTHONS
+        for python in PYTHON_VERSIONS
     )
 
 
-def part(lock: str, names: frozenset[str]) -> str:
+def filter_lock(lock: str, names: frozenset[str]) -> str:
     """Return the lock file entries with these names, including their hashes."""
     entries = lock.replace("\\\n", "\\").splitlines()
     selected = (each for each in entries if each.partition("==")[0] in names)

@@ -11,39 +11,39 @@ from pathlib import Path
 
 from edge import files
 from edge.lab import processes
-from edge.lab.layout import LabLayout, Machine
-from edge.lab.network import cables, relay
-from edge.lab.network.cables import BRIDGE
-from edge.lab.state import NAMESPACES
+from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.network import delay_proxy, switch
+from edge.lab.network.switch import BRIDGE
+from edge.lab.state import NETNS_DIR
 
-ENDS_WITHIN = 1.0
+STOP_TIMEOUT = 1.0
 
 
-def put(lab: LabLayout, machine: Machine, least: float, most: float) -> None:
+def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) -> None:
     """Delay every frame in both directions by ``least`` to ``most`` seconds."""
-    is_spliced = cables.raw_of(machine) in cables.links(lab)
+    is_spliced = switch.raw_port(machine) in switch.link_states(lab)
     if is_spliced:
         _stop_proxy(lab, machine)
     else:
         _splice(lab, machine)
     args = (*_interfaces(machine), str(least), str(most))
     process = processes.start(
-        (sys.executable, "-Pm", relay.__name__, *args),
+        (sys.executable, "-Pm", delay_proxy.__name__, *args),
         environ={"PYTHONPATH": str(Path(__file__).parents[3]), "LANG": "C.UTF-8"},
         log=lab.logs / f"{machine.name}.relay.log",
-        namespace=NAMESPACES / lab.lan,
+        namespace=NETNS_DIR / lab.lan,
     )
-    processes.record(_record(lab, machine), process)
+    processes.save_record(_record(lab, machine), process)
 
 
-def take_away(lab: LabLayout, machine: Machine) -> None:
+def remove_delay(lab: LabLayout, machine: LabMachine) -> None:
     """Restore the machine's direct link, if it has a delay."""
     _stop_proxy(lab, machine)
-    raw = cables.raw_of(machine)
-    if raw not in cables.links(lab):
+    raw = switch.raw_port(machine)
+    if raw not in switch.link_states(lab):
         return
     state = _link_state(lab, machine)
-    cables.batch(
+    switch.ip_batch(
         f"link delete dev {machine.port}",
         f"link set dev {raw} down",
         f"link set dev {raw} name {machine.port}",
@@ -52,19 +52,19 @@ def take_away(lab: LabLayout, machine: Machine) -> None:
     )
 
 
-def of(lab: LabLayout, machine: Machine) -> tuple[float, float] | None:
+def current_delay(lab: LabLayout, machine: LabMachine) -> tuple[float, float] | None:
     """Return the minimum and maximum delay in seconds, or None without a delay."""
-    process = processes.recall(_record(lab, machine))
+    process = processes.load_record(_record(lab, machine))
     if process is None:
         return None
     argv = processes.command_line(process.pid)
     return float(argv[-2]), float(argv[-1])
 
 
-def _splice(lab: LabLayout, machine: Machine) -> None:
+def _splice(lab: LabLayout, machine: LabMachine) -> None:
     port, state = machine.port, _link_state(lab, machine)
     raw, proxy_end = _interfaces(machine)
-    cables.batch(
+    switch.ip_batch(
         # Before Linux 6.2, an interface must be down to be renamed.
         f"link set dev {port} down",
         f"link set dev {port} nomaster",
@@ -77,21 +77,21 @@ def _splice(lab: LabLayout, machine: Machine) -> None:
     )
 
 
-def _link_state(lab: LabLayout, machine: Machine) -> str:
+def _link_state(lab: LabLayout, machine: LabMachine) -> str:
     """Return "up" or "down", so that a disconnected link stays disconnected."""
-    return "up" if cables.ports(lab).get(machine.port) else "down"
+    return "up" if switch.port_states(lab).get(machine.port) else "down"
 
 
-def _stop_proxy(lab: LabLayout, machine: Machine) -> None:
-    process = processes.recall(_record(lab, machine))
+def _stop_proxy(lab: LabLayout, machine: LabMachine) -> None:
+    process = processes.load_record(_record(lab, machine))
     if process is not None:
-        processes.end(process, within=ENDS_WITHIN)
+        processes.terminate(process, within=STOP_TIMEOUT)
     files.remove(_record(lab, machine))
 
 
-def _interfaces(machine: Machine) -> tuple[str, str]:
-    return cables.raw_of(machine), f"{machine.port}.relay"
+def _interfaces(machine: LabMachine) -> tuple[str, str]:
+    return switch.raw_port(machine), f"{machine.port}.relay"
 
 
-def _record(lab: LabLayout, machine: Machine) -> Path:
-    return lab.processes / f"{machine.name}.relay"
+def _record(lab: LabLayout, machine: LabMachine) -> Path:
+    return lab.process_dir / f"{machine.name}.relay"

@@ -12,21 +12,21 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Literal
 
 from edge.lab import programs
-from edge.lab.layout import LabLayout, Machine
-from edge.lab.state import NAMESPACES
+from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.state import NETNS_DIR
 
 LOSS_STEPS = 10_000  # loss is set in hundredths of a per cent
 LOSS_RULE = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
-FILTER = "{ type filter hook %s priority 0; policy accept; }"
-PARTITION = "partition"
+CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
+PARTITION_TABLE = "partition"
 
 Direction = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
-SENT, RECEIVED = ("prerouting", "iifname"), ("postrouting", "oifname")
-PASSES = {"out": SENT, "in": RECEIVED}
+OUT_HOOK, IN_HOOK = ("prerouting", "iifname"), ("postrouting", "oifname")
+DIRECTION_HOOKS = {"out": OUT_HOOK, "in": IN_HOOK}
 
 
-def set_loss(lab: LabLayout, machine: Machine, percent: float) -> None:
+def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
     """Drop ``percent`` of the frames in each direction, independently; 0 drops none."""
     table = f"loss_{machine.port}"
     rules = _delete_table(table)
@@ -38,7 +38,7 @@ def set_loss(lab: LabLayout, machine: Machine, percent: float) -> None:
     _nft(lab, rules)
 
 
-def losses(lab: LabLayout) -> dict[str, float]:
+def loss_percentages(lab: LabLayout) -> dict[str, float]:
     """Return the packet loss in per cent of each machine that has any."""
     rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
@@ -48,17 +48,17 @@ def losses(lab: LabLayout) -> dict[str, float]:
     }
 
 
-def set_one_way(lab: LabLayout, machine: Machine, direction: Direction) -> None:
+def set_one_way(lab: LabLayout, machine: LabMachine, direction: Direction) -> None:
     """Drop all frames that the machine sends (``out``) or receives (``in``)."""
     table = f"oneway_{machine.port}"
     _nft(lab, [*_delete_table(table), *_drop(table, machine, direction)])
 
 
-def end_one_way(lab: LabLayout, machine: Machine) -> None:
+def end_one_way(lab: LabLayout, machine: LabMachine) -> None:
     _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
-def one_ways(lab: LabLayout) -> dict[str, Direction]:
+def blocked_directions(lab: LabLayout) -> dict[str, Direction]:
     """Return the blocked direction of each machine that has one."""
     blocked: dict[str, Direction] = {}
     for table, rule in _ruleset_lines(lab):
@@ -69,39 +69,41 @@ def one_ways(lab: LabLayout) -> dict[str, Direction]:
     return blocked
 
 
-def partition(lab: LabLayout, groups: Sequence[Iterable[Machine]]) -> None:
+def partition(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
     """Block traffic between the groups. Machines in no group are not affected."""
-    rules = _delete_table(PARTITION)
-    rules += [f"add table bridge {PARTITION}"]
-    rules += [f"add chain bridge {PARTITION} forward {FILTER % 'forward'}"]
+    rules = _delete_table(PARTITION_TABLE)
+    rules += [f"add table bridge {PARTITION_TABLE}"]
+    rules += [
+        f"add chain bridge {PARTITION_TABLE} forward {CHAIN_TEMPLATE % 'forward'}"
+    ]
     for number, group in enumerate(groups):
         ports = ", ".join(f'"{machine.port}"' for machine in group)
         definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
-        rules.append(f"add set bridge {PARTITION} g{number} {definition}")
+        rules.append(f"add set bridge {PARTITION_TABLE} g{number} {definition}")
     numbers = range(len(groups))
     for one, other in ((one, other) for one in numbers for other in numbers):
         if one != other:
             between = f"iifname @g{one} oifname @g{other}"
-            rules.append(f"add rule bridge {PARTITION} forward {between} drop")
+            rules.append(f"add rule bridge {PARTITION_TABLE} forward {between} drop")
     _nft(lab, rules)
 
 
 def end_partition(lab: LabLayout) -> None:
-    _nft(lab, _delete_table(PARTITION))
+    _nft(lab, _delete_table(PARTITION_TABLE))
 
 
-def groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
+def partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
     """Return the ports of each group of the partition, if there is one."""
     sets = (each["set"] for each in _ruleset_json(lab) if "set" in each)
-    group_sets = (each for each in sets if each["table"] == PARTITION)
+    group_sets = (each for each in sets if each["table"] == PARTITION_TABLE)
     return tuple(tuple(sorted(each.get("elem", ()))) for each in group_sets)
 
 
-def release(lab: LabLayout, machine: Machine) -> None:
+def remove_from_partition(lab: LabLayout, machine: LabMachine) -> None:
     """Remove a machine from its group, so that it reaches all others again."""
     rules = [
-        f'delete element bridge {PARTITION} g{number} {{ "{machine.port}" }}'
-        for number, ports in enumerate(groups(lab))
+        f'delete element bridge {PARTITION_TABLE} g{number} {{ "{machine.port}" }}'
+        for number, ports in enumerate(partition_groups(lab))
         if machine.port in ports
     ]
     _nft(lab, rules)
@@ -112,18 +114,18 @@ def _delete_table(table: str) -> list[str]:
     return [f"add table bridge {table}", f"delete table bridge {table}"]
 
 
-def _drops(table: str, machine: Machine, condition: str) -> list[str]:
+def _drops(table: str, machine: LabMachine, condition: str) -> list[str]:
     out = _drop(table, machine, "out", condition)
     return [*out, *_drop(table, machine, "in", condition)]
 
 
 def _drop(
-    table: str, machine: Machine, direction: Direction, condition: str = ""
+    table: str, machine: LabMachine, direction: Direction, condition: str = ""
 ) -> list[str]:
-    hook, side = PASSES[direction]
+    hook, side = DIRECTION_HOOKS[direction]
     return [
         f"add table bridge {table}",
-        f"add chain bridge {table} {direction} {FILTER % hook}",
+        f"add chain bridge {table} {direction} {CHAIN_TEMPLATE % hook}",
         f'add rule bridge {table} {direction} {side} "{machine.port}" {condition} drop',
     ]
 
@@ -144,13 +146,13 @@ def _ruleset_json(lab: LabLayout) -> list[dict[str, Any]]:
 
 
 def _nft_output(lab: LabLayout, *args: str) -> str:
-    if not (NAMESPACES / lab.lan).exists():
+    if not (NETNS_DIR / lab.lan).exists():
         return ""
-    return programs.call("nsenter", f"--net={NAMESPACES / lab.lan}", "nft", *args)
+    return programs.run_command("nsenter", f"--net={NETNS_DIR / lab.lan}", "nft", *args)
 
 
 def _nft(lab: LabLayout, rules: Sequence[str]) -> None:
-    namespace = f"--net={NAMESPACES / lab.lan}"
+    namespace = f"--net={NETNS_DIR / lab.lan}"
     if rules:
         script = "\n".join(rules) + "\n"
-        programs.call("nsenter", namespace, "nft", "-f", "-", text=script)
+        programs.run_command("nsenter", namespace, "nft", "-f", "-", text=script)

@@ -11,26 +11,26 @@ from pathlib import Path
 from edge.errors import LabError
 from edge.lab.layout import BROKER, HUB, LabLayout
 
-FILE = Path("/etc/hosts")
+HOSTS_FILE = Path("/etc/hosts")
 
 
-def enter(lab: LabLayout, path: Path = FILE) -> None:
+def add_entries(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Give the lab's hubs one name, and its brokers another."""
     lines = [
-        f"{each.address} {lab.host_of(kind)}".encode()
+        f"{each.address} {lab.server_host(kind)}".encode()
         for kind in (HUB, BROKER)
-        for each in lab.all_of(kind)
-        if each.address != lab.host_of(kind)
+        for each in lab.machines_of_kind(kind)
+        if each.address != lab.server_host(kind)
     ]
-    hold(lab, lines, path)
+    set_entries(lab, lines, path)
 
 
-def remove(lab: LabLayout, path: Path = FILE) -> None:
+def remove(lab: LabLayout, path: Path = HOSTS_FILE) -> None:
     """Remove this lab's entries, and no others."""
-    hold(lab, [], path)
+    set_entries(lab, [], path)
 
 
-def hold(lab: LabLayout, lines: list[bytes], path: Path = FILE) -> None:
+def set_entries(lab: LabLayout, lines: list[bytes], path: Path = HOSTS_FILE) -> None:
     """Replace this lab's entries with ``lines``.
 
     The file is edited in place, because in a container it is a mount point.

@@ -14,31 +14,31 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from edge.errors import EdgeError, LabError
-from edge.image.machines import pushing
-from edge.image.machines.pushing import Layer
+from edge.image.machines import oci
+from edge.image.machines.oci import OciLayer
 from edge.lab import programs
 from edge.lab.layout import LabLayout
-from edge.registry.access import Access
-from edge.registry.client import Client
+from edge.registry.access import RegistryAccess
+from edge.registry.client import RegistryClient
 
-PART = r"[a-z0-9]+(?:[._-][a-z0-9]+)*"
-REPOSITORY = re.compile(rf"{PART}(?:/{PART})*")
-TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
+NAME_COMPONENT = r"[a-z0-9]+(?:[._-][a-z0-9]+)*"
+REPOSITORY_PATTERN = re.compile(rf"{NAME_COMPONENT}(?:/{NAME_COMPONENT})*")
+TAG_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 DEFAULT_TAG = "latest"
 # Maps `uname -m` to the Go architecture names that registries use.
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm"}
 # Sorted names, numeric owners and no timestamps make the archive reproducible.
-ARCHIVE = (
+TAR_COMMAND = (
     *("tar", "--create", "--sort=name", "--mtime=@0", "--numeric-owner"),
     *("--format=posix", "--xattrs", "--xattrs-include=*"),
     "--pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime",
 )
 # Seconds; enough for a root file system of several gigabytes on a slow disk.
-ARCHIVE_WITHIN = 600.0
+TAR_TIMEOUT = 600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Settings:
+class LabImageConfig:
     """The runtime configuration of an image, as a Dockerfile would set it.
 
     ``command`` is CMD, ``user`` a name or UID (empty for root), ``port`` the exposed
@@ -54,7 +54,7 @@ class Settings:
     volumes: tuple[str, ...] = ()
 
 
-def build(lab: LabLayout, folder: Path, name: str, settings: Settings) -> str:
+def build(lab: LabLayout, folder: Path, name: str, settings: LabImageConfig) -> str:
     """Build ``folder`` into the image ``name`` (``web`` or ``web:1``) and push it.
 
     Returns the reference with the manifest's digest: ``10.90.0.1:5000/web@sha256:…``.
@@ -63,39 +63,39 @@ def build(lab: LabLayout, folder: Path, name: str, settings: Settings) -> str:
         LabError: the name or folder is invalid, or the registry is unreachable.
     """
     with workspace(lab) as scratch:
-        return push(lab, (layer(folder, scratch / "layer"),), name, settings)
+        return push(lab, (build_layer(folder, scratch / "layer"),), name, settings)
 
 
-def layer(folder: Path, path: Path) -> Layer:
+def build_layer(folder: Path, path: Path) -> OciLayer:
     """Archive ``folder``, with its owners and modes, into the new file ``path``."""
     if not folder.is_dir():
         raise LabError(f"cannot build an image from {folder}: it is not a folder")
     archive = path.with_suffix(".tar")
-    argv = (*ARCHIVE, f"--file={archive}", f"--directory={folder}", ".")
-    programs.call(*argv, within=ARCHIVE_WITHIN)
+    argv = (*TAR_COMMAND, f"--file={archive}", f"--directory={folder}", ".")
+    programs.run_command(*argv, within=TAR_TIMEOUT)
     try:
-        with archive.open("rb") as plain, pushing.open_layer(path) as packed:
+        with archive.open("rb") as plain, oci.open_layer(path) as packed:
             shutil.copyfileobj(plain, packed)
         archive.unlink()
-        return pushing.read_layer(path)
+        return oci.read_layer(path)
     except OSError as error:
         raise LabError(f"cannot build an image from {folder}: {error}") from error
 
 
 def push(
-    lab: LabLayout, layers: tuple[Layer, ...], name: str, settings: Settings
+    lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig
 ) -> str:
     """Push an image of these layers, lowest first; return its reference."""
     repository, tag = _parse_name(name)
     try:
         # An empty environment, so that no HTTP proxy is used.
-        with Client(lab.registry, Access(is_plain=True), {}) as client:
-            manifest = pushing.push_blobs(client, repository, layers, _config(settings))
+        with RegistryClient(lab.registry, RegistryAccess(is_plain=True), {}) as client:
+            manifest = oci.push_blobs(client, repository, layers, _config(settings))
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
         problem = f"cannot push {name} to {lab.registry}: {error}"
         raise LabError(f"{problem}; is the lab up?") from error
-    return f"{lab.registry}/{repository}@{pushing.sha256_digest(manifest.body)}"
+    return f"{lab.registry}/{repository}@{oci.sha256_digest(manifest.body)}"
 
 
 @contextmanager
@@ -108,13 +108,13 @@ def workspace(lab: LabLayout) -> Iterator[Path]:
 def _parse_name(name: str) -> tuple[str, str]:
     repository, _, tag = name.partition(":")
     tag = tag or DEFAULT_TAG
-    if not REPOSITORY.fullmatch(repository) or not TAG.fullmatch(tag):
+    if not REPOSITORY_PATTERN.fullmatch(repository) or not TAG_PATTERN.fullmatch(tag):
         rule = "use lower-case letters and digits, then :tag, such as sensor:1"
         raise LabError(f"cannot name an image {name!r}: {rule}")
     return repository, tag
 
 
-def _config(settings: Settings) -> dict[str, object]:
+def _config(settings: LabImageConfig) -> dict[str, object]:
     machine = platform.machine()
     ports: dict[str, object] = {f"{settings.port}/tcp": {}} if settings.port else {}
     volumes: dict[str, object] = {path: {} for path in settings.volumes}

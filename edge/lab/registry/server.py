@@ -9,20 +9,20 @@ from pathlib import Path
 from edge import files
 from edge.errors import LabError
 from edge.lab import processes, programs
-from edge.lab.layout import REGISTRY_PORT, LabLayout, Machine
+from edge.lab.layout import REGISTRY_PORT, LabLayout, LabMachine
 
 PROGRAM = "docker-registry"
-ANSWERS_WITHIN = 10.0
-LOOK_EVERY = 0.02
-ANSWER_TIMEOUT = 2.0
-ENDS_WITHIN = 3.0
-OK = 200
-CONNECT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
+START_TIMEOUT = 10.0
+POLL_INTERVAL = 0.02
+REQUEST_TIMEOUT = 2.0
+STOP_TIMEOUT = 3.0
+HTTP_OK = 200
+CONNECT_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
 
 
 def start(lab: LabLayout) -> None:
     """Start the registry unless it is running. It is ready about 50 ms later."""
-    if processes.recall(_record(lab)) is not None:
+    if processes.load_record(_record(lab)) is not None:
         return
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
@@ -31,40 +31,42 @@ def start(lab: LabLayout) -> None:
         environ={"HOME": str(lab.registry_folder)},
         log=_log(lab),
     )
-    processes.record(_record(lab), process)
+    processes.save_record(_record(lab), process)
 
 
-def wait(lab: LabLayout) -> None:
+def wait_until_ready(lab: LabLayout) -> None:
     """Wait until the registry responds; raise `LabError` if it does not."""
-    deadline = time.monotonic() + ANSWERS_WITHIN
-    while not answers(lab):
-        if time.monotonic() > deadline or processes.recall(_record(lab)) is None:
+    deadline = time.monotonic() + START_TIMEOUT
+    while not is_ready(lab):
+        if time.monotonic() > deadline or processes.load_record(_record(lab)) is None:
             problem = f"cannot reach the registry at {lab.registry}"
             raise LabError(f"{problem}: see {_log(lab)}")
-        time.sleep(LOOK_EVERY)
+        time.sleep(POLL_INTERVAL)
 
 
-def check_reachable(lab: LabLayout, machine: Machine) -> None:
+def check_reachable(lab: LabLayout, machine: LabMachine) -> None:
     """Raise `LabError` unless ``machine`` can reach the registry.
 
     The host's firewall may block it, and the lab does not change that firewall.
     """
     enter = ("nsenter", f"--net={machine.namespace_path}", sys.executable, "-I", "-c")
     try:
-        programs.call(*enter, CONNECT, lab.host_address, str(REGISTRY_PORT))
+        programs.run_command(
+            *enter, CONNECT_SCRIPT, lab.host_address, str(REGISTRY_PORT)
+        )
     except LabError as error:
         problem = f"cannot reach the registry at {lab.registry} from {machine.name}"
         advice = f"allow incoming traffic in the host's firewall on {lab.lan}"
         raise LabError(f"{problem}: {advice}") from error
 
 
-def answers(lab: LabLayout) -> bool:
+def is_ready(lab: LabLayout) -> bool:
     connection = http.client.HTTPConnection(
-        lab.host_address, REGISTRY_PORT, timeout=ANSWER_TIMEOUT
+        lab.host_address, REGISTRY_PORT, timeout=REQUEST_TIMEOUT
     )
     try:
         connection.request("GET", "/v2/")
-        return connection.getresponse().status == OK
+        return connection.getresponse().status == HTTP_OK
     except (OSError, http.client.HTTPException):
         return False
     finally:
@@ -73,10 +75,10 @@ def answers(lab: LabLayout) -> bool:
 
 def stop(lab: LabLayout) -> None:
     """Stop the registry, even if its process record was lost."""
-    process = processes.recall(_record(lab))
+    process = processes.load_record(_record(lab))
     if process is not None:
-        processes.end(process, within=ENDS_WITHIN)
-    processes.kill_every(processes.mentions(PROGRAM, str(_config(lab))))
+        processes.terminate(process, within=STOP_TIMEOUT)
+    processes.kill_matching(processes.with_arguments(PROGRAM, str(_config(lab))))
     files.remove(_record(lab))
 
 
@@ -101,7 +103,7 @@ def _config(lab: LabLayout) -> Path:
 
 
 def _record(lab: LabLayout) -> Path:
-    return lab.processes / "registry"
+    return lab.process_dir / "registry"
 
 
 def _log(lab: LabLayout) -> Path:

@@ -17,14 +17,14 @@ from edge import model
 from edge.documents import Deployment, Document, Tombstone, Trust, kinds
 from edge.errors import StoreError
 from edge.trust import Accepted, Head, Known, Ledger, judge
-from node.device.journal import KEPT, Event, Journal
-from node.device.store import Store, needed, spent
+from node.device.journal import MAX_EVENTS, Event, Journal
+from node.device.store import StateStore, obsolete_secrets, revisions_to_keep
 
-NOWHERE = Path("/simulated")
+FAKE_PATH = Path("/simulated")
 
 
 @dataclass(slots=True, kw_only=True)
-class Content:
+class DiskContent:
     """A snapshot of everything on a simulated disk."""
 
     envelopes: dict[str, tuple[Document, bytes]] = field(default_factory=dict)
@@ -38,22 +38,22 @@ class Content:
     """The durable files other than documents."""
 
 
-class Disk(Store):
+class SimDisk(StateStore):
     """The device's document store, implemented in memory."""
 
     def __init__(self, rng: Random) -> None:
-        super().__init__(NOWHERE)
+        super().__init__(FAKE_PATH)
         self.rng = rng
-        self.content = Content()
+        self.content = DiskContent()
         self.is_full = False
-        self.wet: dict[str, bytes] = {}
+        self.unsynced: dict[str, bytes] = {}
         """Files that were written but are not durable yet."""
 
-    def snapshot(self) -> Content:
+    def snapshot(self) -> DiskContent:
         """Return a copy of the contents, to be restored later as an old backup."""
         return deepcopy(self.content)
 
-    def restore(self, old: Content) -> None:
+    def restore(self, old: DiskContent) -> None:
         """Replace the contents with a snapshot, but keep the boot counter.
 
         A repeated boot number makes the hub raise an alert and wait for an operator.
@@ -61,36 +61,36 @@ class Disk(Store):
         boots, self.content = self.content.boots, deepcopy(old)
         self.content.boots = boots
 
-    def save(self, name: str, data: bytes) -> None:
+    def write_unsynced(self, name: str, data: bytes) -> None:
         """Write a file without fsync. Raises `StoreError` if the disk is full."""
         self._require_space()
-        self.wet[name] = data
+        self.unsynced[name] = data
 
-    def put(self, name: str, data: bytes) -> None:
+    def write_synced(self, name: str, data: bytes) -> None:
         """Write a file durably. Raises `StoreError` if the disk is full."""
         self._require_space()
         self.content.files[name] = data
 
-    def settle(self) -> None:
+    def fsync(self) -> None:
         """Make all written files durable."""
-        self.content.files.update(self.wet)
-        self.wet.clear()
+        self.content.files.update(self.unsynced)
+        self.unsynced.clear()
 
     def power_cut(self) -> None:
         """Keep or lose each unsynced file at random."""
-        for name, data in sorted(self.wet.items()):
+        for name, data in sorted(self.unsynced.items()):
             if self.rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
                 self.content.files[name] = data
-        self.wet.clear()
+        self.unsynced.clear()
 
-    def file(self, name: str) -> bytes:
+    def read_file(self, name: str) -> bytes:
         """Return a durable file's content, or b"" if it does not exist."""
         return self.content.files.get(name, b"")
 
     def load(self, ledger: Ledger) -> None:
         """Verify all stored documents again and record them in ``ledger``."""
-        self.damaged, self.mended, self.missing = [], [], set()
-        self.early = set()
+        self.damaged, self.repaired, self.missing = [], [], set()
+        self.new_secrets = set()
         stored = self.content.envelopes
         for name in sorted(stored, key=lambda each: (_rank(stored[each][0]), each)):
             verdict = judge(stored[name][1], ledger, None)
@@ -103,10 +103,12 @@ class Disk(Store):
                 ledger.heads[stream] = head
                 self.missing.add(stream)
 
-    def sweep(self) -> None:
+    def remove_temp_files(self) -> None:
         """Do nothing: a simulated disk has no temporary files."""
 
-    def keep(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
+    def save_documents(
+        self, verdicts: Iterable[Accepted | Known], ledger: Ledger
+    ) -> None:
         """Write new documents and their counters atomically."""
         written = [each for each in verdicts if self._is_wanted(each)]
         if not written:
@@ -140,7 +142,7 @@ class Disk(Store):
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
         """Remove the revisions and sealed secrets that are no longer needed."""
         running = tuple(places)
-        required = needed(ledger, running)
+        required = revisions_to_keep(ledger, running)
         stored = self.content.envelopes
         for name, (document, _) in list(stored.items()):
             if not isinstance(document, Deployment):
@@ -148,36 +150,38 @@ class Disk(Store):
             is_unknown = document.stream in self.missing
             if not is_unknown and (document.name, document.version) not in required:
                 del stored[name]
-        for stream in spent(ledger, self.missing | self.early, running):
+        for stream in obsolete_secrets(
+            ledger, self.missing | self.new_secrets, running
+        ):
             stored.pop(stream, None)
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
-    def read_places(self) -> tuple[model.ReplicaPlace, ...]:
+    def read_assigned(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the replicas that this device last ran."""
         return self.content.places
 
-    def write_places(self, places: Iterable[model.ReplicaPlace]) -> None:
+    def write_assigned(self, places: Iterable[model.ReplicaPlace]) -> None:
         """Store which replicas this device runs."""
         current = tuple(places)
         if current != self.content.places:
             self._require_space()
             self.content.places = current
 
-    def read_trials(self) -> bytes:
+    def read_bake_state(self) -> bytes:
         """Return the stored bake time state of rollouts."""
         return self.content.trials
 
-    def write_trials(self, content: bytes) -> None:
+    def write_bake_state(self, content: bytes) -> None:
         """Store the bake time state of rollouts."""
         self._require_space()
         self.content.trials = content
 
-    def has_room(self) -> bool:
+    def has_free_space(self) -> bool:
         """Return whether the disk has free space."""
         return not self.is_full
 
-    def next_boot(self, behind: int = 0) -> int:
+    def next_boot_number(self, behind: int = 0) -> int:
         """Increment the boot counter and return it."""
         self._require_space()
         self.content.boots = max(self.content.boots, behind) + 1
@@ -188,18 +192,18 @@ class Disk(Store):
             raise StoreError("cannot write: no space left on device")
 
 
-class Log(Journal):
+class SimJournal(Journal):
     """An in-memory event log that passes each event to ``on_event``."""
 
     def __init__(self, on_event: Callable[[Event], None]) -> None:
-        super().__init__(path=NOWHERE, events=deque(maxlen=KEPT))
-        self.told = on_event
+        super().__init__(path=FAKE_PATH, events=deque(maxlen=MAX_EVENTS))
+        self.on_event = on_event
 
     def save_sent(self) -> None:
         """Do nothing: this log is not persistent."""
 
     def _append(self, event: Event) -> None:
-        self.told(event)
+        self.on_event(event)
 
 
 def _name(document: Document) -> str:
@@ -209,4 +213,4 @@ def _name(document: Document) -> str:
 
 
 def _rank(document: Document) -> tuple[int, tuple[int, ...]]:
-    return kinds.rank(document.stream), document.counter
+    return kinds.verification_rank(document.stream), document.counter

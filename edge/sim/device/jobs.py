@@ -1,25 +1,25 @@
 """Job runs on a simulated device, with their records on the simulated disk."""
 
 from edge.names import Slot
-from edge.sim.device.disk import Disk
+from edge.sim.device.disk import SimDisk
 from node.runs import record
-from node.runs.course import JobMoment
 from node.runs.record import JobRecord
-from node.runs.runs import Runs
+from node.runs.scheduler import JobScheduler
+from node.runs.state_machine import JobObservation
 
-FOLDER = "runs/"
+RUNS_DIR = "runs/"
 
 
-class SimRuns(Runs, kw_only=True):
+class SimRuns(JobScheduler, kw_only=True):
     """The job runs of a simulated device. Jobs pass no output to each other."""
 
-    disk: Disk
+    disk: SimDisk
 
-    def now(self) -> JobMoment:
+    def now(self) -> JobObservation:
         """Return the time. A clock counts as set unless it is behind the ledger."""
         wall = self.wall()
         has_clock = wall >= self.floor()
-        return JobMoment(wall=wall, since_boot=self.clock(), has_clock=has_clock)
+        return JobObservation(wall=wall, since_boot=self.clock(), has_clock=has_clock)
 
     def _output_size(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0
@@ -31,9 +31,9 @@ class SimRuns(Runs, kw_only=True):
         """Do nothing: there is no job output to remove."""
 
     def _read(self, slot: Slot) -> JobRecord:
-        content = self.disk.file(f"{FOLDER}{slot}")
+        content = self.disk.read_file(f"{RUNS_DIR}{slot}")
         return record.decode(content) if content else JobRecord()
 
     def _write(self, slot: Slot, changed: JobRecord) -> None:
-        self.disk.put(f"{FOLDER}{slot}", record.encode(changed))
+        self.disk.write_synced(f"{RUNS_DIR}{slot}", record.encode(changed))
         self._records[slot] = changed

@@ -8,26 +8,33 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
-from edge.sim.kernel import Kernel
-from netmesh.cipher import ClearCipher
-from netmesh.membership import Changed, Deliver, Effect, Me, Membership, Settings
-from netmesh.post import Send, SendByBroker
-from netmesh.view import Address, Roster, View
+from edge.sim.event_loop import SimEventLoop
+from netmesh.cipher import FakeCipher
+from netmesh.membership import (
+    DeliverMessage,
+    LocalMember,
+    Membership,
+    MembershipSettings,
+    MeshEffect,
+    ViewChanged,
+)
+from netmesh.transport import SendByBroker, SendDatagram
+from netmesh.view import Address, MeshView, Roster
 
-LOOK_EVERY = 1.0
+VIEW_MAX_AGE = 1.0
 """Seconds after which an unchanged membership view is rebuilt, as in `netmesh.mesh`."""
 NEVER = float("inf")
-ROUNDING = 1e-6
+CLOCK_TOLERANCE = 1e-6
 """Seconds of rounding error between the simulation's clock and a machine's."""
-Request = Callable[[Membership, float], list[Effect]]
+MembershipCall = Callable[[Membership, float], list[MeshEffect]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ears:
+class MeshCallbacks:
     """The callbacks through which the mesh reports changes and sends datagrams."""
 
-    changed: Callable[[], None]
-    mail: Callable[[str, bytes], None]
+    on_change: Callable[[], None]
+    on_message: Callable[[str, bytes], None]
     send: Callable[[bytes, Address], None]
     send_by_broker: Callable[[str, bytes], None]
 
@@ -37,24 +44,24 @@ class SimMesh:
     """The mesh interface that the failover loop uses, on the simulated network."""
 
     device: str
-    kernel: Kernel
+    kernel: SimEventLoop
     rng: Random
-    ears: Ears
+    callbacks: MeshCallbacks
     booted_at: float
     sequence: int
     frozen_until: float = 0.0
     is_ended: bool = False
-    held: list[Request] | None = None
+    deferred: list[MembershipCall] | None = None
     """Calls that wait until the daemon's current writes are on disk."""
-    machine: Membership = field(init=False)
-    _view: View | None = None
+    membership: Membership = field(init=False)
+    _view: MeshView | None = None
     _armed: float = NEVER
 
     def __post_init__(self) -> None:
-        self.machine = Membership(
-            Me(device=self.device, sequence=self.sequence),
-            Settings(),
-            ClearCipher(self.device),
+        self.membership = Membership(
+            LocalMember(device=self.device, sequence=self.sequence),
+            MembershipSettings(),
+            FakeCipher(self.device),
             self.rng,
             self.now,
         )
@@ -65,10 +72,10 @@ class SimMesh:
         return self.kernel.now - self.booted_at
 
     @property
-    def view(self) -> View:
+    def view(self) -> MeshView:
         """Return the current membership view of the site."""
-        if self._view is None or self.now - self._view.at >= LOOK_EVERY:
-            self._view = self.machine.view(self.now)
+        if self._view is None or self.now - self._view.at >= VIEW_MAX_AGE:
+            self._view = self.membership.view(self.now)
         return self._view
 
     def set_roster(self, roster: Roster) -> None:
@@ -89,20 +96,20 @@ class SimMesh:
         """Withdraw an announcement."""
         self._submit(lambda machine, now: machine.withdraw(key, now))
 
-    def tell(self, device: str, body: bytes) -> None:
+    def send_message(self, device: str, body: bytes) -> None:
         """Send one message, best effort."""
-        self._submit(lambda machine, now: machine.tell(device, body, now))
+        self._submit(lambda machine, now: machine.send_message(device, body, now))
 
     def leave(self) -> None:
         """Announce that this device is leaving."""
         self._submit(lambda machine, now: machine.leave(now))
 
-    def hold(self) -> None:
+    def defer_calls(self) -> None:
         """Queue all calls until `run_deferred`."""
-        self.held = self.held or []
+        self.deferred = self.deferred or []
 
-    def release(self) -> None:
-        waiting, self.held = self.held or [], None
+    def run_deferred(self) -> None:
+        waiting, self.deferred = self.deferred or [], None
         for each in waiting:
             self._perform(each)
 
@@ -113,38 +120,38 @@ class SimMesh:
         if self.kernel.now < self.frozen_until:
             self._when_thawed(lambda: self.receive(datagram, source))
             return
-        self.act(self.machine.receive(datagram, source, self.now))
+        self.apply_effects(self.membership.receive(datagram, source, self.now))
 
-    def _submit(self, request: Request) -> None:
-        if self.held is not None:
-            self.held.append(request)
+    def _submit(self, request: MembershipCall) -> None:
+        if self.deferred is not None:
+            self.deferred.append(request)
         else:
             self._perform(request)
 
-    def _perform(self, request: Request) -> None:
+    def _perform(self, request: MembershipCall) -> None:
         if not self.is_ended:
-            self.act(request(self.machine, self.now))
+            self.apply_effects(request(self.membership, self.now))
 
-    def act(self, effects: list[Effect]) -> None:
+    def apply_effects(self, effects: list[MeshEffect]) -> None:
         """Perform the effects that the membership state machine returned."""
-        callbacks, is_changed = self.ears, False
+        callbacks, is_changed = self.callbacks, False
         for effect in effects:
-            if isinstance(effect, Send):
+            if isinstance(effect, SendDatagram):
                 callbacks.send(effect.datagram, effect.address)
-            elif isinstance(effect, Deliver):
-                callbacks.mail(effect.device, effect.body)
-            elif isinstance(effect, Changed):
+            elif isinstance(effect, DeliverMessage):
+                callbacks.on_message(effect.device, effect.body)
+            elif isinstance(effect, ViewChanged):
                 is_changed = True
             elif isinstance(effect, SendByBroker):
                 callbacks.send_by_broker(effect.device, effect.datagram)
         if is_changed:
             self._view = None
-            callbacks.changed()
+            callbacks.on_change()
         self._arm()
 
     def _arm(self, deadline: float | None = None) -> None:
         if deadline is None:
-            deadline = self.machine.deadline
+            deadline = self.membership.deadline
         due = deadline + self.booted_at
         if due < self._armed:
             self._armed = due
@@ -158,9 +165,9 @@ class SimMesh:
             self._when_thawed(lambda: self._wake(due))
             return
         self._armed = NEVER
-        deadline = self.machine.deadline
-        if deadline <= self.now + ROUNDING:
-            self.act(self.machine.tick(max(self.now, deadline)))
+        deadline = self.membership.deadline
+        if deadline <= self.now + CLOCK_TOLERANCE:
+            self.apply_effects(self.membership.tick(max(self.now, deadline)))
         else:
             self._arm(deadline)
 

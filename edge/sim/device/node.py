@@ -8,24 +8,24 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from edge.sim import fleet
-from edge.sim.broker import Broker
-from edge.sim.device.daemon import Daemon
-from edge.sim.device.disk import Content, Disk
-from edge.sim.device.place import Place
-from edge.sim.device.runtime import Containers, Interval
-from edge.sim.device.site import Ram
-from edge.sim.fleet import Machine
-from edge.sim.kernel import Kernel, Line, Trace
-from edge.sim.network import Network
+from edge.sim.broker import SimBroker
+from edge.sim.device.context import DaemonContext
+from edge.sim.device.daemon import SimDaemon
+from edge.sim.device.disk import DiskContent, SimDisk
+from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.runtime import ContainerRun, SimRuntime
+from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
+from edge.sim.fleet import DeviceSpec
+from edge.sim.network import SimNetwork
 from edge.trust import Accepted, Ledger, judge
 from netmesh.view import Address
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
 from node.device.journal import Event
 
-UP_AT = 5.0
+DAEMON_START_UPTIME = 5.0
 """CLOCK_BOOTTIME in seconds at which the daemon starts after a boot."""
-SHOWN = frozenset(
+TIMELINE_EVENT_KINDS = frozenset(
     {
         "alive", "brake", "clock", "damaged", "dead", "failed", "homeless", "kept",
         "leaving", "moved", "refused", "run", "takeover", "yielded",
@@ -35,32 +35,32 @@ SHOWN = frozenset(
 
 
 @dataclass(slots=True, kw_only=True)
-class Around:
+class SimEnvironment:
     """The parts of a simulation that all devices share."""
 
-    kernel: Kernel
-    network: Network
-    broker: Broker
-    trace: Trace
-    record: list[Interval]
+    kernel: SimEventLoop
+    network: SimNetwork
+    broker: SimBroker
+    trace: SimTrace
+    container_runs: list[ContainerRun]
     names: dict[str, str]
     """Device id → name."""
-    failures: float = 0.0
+    job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
-    at: dict[Address, "Node"] = field(default_factory=dict)
+    by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
     """Network address → device."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Node:
+class SimDevice:
     """A simulated device, which may be on, off or asleep."""
 
-    machine: Machine
-    around: Around
-    disk: Disk = field(init=False)
-    containers: Containers = field(init=False)
-    ram: Ram = field(default_factory=Ram)
-    daemon: Daemon | None = None
+    spec: DeviceSpec
+    environment: SimEnvironment
+    disk: SimDisk = field(init=False)
+    containers: SimRuntime = field(init=False)
+    ram: SimTmpfs = field(default_factory=SimTmpfs)
+    daemon: SimDaemon | None = None
     address: str = ""
     booted_at: float = 0.0
     clock_offset: float = 0.0
@@ -68,78 +68,78 @@ class Node:
     is_on: bool = False
     is_asleep: bool = False
     wakes_at: float = 0.0
-    backups: list[Content] = field(default_factory=list)
+    backups: list[DiskContent] = field(default_factory=list)
     starts: int = 0
-    restored: int = 0
+    restore_count: int = 0
     """How often the disk was restored from an old backup."""
-    checked: Callable[["Node"], None] = lambda _: None
+    on_start: Callable[["SimDevice"], None] = lambda _: None
     """Called after each start of the daemon."""
 
     def __post_init__(self) -> None:
         """Create the device, enrolled and powered off."""
-        name, shared = self.machine.name, self.around
-        self.disk = Disk(shared.kernel.random(f"disk {name}"))
+        name, shared = self.spec.name, self.environment
+        self.disk = SimDisk(shared.kernel.random(f"disk {name}"))
         self._enrol()
-        architecture = self.machine.facts.architecture
-        self.containers = Containers(
-            host=Host(
-                fleet=fleet.FLEET,
+        architecture = self.spec.facts.architecture
+        self.containers = SimRuntime(
+            host=HostConfig(
+                fleet=fleet.FLEET_NAME,
                 node=name,
                 architecture=architecture,
                 secrets="/run",
-                logs=Folders("/var", "/run"),
+                logs=LogLocations("/var", "/run"),
             ),
             kernel=shared.kernel,
             trace=shared.trace,
             rng=shared.kernel.random(f"containers {name}"),
-            told=self._wake_daemon,
-            record=shared.record,
-            failures=shared.failures,
+            on_change=self._wake_daemon,
+            container_runs=shared.container_runs,
+            job_failure_rate=shared.job_failure_rate,
         )
-        self.move(self.machine.address)
+        self.change_address(self.spec.address)
 
     @property
     def name(self) -> str:
-        return self.machine.name
+        return self.spec.name
 
     def boot(self) -> None:
         """Power the device on."""
         if self.is_on:
             return
         self.is_on = True
-        self.booted_at = self.around.kernel.now - UP_AT
-        self.ram = Ram()
-        self.containers.guard()
-        self.say("boot", "boots")
-        self.start()
+        self.booted_at = self.environment.kernel.now - DAEMON_START_UPTIME
+        self.ram = SimTmpfs()
+        self.containers.start_guard()
+        self.log("boot", "boots")
+        self.start_daemon()
 
     def kill(self) -> None:
         """Cut the device's power."""
         if not self.is_on:
             return
-        self.say("kill", "loses power")
+        self.log("kill", "loses power")
         self.is_on = self.is_asleep = False
-        self.end()
+        self.kill_daemon()
         self.containers.power_cut()
 
-    def start(self) -> None:
+    def start_daemon(self) -> None:
         if not self.is_on or self.daemon is not None:
             return
         self.starts += 1
-        self.daemon = Daemon(place=self._daemon_context())
+        self.daemon = SimDaemon(context=self._daemon_context())
         if self.is_asleep:
             self.daemon.freeze(self.wakes_at)
-        self.checked(self)
+        self.on_start(self)
 
-    def end(self) -> None:
+    def kill_daemon(self) -> None:
         if self.daemon is not None:
-            self.daemon.end()
+            self.daemon.terminate()
             self.daemon = None
 
     def sleep(self, until: float) -> None:
         """Suspend the whole machine."""
         if self.is_on and not self.is_asleep:
-            self.say("suspend", "suspends")
+            self.log("suspend", "suspends")
             self.is_asleep, self.wakes_at = True, until
             self.containers.sleep()
             self.freeze(until)
@@ -147,7 +147,7 @@ class Node:
     def wake(self) -> None:
         """Resume from suspend."""
         if self.is_asleep:
-            self.say("resume", "resumes")
+            self.log("resume", "resumes")
             self.is_asleep = False
             self.containers.wake()
 
@@ -156,12 +156,12 @@ class Node:
         if self.daemon is not None:
             self.daemon.freeze(until)
 
-    def move(self, address: str) -> None:
+    def change_address(self, address: str) -> None:
         """Give the device a new IP address, as a DHCP server might."""
-        by_address = self.around.at
-        by_address.pop((self.address, fleet.PORT), None)
+        by_address = self.environment.by_address
+        by_address.pop((self.address, fleet.MESH_PORT), None)
         self.address = address
-        by_address[(address, fleet.PORT)] = self
+        by_address[(address, fleet.MESH_PORT)] = self
         if self.daemon is not None:
             self.daemon.report_soon()
 
@@ -172,38 +172,40 @@ class Node:
 
     def wall(self) -> float:
         """Return the device's wall clock time."""
-        return max(0.0, fleet.EPOCH + self.around.kernel.now + self.clock_offset)
+        return max(
+            0.0, fleet.START_TIME + self.environment.kernel.now + self.clock_offset
+        )
 
-    def say(self, kind: str, text: str, slot: str = "") -> None:
+    def log(self, kind: str, text: str, slot: str = "") -> None:
         """Add a line to the timeline."""
-        now = self.around.kernel.now
-        line = Line(at=now, kind=kind, node=self.name, text=text, slot=slot)
-        self.around.trace.add(line)
+        now = self.environment.kernel.now
+        line = TraceEntry(at=now, kind=kind, node=self.name, text=text, slot=slot)
+        self.environment.trace.add(line)
 
     def _wake_daemon(self) -> None:
         if self.daemon is not None:
-            self.daemon.look()
+            self.daemon.wake()
 
     def _send(self, datagram: bytes, address: Address) -> None:
-        shared = self.around
-        target = shared.at.get(address)
+        shared = self.environment
+        target = shared.by_address.get(address)
         if target is None:
             return
-        latency = shared.network.datagram(self.name, target.name, len(datagram))
+        latency = shared.network.datagram_delay(self.name, target.name, len(datagram))
         if latency is not None:
-            source = (self.address, fleet.PORT)
+            source = (self.address, fleet.MESH_PORT)
             shared.kernel.after(latency, lambda: target.receive(datagram, source))
 
     def _on_event(self, event: Event) -> None:
-        if event.kind in SHOWN:
+        if event.kind in TIMELINE_EVENT_KINDS:
             slot = event.subject if "/" in event.subject else ""
             text = event.text if slot else f"{event.subject}: {event.text}"
-            self.say(event.kind, text, slot)
+            self.log(event.kind, text, slot)
 
-    def _daemon_context(self) -> Place:
-        shared = self.around
-        return Place(
-            machine=self.machine,
+    def _daemon_context(self) -> DaemonContext:
+        shared = self.environment
+        return DaemonContext(
+            spec=self.spec,
             kernel=shared.kernel,
             broker=shared.broker,
             disk=self.disk,
@@ -212,19 +214,21 @@ class Node:
             booted_at=self.booted_at,
             wall=self.wall,
             address=lambda: self.address,
-            told=self._on_event,
+            on_event=self._on_event,
             send=self._send,
             name_of=lambda device: shared.names.get(device, ""),
-            names=f"{self.name} {self.starts}",
+            instance=f"{self.name} {self.starts}",
         )
 
     def _enrol(self) -> None:
         """Write the documents of an enrolled device to the disk."""
-        site = self.machine.site
-        ledger = Ledger(fleet=fleet.FLEET, anchor=fleet.anchor(), me=self.machine.id)
-        member = fleet.member(self.name, site)[1]
-        for data in (fleet.trust(), fleet.voucher(site), member):
-            verdict = judge(data, ledger, fleet.EPOCH)
+        site = self.spec.site
+        ledger = Ledger(
+            fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id
+        )
+        member = fleet.signed_member(self.name, site)[1]
+        for data in (fleet.signed_trust(), fleet.signed_voucher(site), member):
+            verdict = judge(data, ledger, fleet.START_TIME)
             assert isinstance(verdict, Accepted), verdict  # noqa: S101 - made here
             ledger.record(verdict)
-            self.disk.keep([verdict], ledger)
+            self.disk.save_documents([verdict], ledger)

@@ -16,46 +16,46 @@ from msgspec.structs import replace
 
 from edge.names import WorkloadName
 from edge.sim import fleet
-from edge.sim.kernel import Kernel, Line, Trace
+from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from node.containers import container_spec
 from node.containers.actions import (
     Action,
     Create,
-    Provide,
+    ProvideSecrets,
     Pull,
     Reload,
     Remove,
     Start,
     Stop,
-    Wipe,
+    WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import Host
-from node.containers.replica import Attempt, Container
+from node.containers.container_spec import HostConfig
+from node.containers.replica import Container, JobAttempt
 
-START = (0.2, 0.8)
+START_SECONDS = (0.2, 0.8)
 """Range until the program runs: 0.17 to 0.4 as measured, plus a margin for load."""
-ANSWERS = (0.05, 0.3)
+READY_SECONDS = (0.05, 0.3)
 """Range from the program's start to its first response."""
-STOP = (0.05, 0.6)
+STOP_SECONDS = (0.05, 0.6)
 """Range that a container takes to exit after SIGTERM."""
-STUBBORN = (2.0, 10.0)
+SLOW_STOP_SECONDS = (2.0, 10.0)
 """Range for a container that ignores SIGTERM and waits for SIGKILL."""
-STUBBORN_SHARE = 0.1
-KILL = (0.0, 0.1)
+SLOW_STOP_CHANCE = 0.1
+KILL_SECONDS = (0.0, 0.1)
 """Range from the guard's SIGKILL to the exit of the process."""
-GUARD_EVERY = 0.5
+GUARD_INTERVAL = 0.5
 """Seconds between two checks by the lease guard."""
-JOB = (0.5, 20.0)
+JOB_SECONDS = (0.5, 20.0)
 """Range of the duration of a job run."""
-STOPPED = 143
+SIGTERM_EXIT_CODE = 143
 NEVER = float("inf")
-PULL = (1.0, 6.0)
+PULL_SECONDS = (1.0, 6.0)
 """Range for pulling an image from a registry on the LAN."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Interval:
+class ContainerRun:
     """One run of one container, from start to exit, in simulated time."""
 
     slot: str
@@ -67,12 +67,12 @@ class Interval:
     ended_at: float | None = None
     sleeps: list[tuple[float, float]] = field(default_factory=list)
     """The periods in which the machine was suspended."""
-    answers_at: float = 0.0
-    attempt: Attempt | None = None
+    ready_at: float = 0.0
+    attempt: JobAttempt | None = None
     """For a job: the run and attempt that this container performs."""
-    code: int | None = None
+    exit_code: int | None = None
     """None if the container was stopped, or its exit could not be observed."""
-    is_told: bool = False
+    was_stopped: bool = False
     """Whether the daemon asked it to stop."""
 
     @property
@@ -81,23 +81,23 @@ class Interval:
 
 
 @dataclass(slots=True, kw_only=True)
-class Containers:
+class SimRuntime:
     """The containers of one simulated machine. A container's name is also its ID."""
 
-    host: Host
-    kernel: Kernel
-    trace: Trace
+    host: HostConfig
+    kernel: SimEventLoop
+    trace: SimTrace
     rng: Random
-    told: Callable[[], None]
+    on_change: Callable[[], None]
     """Called when a container starts or exits, to wake the daemon."""
-    record: list[Interval]
-    failures: float = 0.0
+    container_runs: list[ContainerRun]
+    job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
-    made: dict[str, Container] = field(default_factory=dict)
+    created: dict[str, Container] = field(default_factory=dict)
     """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
     """The containers of ``strict`` replicas, which must never run twice."""
-    running: dict[str, Interval] = field(default_factory=dict)
+    running: dict[str, ContainerRun] = field(default_factory=dict)
     """Container → its current run."""
     images: set[str] = field(default_factory=set)
     provided: dict[str, str] = field(default_factory=dict)
@@ -120,16 +120,16 @@ class Containers:
         match action:
             case Pull():
                 fetch = partial(self.images.add, action.platform.image_id)
-                self._later(self.rng.uniform(*PULL), fetch, done)
+                self._later(self.rng.uniform(*PULL_SECONDS), fetch, done)
                 return
             case Start():
-                container, now = self.made[action.container], self.kernel.now
+                container, now = self.created[action.container], self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, now)
-                self._later(self.rng.uniform(*START), begin, done)
+                self._later(self.rng.uniform(*START_SECONDS), begin, done)
                 return
             case Stop() if action.container in self.running:
-                self.running[action.container].is_told = True
+                self.running[action.container].was_stopped = True
                 duration = self._stop_duration(at_once=action.is_immediate)
                 end = self._exit_action(action.container, "stopped")
                 self._later(duration, end, done)
@@ -139,15 +139,15 @@ class Containers:
             case Remove():
                 if action.container in self.running:  # a start was in progress
                     self._exit_action(action.container, "removed")()
-                del self.made[action.container]
+                del self.created[action.container]
                 self.strict.discard(action.container)
             case Reload():
                 texts = config_mounts.digest(action.replica.workload.files)
-                existing = self.made[action.container]
-                self.made[action.container] = replace(existing, files=texts)
-            case Provide():
+                existing = self.created[action.container]
+                self.created[action.container] = replace(existing, files=texts)
+            case ProvideSecrets():
                 self.provided[action.container] = action.replica.secrets
-            case Wipe():
+            case WipeSecrets():
                 del self.provided[action.container]
         done()
 
@@ -156,14 +156,14 @@ class Containers:
         if self.slept_at is None and container in self.running:
             self._exit_action(container, "crashed")()
 
-    def lease(self, slot: str, kill_at: float | None) -> None:
+    def set_lease(self, slot: str, kill_at: float | None) -> None:
         """Write or remove a lease file."""
         if kill_at is None:
             self.leases.pop(slot, None)
         else:
             self.leases[slot] = kill_at
 
-    def guard(self) -> None:
+    def start_guard(self) -> None:
         """Start the lease guard, which runs until the next power loss."""
         epoch = self.epoch
 
@@ -172,9 +172,9 @@ class Containers:
                 return
             if self.slept_at is None:
                 self._kill_expired()
-            self.kernel.after(GUARD_EVERY, check)
+            self.kernel.after(GUARD_INTERVAL, check)
 
-        self.kernel.after(self.rng.random() * GUARD_EVERY, check)
+        self.kernel.after(self.rng.random() * GUARD_INTERVAL, check)
 
     def power_cut(self) -> None:
         """End all containers. They and the images stay on the disk."""
@@ -199,15 +199,15 @@ class Containers:
 
     def _stop_duration(self, *, at_once: bool) -> float:
         if at_once:
-            return self.rng.uniform(*KILL)
-        is_slow = self.rng.random() < STUBBORN_SHARE
-        return self.rng.uniform(*(STUBBORN if is_slow else STOP))
+            return self.rng.uniform(*KILL_SECONDS)
+        is_slow = self.rng.random() < SLOW_STOP_CHANCE
+        return self.rng.uniform(*(SLOW_STOP_SECONDS if is_slow else STOP_SECONDS))
 
     def _kill_expired(self) -> None:
         for container, run in sorted(self.running.items()):
             if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
                 end = self._exit_action(container, "killed: its lease expired")
-                self._later(self.rng.uniform(*KILL), end)
+                self._later(self.rng.uniform(*KILL_SECONDS), end)
 
     def _later(
         self,
@@ -231,7 +231,7 @@ class Containers:
 
     def _create(self, create: Create) -> None:
         replica = create.replica
-        self.made[create.container] = Container(
+        self.created[create.container] = Container(
             id=create.container,
             name=create.container,
             slot=replica.slot,
@@ -239,7 +239,7 @@ class Containers:
             workload=WorkloadName(replica.workload.name),
             version=replica.version,
             term=replica.term,
-            spec=container_spec.digest(replica, self.host),
+            spec=container_spec.spec_digest(replica, self.host),
             image_id=container_spec.image_id(replica, self.host.architecture),
             state="created",
             ports=replica.workload.ports,
@@ -250,52 +250,52 @@ class Containers:
             self.strict.add(create.container)
 
     def _started(self, container: Container, term: int, begun_at: float) -> None:
-        if self.made.get(container.id) is not container:
+        if self.created.get(container.id) is not container:
             return  # removed meanwhile, or already started
-        run = Interval(
+        run = ContainerRun(
             slot=container.slot,
             node=self.host.node,
             term=term,
             version=container.version,
             is_strict=container.id in self.strict,
             began_at=self.kernel.now,
-            answers_at=self.kernel.now + self.rng.uniform(*ANSWERS),
+            ready_at=self.kernel.now + self.rng.uniform(*READY_SECONDS),
             attempt=container.attempt,
         )
         if begun_at < self.woke_at:  # the machine was suspended during the start
             run.sleeps.append((self.woke_at, self.woke_at))
-        self.record.append(run)
+        self.container_runs.append(run)
         self.running[container.id] = run
         # Each run gets a unique PID.
-        self.made[container.id] = replace(
-            container, state="running", is_alive=True, pid=len(self.record)
+        self.created[container.id] = replace(
+            container, state="running", is_alive=True, pid=len(self.container_runs)
         )
         self._log("started", run, f"revision {run.version}")
         if container.attempt is not None:
             self._start_job(container.id, container.attempt)
-        self.told()
-        self.kernel.at(run.answers_at, lambda: self._on_ready(run))
+        self.on_change()
+        self.kernel.at(run.ready_at, lambda: self._on_ready(run))
 
-    def _start_job(self, container: str, attempt: Attempt) -> None:
+    def _start_job(self, container: str, attempt: JobAttempt) -> None:
         """Schedule the exit of a job's container, with success or failure."""
-        current = self.made[container]
-        self.made[container] = replace(current, started_at=self._wall, exited_at=0)
+        current = self.created[container]
+        self.created[container] = replace(current, started_at=self._wall, exited_at=0)
         rng = self.kernel.random(f"{self.host.node} {container} {attempt}")
-        code = int(rng.random() < self.failures)
+        code = int(rng.random() < self.job_failure_rate)
         end = self._exit_action(container, f"exited with code {code}", code)
-        self._later(rng.uniform(*JOB), end)
+        self._later(rng.uniform(*JOB_SECONDS), end)
 
     @property
     def _wall(self) -> int:
-        return int(fleet.EPOCH + self.kernel.now)
+        return int(fleet.START_TIME + self.kernel.now)
 
-    def _on_ready(self, run: Interval) -> None:
+    def _on_ready(self, run: ContainerRun) -> None:
         if run.is_running:
-            took = run.answers_at - run.began_at
+            took = run.ready_at - run.began_at
             self._log("answers", run, f"{took:.2f} s after its start")
 
     def _exit_action(
-        self, container: str, reason: str, code: int | None = STOPPED
+        self, container: str, reason: str, code: int | None = SIGTERM_EXIT_CODE
     ) -> Callable[[], None]:
         """Return an action that ends the container's current run, if it still runs.
 
@@ -306,21 +306,21 @@ class Containers:
         def end() -> None:
             if run.is_running:
                 del self.running[container]
-                exited = self.made[container]
+                exited = self.created[container]
                 exited = replace(exited, state="exited", is_alive=False)
                 if exited.attempt is not None and code is not None:
                     exited = replace(exited, exit_code=code, exited_at=self._wall)
-                self.made[container] = exited
+                self.created[container] = exited
                 run.ended_at = self.kernel.now
-                run.code = None if run.is_told else code
+                run.exit_code = None if run.was_stopped else code
                 self._log("ended", run, reason)
-                self.told()
+                self.on_change()
 
         return end
 
-    def _log(self, kind: str, run: Interval, text: str) -> None:
+    def _log(self, kind: str, run: ContainerRun, text: str) -> None:
         self.trace.add(
-            Line(
+            TraceEntry(
                 at=self.kernel.now,
                 kind=kind,
                 node=self.host.node,

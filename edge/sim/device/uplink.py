@@ -11,31 +11,31 @@ from edge.errors import StoreError
 from edge.model import Neighbour, ReplicaStatus
 from edge.names import FleetName, NodeName
 from edge.sim import fleet
-from edge.sim.broker import Receive, Session
-from edge.sim.device.place import Place
+from edge.sim.broker import MessageHandler, MqttSession
+from edge.sim.device.context import DaemonContext
 from node.desired.agent import Agent
 
 
 @dataclass(slots=True, kw_only=True)
-class Uplink:
+class SimUplink:
     """The simulated counterpart of a device's connection to the broker."""
 
-    place: Place
+    context: DaemonContext
     agent: Agent
-    receive: Receive
-    changed: Callable[[bool], None]
-    session: Session = field(init=False)
+    receive: MessageHandler
+    on_connection: Callable[[bool], None]
+    session: MqttSession = field(init=False)
     _seq: int = 0
     _boot: int = 0
 
     def __post_init__(self) -> None:
         """Subscribe to the device's topics."""
-        name = NodeName(self.place.machine.name)
-        self.session = Session(
-            place=name,
-            topics=topics.for_node(FleetName(fleet.FLEET), name),
+        name = NodeName(self.context.spec.name)
+        self.session = MqttSession(
+            client=name,
+            topics=topics.for_node(FleetName(fleet.FLEET_NAME), name),
             receive=self.receive,
-            changed=self.changed,
+            on_connection=self.on_connection,
             will=self._status("offline"),
         )
 
@@ -48,38 +48,40 @@ class Uplink:
         if not self._count_boot():
             return False
         self._seq += 1
-        report = self.agent.report(
+        report = self.agent.build_report(
             counter=(self._boot, self._seq),
-            instance=self.place.names.replace(" ", "-"),
-            address=self.place.address(),
+            instance=self.context.instance.replace(" ", "-"),
+            address=self.context.address(),
             replicas=replicas,
             neighbours=neighbours,
         )
         data = documents.sign(report, self.agent.device.identity.sign)
-        topic = topics.report(FleetName(fleet.FLEET), NodeName(self.place.machine.name))
-        return self.place.broker.publish(self.session, topic, data, retain=True)
+        topic = topics.report(
+            FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name)
+        )
+        return self.context.broker.publish(self.session, topic, data, retain=True)
 
     def _count_boot(self) -> bool:
         """Get a boot number for this start, which needs a disk write."""
         if not self._boot:
             with suppress(StoreError):
-                self._boot = self.place.disk.next_boot()
+                self._boot = self.context.disk.next_boot_number()
         return self._boot > 0
 
-    def say(self, state: str) -> None:
+    def publish_status(self, state: str) -> None:
         """Publish the retained online or offline status."""
         topic, payload = self._status(state)
-        self.place.broker.publish(self.session, topic, payload, retain=True)
+        self.context.broker.publish(self.session, topic, payload, retain=True)
 
     def _status(self, state: str) -> tuple[str, bytes]:
-        name = NodeName(self.place.machine.name)
-        topic = topics.status(FleetName(fleet.FLEET), name)
+        name = NodeName(self.context.spec.name)
+        topic = topics.status(FleetName(fleet.FLEET_NAME), name)
         return topic, msgspec.json.encode({"state": state})
 
-    def pass_on(self, device: str, datagram: bytes) -> None:
+    def forward(self, device: str, datagram: bytes) -> None:
         """Send a mesh datagram to another device through the broker."""
-        target = self.place.name_of(device)
+        target = self.context.name_of(device)
         if target:
-            me = NodeName(self.place.machine.name)
-            topic = topics.mesh(FleetName(fleet.FLEET), NodeName(target), me)
-            self.place.broker.publish(self.session, topic, datagram, retain=False)
+            me = NodeName(self.context.spec.name)
+            topic = topics.mesh(FleetName(fleet.FLEET_NAME), NodeName(target), me)
+            self.context.broker.publish(self.session, topic, datagram, retain=False)

@@ -18,9 +18,9 @@ from typing import Literal
 
 from edge.errors import ConfigError
 from edge.sim import network
-from edge.sim.network import BROKER, HUB, Pair
+from edge.sim.network import BROKER, HUB, DirectedLink
 
-Kind = Literal[
+FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
     "voters", "restart", "weather", "stop", "address", "leave",
 ]  # fmt: skip
@@ -34,23 +34,23 @@ weather: packet loss. stop: a container exits. address: DHCP assigns a new addre
 leave: an orderly shutdown.
 """
 
-DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
-QUIET = 15.0
+DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
+SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+WARM_UP_SECONDS = 15.0
 """Time for the fleet to start up before the first random fault."""
-SETTLES = 90.0
+SETTLE_SECONDS = 90.0
 """Time without faults at the end, in which the fleet must recover."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Fault:
+class SimFault:
     """One fault: its kind, its start and end, and the device or links it affects."""
 
-    kind: Kind
+    kind: FaultKind
     at: float
     until: float | None = None
     node: str = ""
-    pairs: tuple[Pair, ...] = ()
+    pairs: tuple[DirectedLink, ...] = ()
     value: float = 0.0
     """The clock offset in seconds, or the fraction of datagrams that are lost."""
     names: tuple[str, ...] = ()
@@ -64,22 +64,22 @@ class Fault:
         return f"{subject}@{self.at:g}s{end}"
 
 
-def seconds(text: str) -> float:
+def parse_duration(text: str) -> float:
     """Parse ``10s`` or ``1.5m`` into seconds, or raise `ConfigError`."""
-    parts = DURATION.fullmatch(text)
+    parts = DURATION_PATTERN.fullmatch(text)
     if parts is None:
         raise ConfigError(f"cannot read {text!r} as a time; write 500ms, 10s or 2m")
-    return float(parts[1]) * UNITS[parts[2]]
+    return float(parts[1]) * SECONDS_PER_UNIT[parts[2]]
 
 
-def on_node(kind: Kind, text: str, nodes: Sequence[str]) -> Fault:
+def parse_device_fault(kind: FaultKind, text: str, nodes: Sequence[str]) -> SimFault:
     """Parse a fault of one device, such as ``n2@10s`` or ``n2@10s-60s``."""
     subject, at, until = _split_times(text)
     _check_host(subject, nodes, text)
-    return Fault(kind=kind, at=at, until=until, node=subject)
+    return SimFault(kind=kind, at=at, until=until, node=subject)
 
 
-def cut(text: str, nodes: Sequence[str]) -> Fault:
+def parse_cut(text: str, nodes: Sequence[str]) -> SimFault:
     """Parse ``n3-n4@20s``, ``n3>n4@20s``, ``n3@20s`` or ``hub@5s`` into a link cut."""
     subject, at, until = _split_times(text)
     hosts = [*nodes, HUB, BROKER]
@@ -87,24 +87,26 @@ def cut(text: str, nodes: Sequence[str]) -> Fault:
     for each in (one, other) if sign else (one,):
         _check_host(each, hosts, text)
     if not sign:
-        pairs = network.around(one, hosts)
+        pairs = network.links_of(one, hosts)
     else:
-        pairs = ((one, other),) if sign == ">" else network.both([(one, other)])
-    return Fault(kind="cut", at=at, until=until, pairs=pairs, text=f"cut {subject}")
+        pairs = (
+            ((one, other),) if sign == ">" else network.both_directions([(one, other)])
+        )
+    return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=f"cut {subject}")
 
 
-def partition(text: str, nodes: Sequence[str]) -> Fault:
+def parse_partition(text: str, nodes: Sequence[str]) -> SimFault:
     """Parse ``n1,n2|n3@30s-60s``. Hosts that are in no group are not affected."""
     subject, at, until = _split_times(text)
     groups = [part.split(",") for part in subject.split("|")]
     for each in (name for group in groups for name in group):
         _check_host(each, [*nodes, HUB, BROKER], text)
-    pairs = network.split(*groups)
+    pairs = network.links_between(*groups)
     label = f"partition {subject}"
-    return Fault(kind="cut", at=at, until=until, pairs=pairs, text=label)
+    return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=label)
 
 
-def share(text: str) -> float:
+def parse_percentage(text: str) -> float:
     """Parse ``20%`` into 0.2, or raise `ConfigError`."""
     number = text.removesuffix("%")
     try:
@@ -118,49 +120,53 @@ def share(text: str) -> float:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Dice:
+class RandomFaultConfig:
     """The limits for generating random faults."""
 
     nodes: tuple[str, ...]
-    lasts: float
-    most: int = 9
+    duration: float
+    max_faults: int = 9
     has_voters: bool = True
-    weights: tuple[tuple[Kind, int], ...] | None = None
+    weights: tuple[tuple[FaultKind, int], ...] | None = None
     """The relative likelihood of each kind, or None for `GENERAL_WEIGHTS`."""
 
     @property
-    def ends(self) -> float:
+    def faults_end_at(self) -> float:
         """Return the time by which all faults must have ended."""
-        return self.lasts - SETTLES
+        return self.duration - SETTLE_SECONDS
 
 
-def draw(config: Dice, rng: Random) -> tuple[Fault, ...]:
+def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...]:
     """Generate random faults that all end before the settling period."""
-    drawn = [_random_fault(config, rng) for _ in range(rng.randint(2, config.most))]
+    drawn = [
+        _random_fault(config, rng) for _ in range(rng.randint(2, config.max_faults))
+    ]
     if config.has_voters:
         drawn += _voter_changes(config, rng)
     return tuple(sorted(drawn, key=lambda each: (each.at, each.kind, each.node)))
 
 
-def _random_fault(config: Dice, rng: Random) -> Fault:
-    at = rng.uniform(QUIET, config.ends - 1)
+def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
+    at = rng.uniform(WARM_UP_SECONDS, config.faults_end_at - 1)
     duration = rng.choice(
         [rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)]
     )
-    until = min(at + duration, config.ends)
+    until = min(at + duration, config.faults_end_at)
     at, until = round(at, 3), round(until, 3)
-    kind = _kind(config.weights or GENERAL, rng)
+    kind = _kind(config.weights or GENERAL_WEIGHTS, rng)
     if kind in _ON_NODE:
         value = rng.choice([-1e9, -3600.0, 40.0, 86400.0, 1e9])
         node = rng.choice(config.nodes)
-        return Fault(kind=kind, at=at, until=until, node=node, value=value)
+        return SimFault(kind=kind, at=at, until=until, node=node, value=value)
     if kind == "weather":
         value = rng.choice([0.05, 0.2, 0.4])
-        return Fault(kind=kind, at=at, until=until, value=value, text=f"loss {value}")
+        return SimFault(
+            kind=kind, at=at, until=until, value=value, text=f"loss {value}"
+        )
     if kind == "cut":
         pairs, text = _random_cut(list(config.nodes), rng)
-        return Fault(kind=kind, at=at, until=until, pairs=pairs, text=text)
-    return Fault(kind=kind, at=at, until=until)
+        return SimFault(kind=kind, at=at, until=until, pairs=pairs, text=text)
+    return SimFault(kind=kind, at=at, until=until)
 
 
 _ON_NODE = frozenset(
@@ -169,7 +175,7 @@ _ON_NODE = frozenset(
         "address",
     }
 )  # fmt: skip
-GENERAL: tuple[tuple[Kind, int], ...] = (
+GENERAL_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
     ("kill", 6),
     ("crash", 4),
     ("pause", 5),
@@ -184,7 +190,7 @@ GENERAL: tuple[tuple[Kind, int], ...] = (
     ("stop", 2),
     ("address", 1),
 )
-STRICT: tuple[tuple[Kind, int], ...] = (
+STRICT_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
     ("kill", 6),
     ("crash", 5),
     ("pause", 8),
@@ -195,7 +201,7 @@ STRICT: tuple[tuple[Kind, int], ...] = (
     ("old-disk", 1),
 )
 """The faults that might make a ``strict`` replica run twice (split brain)."""
-JOBS: tuple[tuple[Kind, int], ...] = (
+JOBS_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
     ("kill", 12),
     ("crash", 8),
     ("pause", 4),
@@ -210,38 +216,41 @@ JOBS: tuple[tuple[Kind, int], ...] = (
 """The faults that might start a job too often, or never. Disks keep their data."""
 
 
-def _kind(weights: tuple[tuple[Kind, int], ...], rng: Random) -> Kind:
+def _kind(weights: tuple[tuple[FaultKind, int], ...], rng: Random) -> FaultKind:
     kinds = [kind for kind, _ in weights]
     return rng.choices(kinds, [weight for _, weight in weights])[0]
 
 
-def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[Pair, ...], str]:
+def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:
     """Return the links of a random network failure, and its description."""
     style = rng.choice(["shape", "shape", "node", "wire", "one-way", "hub", "broker"])
     if style in {HUB, BROKER}:
-        return network.around(style, [*nodes, HUB, BROKER]), f"cut {style}"
+        return network.links_of(style, [*nodes, HUB, BROKER]), f"cut {style}"
     if style == "node":
         one = rng.choice(nodes)
-        return network.around(one, [*nodes, BROKER]), f"cut {one}"
+        return network.links_of(one, [*nodes, BROKER]), f"cut {one}"
     if style == "shape":
-        name = rng.choice(sorted(network.SHAPES))
-        pairs = network.SHAPES[name](nodes, rng)
+        name = rng.choice(sorted(network.PARTITION_SHAPES))
+        pairs = network.PARTITION_SHAPES[name](nodes, rng)
         if rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
             return pairs, f"partition {name}"
-        pairs += network.around(BROKER, [*nodes, HUB])
+        pairs += network.links_of(BROKER, [*nodes, HUB])
         return pairs, f"partition {name} without broker"
     one, other = rng.sample(nodes, 2)
     if style == "one-way":
         return ((one, other),), f"cut {one}>{other}"
-    return network.both([(one, other)]), f"cut {one}-{other}"
+    return network.both_directions([(one, other)]), f"cut {one}-{other}"
 
 
-def _voter_changes(config: Dice, rng: Random) -> Iterable[Fault]:
+def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:
     """Yield random changes that each add or remove one voter."""
     for _ in range(rng.choice([0, 0, 1, 2, 3])):
-        at, name = rng.uniform(QUIET, config.ends), rng.choice(config.nodes)
+        at, name = (
+            rng.uniform(WARM_UP_SECONDS, config.faults_end_at),
+            rng.choice(config.nodes),
+        )
         text = f"toggle voter {name}"
-        yield Fault(kind="voters", at=round(at, 3), names=(name,), text=text)
+        yield SimFault(kind="voters", at=round(at, 3), names=(name,), text=text)
 
 
 def _split_times(text: str) -> tuple[str, float, float | None]:
@@ -249,7 +258,7 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
     if not sign or not subject:
         raise ConfigError(f"cannot read {text!r}: write WHAT@WHEN, such as n2@10s")
     begin, sign, end = when.partition("-")
-    at, until = seconds(begin), seconds(end) if sign else None
+    at, until = parse_duration(begin), parse_duration(end) if sign else None
     if until is not None and until <= at:
         raise ConfigError(f"cannot read {text!r}: it ends before it begins")
     return subject, at, until

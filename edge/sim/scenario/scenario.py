@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from edge.model import Workload
-from edge.sim.network import CLEAN, Weather
-from edge.sim.scenario.faults import Fault
+from edge.sim.network import GOOD_LAN, LinkQuality
+from edge.sim.scenario.faults import SimFault
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,16 +16,16 @@ class Scenario:
     sites: Mapping[str, int]
     """Site → number of devices."""
     deployments: Mapping[str, tuple[Workload, ...]]
-    lasts: float
+    duration: float
     together: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
-    weather: Weather = CLEAN
-    faults: tuple[Fault, ...] = ()
+    link_quality: LinkQuality = GOOD_LAN
+    faults: tuple[SimFault, ...] = ()
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """Device name → labels."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Site → voters, for sites where not all devices vote."""
     busy: tuple[str, ...] = ()
     """Devices whose CPU is overloaded by another process."""
-    failures: float = 0.0
+    job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""

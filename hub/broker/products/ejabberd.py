@@ -3,15 +3,15 @@
 import json
 from collections.abc import Iterable, Mapping
 
-from hub.broker.mosquitto_config import CA, CERTIFICATE, KEY, Limits
+from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, KEY_FILE, BrokerLimits
 from hub.broker.products import grants
-from hub.broker.products.grants import Installation
+from hub.broker.products.grants import ExternalBroker
 
-CONFIG, RULES = "ejabberd.yml", "tutti-rules.yml"
-SILENT_FOR = 8
+CONFIG_FILE, RULES_FILE = "ejabberd.yml", "tutti-rules.yml"
+NET_TICK_TIME = 8
 """Seconds until a cluster node counts as down; logins on the others block meanwhile."""
 
-SETTINGS = """\
+CONFIG_TEMPLATE = """\
 hosts: [localhost]
 loglevel: warning
 net_ticktime: {silent_for}
@@ -30,7 +30,7 @@ listen:
     max_payload_size: {limits.packet_max}
     max_fsm_queue: {limits.queued_max}
 """
-MODULE = """\
+RULES_TEMPLATE = """\
 modules:
   mod_mqtt:
     max_queue: {limits.queued_max}
@@ -44,29 +44,29 @@ modules:
 """
 
 
-def texts(broker: Installation) -> Mapping[str, str]:
+def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return ejabberd's configuration files by name."""
-    allowed = grants.of(broker)
-    rules = MODULE.format(
-        limits=Limits(),
+    allowed = grants.list_grants(broker)
+    rules = RULES_TEMPLATE.format(
+        limits=BrokerLimits(),
         reads=_rules((topic, e.user) for e in allowed for topic in e.reads),
         writes=_rules((topic, e.user) for e in allowed for topic in e.writes),
     )
-    return {CONFIG: config(broker.folder, broker.port), RULES: rules}
+    return {CONFIG_FILE: render_config(broker.folder, broker.port), RULES_FILE: rules}
 
 
-def config(folder: str, port: int, address: str = "::") -> str:
+def render_config(folder: str, port: int, address: str = "::") -> str:
     """Render the configuration of one cluster node whose files are in ``folder``."""
-    return SETTINGS.format(
+    return CONFIG_TEMPLATE.format(
         folder=folder,
-        ca=CA,
-        certificate=CERTIFICATE,
-        key=KEY,
-        rules=RULES,
+        ca=CA_FILE,
+        certificate=CERT_FILE,
+        key=KEY_FILE,
+        rules=RULES_FILE,
         address=address,
         port=port,
-        silent_for=SILENT_FOR,
-        limits=Limits(),
+        silent_for=NET_TICK_TIME,
+        limits=BrokerLimits(),
     )
 
 

@@ -3,13 +3,13 @@
 import json
 from collections.abc import Iterator, Mapping
 
-from hub.broker.mosquitto_config import CA, CERTIFICATE, KEY, MIB, Limits
+from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, KEY_FILE, MIB, BrokerLimits
 from hub.broker.products import grants
-from hub.broker.products.grants import Installation
+from hub.broker.products.grants import ExternalBroker
 
-CONFIG, RULES = "tutti-emqx.conf", "tutti-acl.conf"
+CONFIG_FILE, RULES_FILE = "tutti-emqx.conf", "tutti-acl.conf"
 
-SETTINGS = """\
+CONFIG_TEMPLATE = """\
 # Add this to emqx.conf.
 # On a listener without client certificates, any client could claim to be the hub.
 listeners.tcp.default.enable = false
@@ -42,22 +42,22 @@ authorization {{
 """
 
 
-def texts(broker: Installation) -> Mapping[str, str]:
+def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return EMQX's configuration files by name."""
-    config = SETTINGS.format(
+    config = CONFIG_TEMPLATE.format(
         at=broker,
-        ca=CA,
-        certificate=CERTIFICATE,
-        key=KEY,
-        rules=RULES,
-        limits=Limits(),
-        megabytes=Limits().packet_max // MIB,
+        ca=CA_FILE,
+        certificate=CERT_FILE,
+        key=KEY_FILE,
+        rules=RULES_FILE,
+        limits=BrokerLimits(),
+        megabytes=BrokerLimits().packet_max // MIB,
     )
-    return {CONFIG: config, RULES: "".join(_rules(broker))}
+    return {CONFIG_FILE: config, RULES_FILE: "".join(_rules(broker))}
 
 
-def _rules(broker: Installation) -> Iterator[str]:
-    for grant in grants.of(broker, "${username}"):
+def _rules(broker: ExternalBroker) -> Iterator[str]:
+    for grant in grants.list_grants(broker, "${username}"):
         subject = f'{{username, "{grant.user}"}}' if grant.user else "all"
         for verb, topics in (("subscribe", grant.reads), ("publish", grant.writes)):
             for topic in topics:

@@ -7,14 +7,18 @@ from msgspec import Struct
 
 from edge import topics
 from edge.names import HUB_IDENTITY, FleetName
-from edge.trust.devices import VIEWER_PREFIX
-from hub.broker.mosquitto_config import DEVICE_READS, DEVICE_WRITES, VIEWER_READS
+from edge.trust.device_rules import VIEWER_PREFIX
+from hub.broker.mosquitto_config import (
+    DEVICE_READ_TOPICS,
+    DEVICE_WRITE_TOPICS,
+    VIEWER_READ_TOPICS,
+)
 
-OWN = "%u"
+USERNAME_PLACEHOLDER = "%u"
 """Stands for the client's user name in a topic."""
 
 
-class Installation(Struct, frozen=True, kw_only=True):
+class ExternalBroker(Struct, frozen=True, kw_only=True):
     """An external broker: its fleet, the folder with its files, and its port."""
 
     fleet: FleetName
@@ -25,7 +29,7 @@ class Installation(Struct, frozen=True, kw_only=True):
     """Dashboard names, without the ``view.`` prefix."""
 
 
-class Grant(Struct, frozen=True, kw_only=True):
+class TopicGrant(Struct, frozen=True, kw_only=True):
     """The topics a user may read and write; an empty ``user`` means every user."""
 
     user: str
@@ -33,21 +37,30 @@ class Grant(Struct, frozen=True, kw_only=True):
     writes: tuple[str, ...] = ()
 
 
-def of(broker: Installation, placeholder: str = OWN) -> tuple[Grant, ...]:
+def list_grants(
+    broker: ExternalBroker, placeholder: str = USERNAME_PLACEHOLDER
+) -> tuple[TopicGrant, ...]:
     """Return all permissions; ``placeholder`` is the product's user name variable."""
 
     def under(*leaves: str) -> tuple[str, ...]:
         return tuple(
-            f"{topics.root(broker.fleet)}/{e.replace(OWN, placeholder)}" for e in leaves
+            f"{topics.root(broker.fleet)}/{e.replace(USERNAME_PLACEHOLDER, placeholder)}"
+            for e in leaves
         )
 
     discovery = f"{topics.HOME_ASSISTANT}/#"
-    viewer_topics = (*under(*VIEWER_READS), discovery)
+    viewer_topics = (*under(*VIEWER_READ_TOPICS), discovery)
     return (
-        Grant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
+        TopicGrant(
+            user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)
+        ),
         *(
-            Grant(user=VIEWER_PREFIX + each, reads=viewer_topics)
+            TopicGrant(user=VIEWER_PREFIX + each, reads=viewer_topics)
             for each in broker.viewers
         ),
-        Grant(user="", reads=under(*DEVICE_READS), writes=under(*DEVICE_WRITES)),
+        TopicGrant(
+            user="",
+            reads=under(*DEVICE_READ_TOPICS),
+            writes=under(*DEVICE_WRITE_TOPICS),
+        ),
     )

@@ -9,13 +9,19 @@ import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
+from hub.broker.mosquitto_config import (
+    CA_FILE,
+    CERT_FILE,
+    CRL_FILE,
+    KEY_FILE,
+    BrokerLimits,
+)
 from hub.broker.products import grants
-from hub.broker.products.grants import Installation
+from hub.broker.products.grants import ExternalBroker
 
-CONFIG, RULES, SCRIPT = "config.xml", "Tutti.java", "install.sh"
+CONFIG_FILE, RULES_FILE, SCRIPT_FILE = "config.xml", "Tutti.java", "install.sh"
 
-SETTINGS = """\
+CONFIG_TEMPLATE = """\
 <?xml version="1.0"?>
 <hivemq>
   <listeners>
@@ -46,7 +52,7 @@ SETTINGS = """\
   <anonymous-usage-statistics><enabled>false</enabled></anonymous-usage-statistics>
 </hivemq>
 """
-INSTALL = """\
+SCRIPT_TEMPLATE = """\
 #!/bin/sh
 # Run as HiveMQ's account, with its folder: sh install.sh /opt/hivemq
 set -eu
@@ -68,30 +74,30 @@ cat >"$into/hivemq-extension.xml" <<END
 </hivemq-extension>
 END
 """
-EXTENSION = Path(__file__).with_name(RULES)
+EXTENSION_SOURCE = Path(__file__).with_name(RULES_FILE)
 """Java source of the extension, with the placeholders ``@RULES@`` and ``@CRL@``."""
 
 
-def texts(broker: Installation) -> Mapping[str, str]:
+def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return HiveMQ's configuration files by name."""
-    source = EXTENSION.read_text().replace("@RULES@", "".join(_rules(broker)))
-    script = INSTALL.format(
+    source = EXTENSION_SOURCE.read_text().replace("@RULES@", "".join(_rules(broker)))
+    script = SCRIPT_TEMPLATE.format(
         folder=shlex.quote(str(broker.folder)),
         at=broker,
-        ca=CA,
-        certificate=CERTIFICATE,
-        key=KEY,
-        rules=RULES,
+        ca=CA_FILE,
+        certificate=CERT_FILE,
+        key=KEY_FILE,
+        rules=RULES_FILE,
     )
     return {
-        CONFIG: SETTINGS.format(at=broker, limits=Limits()),
-        RULES: source.replace("@CRL@", f"{broker.folder}/{CRL}"),
-        SCRIPT: script,
+        CONFIG_FILE: CONFIG_TEMPLATE.format(at=broker, limits=BrokerLimits()),
+        RULES_FILE: source.replace("@CRL@", f"{broker.folder}/{CRL_FILE}"),
+        SCRIPT_FILE: script,
     }
 
 
-def _rules(broker: Installation) -> Iterator[str]:
-    for grant in grants.of(broker):
+def _rules(broker: ExternalBroker) -> Iterator[str]:
+    for grant in grants.list_grants(broker):
         for verb, topics in (("SUBSCRIBE", grant.reads), ("PUBLISH", grant.writes)):
             for topic in topics:
                 yield f'    {{"{grant.user}", "{verb}", "{topic}"}},\n'

@@ -6,13 +6,19 @@ client id to the user name. A short Lua script does both.
 
 from collections.abc import Iterator, Mapping
 
-from hub.broker.mosquitto_config import CA, CERTIFICATE, CRL, KEY, Limits
+from hub.broker.mosquitto_config import (
+    CA_FILE,
+    CERT_FILE,
+    CRL_FILE,
+    KEY_FILE,
+    BrokerLimits,
+)
 from hub.broker.products import grants
-from hub.broker.products.grants import Installation
+from hub.broker.products.grants import ExternalBroker
 
-CONFIG, RULES, SCRIPT = "tutti-vernemq.conf", "tutti.acl", "tutti.lua"
+CONFIG_FILE, RULES_FILE, SCRIPT_FILE = "tutti-vernemq.conf", "tutti.acl", "tutti.lua"
 
-SETTINGS = """\
+CONFIG_TEMPLATE = """\
 # Add this to vernemq.conf, and remove every listener.tcp and listener.ws from it:
 # without client certificates, any client could claim to be the hub.
 listener.ssl.tutti = 0.0.0.0:{at.port}
@@ -42,7 +48,7 @@ allow_publish_during_netsplit = on
 allow_subscribe_during_netsplit = on
 allow_unsubscribe_during_netsplit = on
 """
-LOGIN = """\
+LOGIN_SCRIPT = """\
 -- TLS has checked the certificate, and the user name is the name in it.
 function is_itself(client)
     return client.username ~= nil and client.username == client.client_id
@@ -54,23 +60,27 @@ hooks = {auth_on_register = is_itself, auth_on_register_m5 = is_itself}
 """
 
 
-def texts(broker: Installation) -> Mapping[str, str]:
+def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return VerneMQ's configuration files by name."""
-    config = SETTINGS.format(
+    config = CONFIG_TEMPLATE.format(
         at=broker,
-        ca=CA,
-        certificate=CERTIFICATE,
-        key=KEY,
-        crl=CRL,
-        rules=RULES,
-        script=SCRIPT,
-        limits=Limits(),
+        ca=CA_FILE,
+        certificate=CERT_FILE,
+        key=KEY_FILE,
+        crl=CRL_FILE,
+        rules=RULES_FILE,
+        script=SCRIPT_FILE,
+        limits=BrokerLimits(),
     )
-    return {CONFIG: config, RULES: "".join(_rules(broker)), SCRIPT: LOGIN}
+    return {
+        CONFIG_FILE: config,
+        RULES_FILE: "".join(_rules(broker)),
+        SCRIPT_FILE: LOGIN_SCRIPT,
+    }
 
 
-def _rules(broker: Installation) -> Iterator[str]:
-    for grant in grants.of(broker):
+def _rules(broker: ExternalBroker) -> Iterator[str]:
+    for grant in grants.list_grants(broker):
         if grant.user:
             yield f"user {grant.user}\n"
         kind = "topic" if grant.user else "pattern"

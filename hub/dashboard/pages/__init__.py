@@ -4,7 +4,7 @@
 template escapes text from devices and users.
 """
 
-from hub.dashboard.pages.addresses import show
-from hub.dashboard.pages.rendering import Shown
+from hub.dashboard.pages.rendering import RenderedPage
+from hub.dashboard.pages.router import render_page
 
-__all__ = ["Shown", "show"]
+__all__ = ["RenderedPage", "render_page"]

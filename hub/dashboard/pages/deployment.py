@@ -5,19 +5,19 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from edge.api.deployments import Revision, RolloutRow, UnitRow
-from edge.legible import counted
+from edge.text_utils import pluralise
 from hub.api import rollout_rows
-from hub.dashboard.pages.filters import ROWS
+from hub.dashboard.model import jobs
+from hub.dashboard.model.badges import WORST_FIRST, Badge
+from hub.dashboard.model.jobs import JobOnDevice, JobSummary
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages.filters import PAGE_SIZE
 from hub.dashboard.parts import differences, waves
-from hub.dashboard.parts.differences import Difference
-from hub.dashboard.parts.needs import Step
-from hub.dashboard.parts.times import HubClock, lasted
+from hub.dashboard.parts.attention import SuggestedAction
+from hub.dashboard.parts.differences import DiffRow
+from hub.dashboard.parts.times import TimeFormatter, format_duration
 from hub.dashboard.parts.waves import WaveView
-from hub.dashboard.seen import jobs
-from hub.dashboard.seen.badges import WORST_FIRST, Sign
-from hub.dashboard.seen.jobs import JobLine, JobPlace
-from hub.dashboard.seen.picture import Picture
-from hub.dashboard.seen.replicas import Replica
 
 HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
@@ -30,15 +30,15 @@ HEADLINES = {
     "aborted": "{new} was aborted. All replicas run revision {old}.",
     "done": "{new} is fully deployed.",
 }
-UNDER_WAY = frozenset({"rolling", "waiting", "paused", "promotable"})
+ACTIVE_PHASES = frozenset({"rolling", "waiting", "paused", "promotable"})
 
 
-class Unsettled(Struct, frozen=True, kw_only=True):
+class PendingReplica(Struct, frozen=True, kw_only=True):
     """A replica that has not yet passed the rollout's health checks, or is down."""
 
     slot: str
     node: str
-    badge: Sign
+    badge: Badge
     state: str
     text: str
 
@@ -52,27 +52,29 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     tab: str
     waves: Sequence[WaveView]
     limits: Sequence[tuple[str, str]]
-    workflows: Sequence[Sequence[JobLine]]
-    jobs: Sequence[tuple[JobLine, JobPlace]]
+    workflows: Sequence[Sequence[JobSummary]]
+    jobs: Sequence[tuple[JobSummary, JobOnDevice]]
     more_jobs: int
-    pending: Sequence[Unsettled]
+    pending: Sequence[PendingReplica]
     more_pending: int
-    differences: Sequence[Difference]
-    steps: Sequence[Step]
+    differences: Sequence[DiffRow]
+    steps: Sequence[SuggestedAction]
     machines: Sequence[str]
-    revisions: Sequence[tuple[Revision, Sign | None, str]]
+    revisions: Sequence[tuple[Revision, Badge | None, str]]
 
 
-def page(snapshot: Picture, name: str, clock: HubClock) -> DeploymentPage | None:
+def build_page(
+    snapshot: DashboardSnapshot, name: str, clock: TimeFormatter
+) -> DeploymentPage | None:
     """Build a deployment's page, or return None if it does not exist."""
-    row = rollout_rows.rollout(snapshot.rollouts, name)
+    row = rollout_rows.rollout_row(snapshot.rollouts, name)
     if row is None:
         return None
     fleet = snapshot.rollouts.fleet
-    newest, lineage = fleet.ledger.deployments[name], fleet.shelf.lineage
-    limits = newest.rollout or rollout_rows.AT_ONCE
+    newest, lineage = fleet.ledger.deployments[name], fleet.cache.history
+    limits = newest.rollout or rollout_rows.ALL_AT_ONCE
     is_staged = bool(newest.rollout and newest.fallback)
-    revisions = rollout_rows.revisions(lineage, name)
+    revisions = rollout_rows.revision_rows(lineage, name)
     before = newest.fallback or max(
         (each.version for each in revisions if each.version < newest.version), default=0
     )
@@ -82,21 +84,21 @@ def page(snapshot: Picture, name: str, clock: HubClock) -> DeploymentPage | None
     )
     lines = [each for each in snapshot.jobs if each.deployment == name]
     placed = [(line, place) for line in lines for place in line.places]
-    if len(placed) > ROWS:  # otherwise rows keep their order while jobs run
+    if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
         placed.sort(key=lambda each: WORST_FIRST.index(each[1].badge))
     return DeploymentPage(
         row=row,
         title=_title(row, replicas, clock, is_staged=is_staged),
         text=_text(row, replicas, is_staged=is_staged),
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
-        waves=waves.of(row, limits) if is_staged else (),
+        waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
         workflows=jobs.workflows(lines),
-        jobs=placed[:ROWS],
-        more_jobs=len(placed[ROWS:]),
-        pending=pending[:ROWS],
-        more_pending=len(pending[ROWS:]),
-        differences=differences.of(lineage.deployment(name, before), newest)
+        jobs=placed[:PAGE_SIZE],
+        more_jobs=len(placed[PAGE_SIZE:]),
+        pending=pending[:PAGE_SIZE],
+        more_pending=len(pending[PAGE_SIZE:]),
+        differences=differences.diff_rows(lineage.deployment(name, before), newest)
         if before
         else (),
         steps=tuple(_steps(row)) if is_staged else (),
@@ -106,46 +108,52 @@ def page(snapshot: Picture, name: str, clock: HubClock) -> DeploymentPage | None
 
 
 def _title(
-    row: RolloutRow, replicas: Sequence[Replica], clock: HubClock, *, is_staged: bool
+    row: RolloutRow,
+    replicas: Sequence[ReplicaSummary],
+    clock: TimeFormatter,
+    *,
+    is_staged: bool,
 ) -> str:
     phase = row.phase
     if not is_staged:
         behind = any(each.row.revision != row.version for each in replicas)
         phase = "idle" if behind else "done"
-    updated, left = waves.given(row)
+    updated, left = waves.update_counts(row)
     opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
     return HEADLINES[phase].format(
         new=f"{row.name} {row.version}",
         old=row.fallback,
         wave=row.wave,
         waves=row.waves,
-        has=counted(updated, "replica"),
+        has=pluralise(updated, "replica"),
         left=left,
         opens=opens,
     )
 
 
-def _text(row: RolloutRow, replicas: Sequence[Replica], *, is_staged: bool) -> str:
+def _text(
+    row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool
+) -> str:
     if not is_staged:
         healthy = sum(each.badge == "ok" for each in replicas)
-        return f"{healthy} of {counted(len(replicas), 'replica')} healthy."
+        return f"{healthy} of {pluralise(len(replicas), 'replica')} healthy."
     if row.reason and row.phase not in {"rolling", "done"}:
         return f"{row.reason}."
     rollback = f" A failure rolls back to revision {row.fallback} automatically."
-    return waves.said(row) + (rollback if row.phase == "rolling" else "")
+    return waves.progress_summary(row) + (rollback if row.phase == "rolling" else "")
 
 
-def _limits(row: RolloutRow, clock: HubClock) -> Iterator[tuple[str, str]]:
+def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
     yield "Unavailable now", f"{row.unavailable} of {row.allowed} allowed"
     if row.deadline and row.phase == "rolling":
-        left = lasted(max(0.0, row.deadline - clock.now))
+        left = format_duration(max(0.0, row.deadline - clock.now))
         yield f"Time left for wave {row.wave}", left
     yield "Strategy", row.strategy
 
 
 def _pending_replicas(
-    row: RolloutRow, replicas: Sequence[Replica]
-) -> Iterator[Unsettled]:
+    row: RolloutRow, replicas: Sequence[ReplicaSummary]
+) -> Iterator[PendingReplica]:
     """Yield the unverified replicas of open waves, and all unhealthy ones."""
     units = {replica.slot: replica for replica in row.units}
     is_over = row.phase in {"done", "failed", "aborted", "idle"}
@@ -154,7 +162,7 @@ def _pending_replicas(
         if unit and not is_over and unit.wave <= row.wave and not unit.proved:
             badge = waves.badge(row, unit)
             labels = {"down": "failed", "offline": "offline", "busy": "updating"}
-            yield Unsettled(
+            yield PendingReplica(
                 slot=replica.name,
                 node=replica.row.node,
                 badge=badge,
@@ -162,7 +170,7 @@ def _pending_replicas(
                 text=_progress_text(row, unit),
             )
         elif replica.badge != "ok":
-            yield Unsettled(
+            yield PendingReplica(
                 slot=replica.name,
                 node=replica.row.node,
                 badge=replica.badge,
@@ -185,13 +193,13 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
     )
 
 
-def _steps(row: RolloutRow) -> Iterator[Step]:
+def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the rollout commands that apply now, each with its effect."""
-    updated, left = waves.given(row)
+    updated, left = waves.update_counts(row)
     new, old, command = row.version, row.fallback, "edgectl rollout {} " + row.name
     if row.phase in {"rolling", "waiting"}:
         text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old}"
-        yield Step(
+        yield SuggestedAction(
             name="Pause",
             hint="start no more updates",
             text=f"Started updates finish. {text} until you resume.",
@@ -200,25 +208,27 @@ def _steps(row: RolloutRow) -> Iterator[Step]:
     if row.phase == "paused":
         text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
         hint = "continue the rollout"
-        yield Step(
+        yield SuggestedAction(
             name="Resume", hint=hint, text=text, command=command.format("resume")
         )
-    if row.phase in UNDER_WAY and (row.wave < row.waves or row.phase == "promotable"):
+    if row.phase in ACTIVE_PHASES and (
+        row.wave < row.waves or row.phase == "promotable"
+    ):
         following = sum(each.wave == row.wave + 1 for each in row.units)
         text = (
             f"Starts wave {row.wave + 1} now: {following} more update without waiting."
         )
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
-        yield Step(
+        yield SuggestedAction(
             name="Promote",
             hint=f"do not wait for wave {row.wave}",
             text=text,
             command=command.format("promote"),
         )
-    if row.phase in UNDER_WAY:
+    if row.phase in ACTIVE_PHASES:
         text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
-        yield Step(
+        yield SuggestedAction(
             name="Abort",
             hint=f"roll back to revision {old}",
             text=f"{text} This cannot be undone.",
@@ -228,14 +238,14 @@ def _steps(row: RolloutRow) -> Iterator[Step]:
 
 def _replicas_verb(count: int, one: str, many: str) -> str:
     """Return a count of replicas followed by the singular or plural verb."""
-    return f"{counted(count, 'replica')} {one if count == 1 else many}"
+    return f"{pluralise(count, 'replica')} {one if count == 1 else many}"
 
 
 def _versions(
     row: RolloutRow, revisions: Sequence[Revision]
-) -> Iterator[tuple[Revision, Sign | None, str]]:
+) -> Iterator[tuple[Revision, Badge | None, str]]:
     """Yield the stored revisions with badge and label, newest first."""
-    labels: dict[str, tuple[Sign, str]] = {
+    labels: dict[str, tuple[Badge, str]] = {
         "failed": ("warning", "rolled back"),
         "aborted": ("warning", "aborted"),
         "going-back": ("warning", "rolling back"),

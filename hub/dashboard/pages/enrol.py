@@ -5,18 +5,18 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from edge.api.nodes import VoucherRow
-from edge.legible import counted, few
 from edge.names import NodeName
-from hub.dashboard.pages.filters import Asked
-from hub.dashboard.pages.node import spelled
-from hub.dashboard.parts.needs import by_site
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen.picture import Picture
+from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.pages.node import format_fingerprint
+from hub.dashboard.parts.attention import group_by_site
+from hub.dashboard.parts.times import TimeFormatter
 
 WAITING_MAX = 100
 
 
-class Newcomer(Struct, frozen=True, kw_only=True):
+class PendingDevice(Struct, frozen=True, kw_only=True):
     """A device that awaits approval, with the details that identify it."""
 
     name: str
@@ -43,20 +43,22 @@ class EnrolPage(Struct, frozen=True, kw_only=True):
 
     title: str
     text: str
-    sites: Sequence[tuple[str, Sequence[Newcomer]]]
+    sites: Sequence[tuple[str, Sequence[PendingDevice]]]
     more: int
     command: str
     tokens: Sequence[TokenLine]
 
 
-def page(snapshot: Picture, filters: Asked, clock: HubClock) -> EnrolPage:
+def build_page(
+    snapshot: DashboardSnapshot, filters: PageFilters, clock: TimeFormatter
+) -> EnrolPage:
     """Build the page; devices named in the URL are preselected."""
-    waiting = snapshot.waiting
+    waiting = snapshot.pending_devices
     shown = waiting[:WAITING_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
     names = chosen or [each.name for each in shown]
     count = len(waiting)
-    title = f"{counted(count, 'device')} awaiting approval."
+    title = f"{pluralise(count, 'device')} awaiting approval."
     return EnrolPage(
         title=title if count else "No devices awaiting approval.",
         text="They run nothing and get no secrets until you approve them."
@@ -69,7 +71,7 @@ def page(snapshot: Picture, filters: Asked, clock: HubClock) -> EnrolPage:
                     _pending_device(snapshot, e.name, chosen, clock) for e in devices
                 ),
             )
-            for site, devices in by_site(shown)
+            for site, devices in group_by_site(shown)
         ),
         more=count - len(shown),
         command=f"edgectl node approve {' '.join(names)}",
@@ -83,12 +85,12 @@ def page(snapshot: Picture, filters: Asked, clock: HubClock) -> EnrolPage:
 
 
 def _pending_device(
-    snapshot: Picture, name: str, chosen: Sequence[str], clock: HubClock
-) -> Newcomer:
+    snapshot: DashboardSnapshot, name: str, chosen: Sequence[str], clock: TimeFormatter
+) -> PendingDevice:
     view = snapshot.rollouts.fleet
-    device = view.standings[NodeName(name)]
-    report = device.heard.report if device.heard else None
-    facts = device.heard.facts if device.heard else None
+    device = view.statuses[NodeName(name)]
+    report = device.latest.report if device.latest else None
+    facts = device.latest.facts if device.latest else None
     member = view.ledger.members[device.device].member
     issued = [each.issued_at for each in view.issued.get(name, ())]
     details = [
@@ -98,17 +100,17 @@ def _pending_device(
         f"joined {clock.short_time(min(issued))}" if issued else "",
         f"with token {member.voucher}",
     ]
-    return Newcomer(
+    return PendingDevice(
         name=name,
         device=device.device,
-        groups=spelled(device.device).split(),
+        groups=format_fingerprint(device.device).split(),
         text=" · ".join(filter(None, details)),
         is_chosen=name in chosen,
     )
 
 
-def _token(token: VoucherRow, clock: HubClock) -> TokenLine:
-    labels = few(f"{key}={value}" for key, value in sorted(token.labels.items()))
+def _token(token: VoucherRow, clock: TimeFormatter) -> TokenLine:
+    labels = join_some(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
     status = (
         "Used up."

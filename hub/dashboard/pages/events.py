@@ -6,14 +6,14 @@ from itertools import groupby
 from msgspec import Struct
 
 from edge.api.hub import Event
-from hub.dashboard.pages.filters import ROWS, Asked
-from hub.dashboard.parts import happened
-from hub.dashboard.parts.times import DAY, HubClock
-from hub.dashboard.seen.badges import Sign, worst
+from hub.dashboard.model.badges import Badge, worst
+from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
+from hub.dashboard.parts import event_log
+from hub.dashboard.parts.times import DAY, TimeFormatter
 
-TOGETHER_FOR = 60.0
+GROUP_GAP = 60.0
 """Maximum seconds between two events of one group."""
-KINDS: dict[Sign, str] = {
+FILTER_LABELS: dict[Badge, str] = {
     "down": "down",
     "warning": "warning",
     "offline": "offline",
@@ -24,11 +24,11 @@ KINDS: dict[Sign, str] = {
 }
 
 
-class Story(Struct, frozen=True, kw_only=True):
+class EventGroup(Struct, frozen=True, kw_only=True):
     """Related events, oldest first; the first one gives the group its title."""
 
     events: Sequence[Event]
-    badge: Sign
+    badge: Badge
 
     @property
     def first(self) -> Event:
@@ -51,19 +51,19 @@ class Story(Struct, frozen=True, kw_only=True):
         return self.first.site if is_loss else self.first.subject
 
 
-class Day(Struct, frozen=True, kw_only=True):
+class EventDay(Struct, frozen=True, kw_only=True):
     """The event groups of one day, newest first."""
 
     name: str
     date: str
-    groups: Sequence[Story]
+    groups: Sequence[EventGroup]
 
 
 class EventsPage(Struct, frozen=True, kw_only=True):
     """The data of the events page."""
 
-    days: Sequence[Day]
-    kinds: Sequence[tuple[Sign, str, bool]]
+    days: Sequence[EventDay]
+    kinds: Sequence[tuple[Badge, str, bool]]
     newest: int
     """The ID of the newest event."""
     new: int
@@ -73,22 +73,27 @@ class EventsPage(Struct, frozen=True, kw_only=True):
     text: str
 
 
-def page(events: Sequence[Event], filters: Asked, clock: HubClock) -> EventsPage:
+def build_page(
+    events: Sequence[Event], filters: PageFilters, clock: TimeFormatter
+) -> EventsPage:
     """Build the page from the events that match the filters."""
     matching = [each for each in events if _matches(each, filters)]
     until = [
         each for each in matching if not filters.before or each.id < filters.before
     ]
     grouped = list(groups(until))
-    shown = grouped[:ROWS]
+    shown = grouped[:PAGE_SIZE]
     days = (
-        Day(name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day))
+        EventDay(
+            name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day)
+        )
         for date, of_day in _by_day(shown, clock)
     )
     return EventsPage(
         days=tuple(days),
         kinds=tuple(
-            (badge, text, badge in filters.badges) for badge, text in KINDS.items()
+            (badge, text, badge in filters.badges)
+            for badge, text in FILTER_LABELS.items()
         ),
         newest=events[-1].id if events else 0,
         new=0
@@ -99,20 +104,20 @@ def page(events: Sequence[Event], filters: Asked, clock: HubClock) -> EventsPage
     )
 
 
-def groups(events: Sequence[Event]) -> Iterator[Story]:
+def groups(events: Sequence[Event]) -> Iterator[EventGroup]:
     """Group related events; yield the newest group first."""
     latest: dict[str, list[Event]] = {}
     ordered: list[list[Event]] = []
     for event in events:
         topic = _topic(event)
         group = latest.get(topic)
-        if group is None or event.at - group[-1].at > TOGETHER_FOR:
+        if group is None or event.at - group[-1].at > GROUP_GAP:
             group = latest[topic] = []
             ordered.append(group)
         group.append(event)
     for group in reversed(ordered):
-        badges = [happened.badge(event) for event in group]
-        yield Story(events=group, badge=worst(badges))
+        badges = [event_log.badge(event) for event in group]
+        yield EventGroup(events=group, badge=worst(badges))
 
 
 def _topic(event: Event) -> str:
@@ -121,14 +126,14 @@ def _topic(event: Event) -> str:
     return named.partition("@")[0] or event.kind
 
 
-def _matches(event: Event, filters: Asked) -> bool:
+def _matches(event: Event, filters: PageFilters) -> bool:
     text = f"{event.subject} {event.kind} {event.text}".lower()
-    return not filters.is_filtered or filters.finds(text, happened.badge(event))
+    return not filters.is_filtered or filters.matches(text, event_log.badge(event))
 
 
 def _by_day(
-    grouped: Iterable[Story], clock: HubClock
-) -> Iterator[tuple[float, list[Story]]]:
+    grouped: Iterable[EventGroup], clock: TimeFormatter
+) -> Iterator[tuple[float, list[EventGroup]]]:
     for _, same_day in groupby(
         grouped, key=lambda each: clock.short_date(each.first.at)
     ):
@@ -136,7 +141,7 @@ def _by_day(
         yield of_day[0].first.at, of_day
 
 
-def _day(at: float, clock: HubClock) -> str:
+def _day(at: float, clock: TimeFormatter) -> str:
     if clock.is_today(at):
         return "Today"
     return "Yesterday" if clock.is_today(at + DAY) else clock.short_date(at)

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlencode
 from msgspec import Struct
 from msgspec.structs import replace
 
-ROWS = 100
+PAGE_SIZE = 100
 """Rows of a list on one page."""
 TEXT_MAX, WORDS_MAX, FIELDS_MAX = 200, 8, 32
 NUMBER = re.compile(r"0|[1-9][0-9]{0,14}")
@@ -19,7 +19,7 @@ NUMBER = re.compile(r"0|[1-9][0-9]{0,14}")
 Row = TypeVar("Row")
 
 
-class Asked(Struct, frozen=True, kw_only=True):
+class PageFilters(Struct, frozen=True, kw_only=True):
     """The search, state and pagination parameters of a page."""
 
     text: str = ""
@@ -37,33 +37,33 @@ class Asked(Struct, frozen=True, kw_only=True):
     page had none."""
 
     @property
-    def words(self) -> tuple[str, ...]:
+    def search_terms(self) -> tuple[str, ...]:
         """Return the lower-case words that every result must contain."""
         return tuple(self.text.lower().split()[:WORDS_MAX])
 
     @property
     def is_filtered(self) -> bool:
         """Return whether any filter is set."""
-        return bool(self.words or self.badges)
+        return bool(self.search_terms or self.badges)
 
-    def finds(self, text: str, badge: str) -> bool:
+    def matches(self, text: str, badge: str) -> bool:
         """Return whether an item with this text and badge passes the filters."""
         is_wanted = not self.badges or badge in self.badges
-        return is_wanted and all(word in text for word in self.words)
+        return is_wanted and all(word in text for word in self.search_terms)
 
-    def cut(self, rows: Sequence[Row]) -> Sequence[Row]:
+    def page_slice(self, rows: Sequence[Row]) -> Sequence[Row]:
         """Return the rows of the requested page."""
-        return rows[(self.page - 1) * ROWS : self.page * ROWS]
+        return rows[(self.page - 1) * PAGE_SIZE : self.page * PAGE_SIZE]
 
     def last_row(self, rows: int) -> int:
         """Return the overall number of the last row, given this page's row count."""
-        return (self.page - 1) * ROWS + rows
+        return (self.page - 1) * PAGE_SIZE + rows
 
     def query_before(self, event: int) -> str:
         """Return the query string for the events before an event ID."""
         return replace(self, before=event, after=None).query_string()
 
-    def since(self, event: int) -> str:
+    def query_after(self, event: int) -> str:
         """Return the query string for the events after an event ID."""
         return replace(
             self, after=event if self.after is None else self.after
@@ -87,13 +87,13 @@ def _number(fields: Mapping[str, Sequence[str]], name: str) -> int | None:
     return int(match[0]) if match else None
 
 
-def parse(query: str) -> Asked:
+def parse(query: str) -> PageFilters:
     """Parse the filters from a URL's query string."""
     try:
         fields = parse_qs(query, max_num_fields=FIELDS_MAX)
     except ValueError:
-        return Asked()
-    return Asked(
+        return PageFilters()
+    return PageFilters(
         text=fields.get("q", [""])[-1][:TEXT_MAX].strip(),
         badges=tuple(dict.fromkeys(fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",

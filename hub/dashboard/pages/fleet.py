@@ -5,26 +5,31 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.legible import counted
-from hub.dashboard.pages.filters import ROWS, Asked
-from hub.dashboard.parts import headline, needs, settled
-from hub.dashboard.parts.headline import Verdict
-from hub.dashboard.parts.needs import Need
-from hub.dashboard.parts.settled import Settled
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen.badges import FACETS, WORST_FIRST, Sign, tally
-from hub.dashboard.seen.deployments import DeploymentLine
-from hub.dashboard.seen.devices import DeviceLine, natural
-from hub.dashboard.seen.jobs import JobLine
-from hub.dashboard.seen.picture import Picture
+from edge.text_utils import pluralise
+from hub.dashboard.model.badges import (
+    DEVICE_FILTER_LABELS,
+    WORST_FIRST,
+    Badge,
+    count_badges,
+)
+from hub.dashboard.model.deployments import DeploymentSummary
+from hub.dashboard.model.devices import DeviceSummary, natural_sort_key
+from hub.dashboard.model.jobs import JobSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
+from hub.dashboard.parts import attention, headline, recoveries
+from hub.dashboard.parts.attention import AttentionItem
+from hub.dashboard.parts.headline import FleetHeadline
+from hub.dashboard.parts.recoveries import AutoRecovery
+from hub.dashboard.parts.times import TimeFormatter
 
-NOTES_MAX = 24
+BADGES_MAX = 24
 """Devices per site that get a badge each; larger sites show counts."""
-WIDE_FROM = 11
+WIDE_TILE_DEVICES = 11
 SITES_MAX = 300
 """Sites shown in full; with more, only those that have a problem are shown."""
-NEEDS_MAX = 30
-TINTS: dict[Sign, tuple[str, str]] = {
+ATTENTION_MAX = 30
+TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "down": ("tint-down", "down"),
     "warning": ("tint-warning", "degraded"),
     "offline": ("tint-muted", "offline"),
@@ -34,26 +39,26 @@ TINTS: dict[Sign, tuple[str, str]] = {
 """A site's worst badge → the CSS class and the label of its tile."""
 
 
-class Tile(Struct, frozen=True, kw_only=True):
+class SiteTile(Struct, frozen=True, kw_only=True):
     """A site on the overview map, with one badge per device."""
 
     name: str
     href: str
     tint: str
-    badge: Sign
+    badge: Badge
     state: str
     """The label next to its name: a problem count, or the number of devices."""
-    badges: Sequence[Sign]
+    badges: Sequence[Badge]
     """One per device; empty if there are too many devices."""
-    counts: Mapping[Sign, int]
+    counts: Mapping[Badge, int]
 
     @property
     def is_wide(self) -> bool:
         """Return whether the tile spans two columns."""
-        return len(self.badges) >= WIDE_FROM or not self.badges
+        return len(self.badges) >= WIDE_TILE_DEVICES or not self.badges
 
 
-class Facet(Struct, frozen=True, kw_only=True):
+class StateFilter(Struct, frozen=True, kw_only=True):
     """A device state that the user can filter by."""
 
     badge: str
@@ -64,22 +69,22 @@ class Facet(Struct, frozen=True, kw_only=True):
 class FleetPage(Struct, frozen=True, kw_only=True):
     """The data of the overview page."""
 
-    headline: Verdict
-    attention: Sequence[Need]
+    headline: FleetHeadline
+    attention: Sequence[AttentionItem]
     more_attention: int
-    recoveries: Sequence[Settled]
+    recoveries: Sequence[AutoRecovery]
     count_text: str
     """The number of sites and devices, or of the matching sites."""
-    facets: Sequence[Facet]
-    filters: Asked
-    tiles: Sequence[Tile]
+    facets: Sequence[StateFilter]
+    filters: PageFilters
+    tiles: Sequence[SiteTile]
     more_sites: int
     """Number of sites that are not shown."""
-    rows: Sequence[DeviceLine]
+    rows: Sequence[DeviceSummary]
     row_count: int
-    jobs: Sequence[JobLine]
+    jobs: Sequence[JobSummary]
     more_jobs: int
-    deployments: Sequence[DeploymentLine]
+    deployments: Sequence[DeploymentSummary]
 
     @property
     def is_empty(self) -> bool:
@@ -87,43 +92,51 @@ class FleetPage(Struct, frozen=True, kw_only=True):
         return not (self.tiles or self.more_sites or self.filters.is_filtered)
 
 
-def page(snapshot: Picture, filters: Asked, clock: HubClock) -> FleetPage:
+def build_page(
+    snapshot: DashboardSnapshot, filters: PageFilters, clock: TimeFormatter
+) -> FleetPage:
     """Build the overview page with the sites and devices that match the filters."""
     devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
     matching = devices
     if filters.is_filtered:
-        matching = [each for each in devices if filters.finds(each.find, each.badge)]
+        matching = [
+            each for each in devices if filters.matches(each.search_text, each.badge)
+        ]
     sites = {each.site for each in matching}
     shown = (each for each in devices if each.site in sites)
-    tiles = site_tiles(shown, snapshot.quiet)
+    tiles = site_tiles(shown, snapshot.maintenance)
     drawn = tiles
     if len(tiles) > SITES_MAX:
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
-    items = needs.joined(needs.of(snapshot), snapshot)
+    items = attention.merge_alerts(attention.find_problems(snapshot), snapshot)
     site_count = len({each.site for each in devices})
     return FleetPage(
-        headline=headline.of(snapshot),
-        attention=items[:NEEDS_MAX],
-        more_attention=len(items[NEEDS_MAX:]),
-        recoveries=settled.of(snapshot.losses, snapshot.backdrop.events, clock),
-        count_text=f"{len(sites)} of {counted(site_count, 'site')}"
+        headline=headline.fleet_headline(snapshot),
+        attention=items[:ATTENTION_MAX],
+        more_attention=len(items[ATTENTION_MAX:]),
+        recoveries=recoveries.todays_recoveries(
+            snapshot.failures, snapshot.extras.events, clock
+        ),
+        count_text=f"{len(sites)} of {pluralise(site_count, 'site')}"
         if filters.is_filtered
-        else f"{counted(site_count, 'site')}, {counted(len(devices), 'device')}",
+        else f"{pluralise(site_count, 'site')}, {pluralise(len(devices), 'device')}",
         facets=_facets(devices, filters),
         filters=filters,
         tiles=drawn[:SITES_MAX],
         more_sites=len(tiles) - len(drawn[:SITES_MAX]),
-        rows=filters.cut(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
+        rows=filters.page_slice(
+            sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))
+        ),
         row_count=len(matching),
-        jobs=snapshot.jobs[:ROWS],
-        more_jobs=len(snapshot.jobs[ROWS:]),
+        jobs=snapshot.jobs[:PAGE_SIZE],
+        more_jobs=len(snapshot.jobs[PAGE_SIZE:]),
         deployments=snapshot.deployments,
     )
 
 
 def site_tiles(
-    devices: Iterable[DeviceLine], maintenance: Collection[str]
-) -> list[Tile]:
+    devices: Iterable[DeviceSummary], maintenance: Collection[str]
+) -> list[SiteTile]:
     """Return a tile per site, sorted by name so that tiles never move.
 
     Sites under maintenance are not highlighted.
@@ -134,11 +147,11 @@ def site_tiles(
     ]
 
 
-def _under_maintenance(tile: Tile) -> Tile:
+def _under_maintenance(tile: SiteTile) -> SiteTile:
     """Return a tile on which every device that is not healthy shows as inactive."""
-    badges = tuple[Sign, ...]("ok" if e == "ok" else "inactive" for e in tile.badges)
+    badges = tuple[Badge, ...]("ok" if e == "ok" else "inactive" for e in tile.badges)
     online = tile.counts.get("ok", 0)
-    counts: dict[Sign, int] = {"inactive": sum(tile.counts.values()) - online}
+    counts: dict[Badge, int] = {"inactive": sum(tile.counts.values()) - online}
     return replace(
         tile,
         tint="tint-muted",
@@ -149,39 +162,41 @@ def _under_maintenance(tile: Tile) -> Tile:
     )
 
 
-def _sites(devices: Iterable[DeviceLine]) -> list[tuple[str, list[DeviceLine]]]:
-    by_site: dict[str, list[DeviceLine]] = {}
+def _sites(devices: Iterable[DeviceSummary]) -> list[tuple[str, list[DeviceSummary]]]:
+    by_site: dict[str, list[DeviceSummary]] = {}
     for device in devices:
         by_site.setdefault(device.site, []).append(device)
-    return sorted(by_site.items(), key=lambda device: natural(device[0]))
+    return sorted(by_site.items(), key=lambda device: natural_sort_key(device[0]))
 
 
-def _tile(site: str, devices: Sequence[DeviceLine]) -> Tile:
+def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
     badges = [each.badge for each in devices]
-    counts = tally(badges)
+    counts = count_badges(badges)
     badge = next(iter(counts))
-    tint, label = TINTS.get(badge, ("", ""))
+    tint, label = TILE_STYLES.get(badge, ("", ""))
     is_whole = badge == "offline" and counts[badge] == len(badges) > 1
     state = label if is_whole else f"{counts[badge]} {label}"
-    return Tile(
+    return SiteTile(
         name=site or "no site",
         href="/enrol" if counts.keys() == {"new"} else f"/sites/{site}",
         tint=tint,
         badge=badge,
         state=state if tint else str(len(badges)),
-        badges=badges if len(badges) <= NOTES_MAX else (),
+        badges=badges if len(badges) <= BADGES_MAX else (),
         counts=counts,
     )
 
 
-def _facets(devices: Iterable[DeviceLine], filters: Asked) -> list[Facet]:
-    counts = tally(each.badge for each in devices)
+def _facets(
+    devices: Iterable[DeviceSummary], filters: PageFilters
+) -> list[StateFilter]:
+    counts = count_badges(each.badge for each in devices)
     return [
-        Facet(
+        StateFilter(
             badge=badge,
             text=f"{label} {counts.get(badge, 0)}",
             is_on=badge in filters.badges,
         )
-        for badge, label in FACETS.items()
+        for badge, label in DEVICE_FILTER_LABELS.items()
         if badge in counts or badge in filters.badges
     ]

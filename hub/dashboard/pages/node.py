@@ -5,20 +5,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.nodes import NodeRow
-from edge.legible import counted, few
 from edge.model import Facts
 from edge.names import NodeName
+from edge.text_utils import join_some, pluralise
 from hub.api import rows
-from hub.dashboard.parts import charts, happened, needs
+from hub.dashboard.model.badges import Badge, count_badges
+from hub.dashboard.model.devices import DeviceSummary, as_sentence, short_name
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts import attention, charts, event_log
+from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
 from hub.dashboard.parts.charts import Chart
-from hub.dashboard.parts.happened import Told
-from hub.dashboard.parts.needs import Need, Step
-from hub.dashboard.parts.settled import spelled as format_downtime
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen.badges import Sign, tally
-from hub.dashboard.seen.devices import DeviceLine, sentence, shortened
-from hub.dashboard.seen.picture import Picture
-from hub.dashboard.seen.replicas import Replica
+from hub.dashboard.parts.event_log import DeviceLogEntry
+from hub.dashboard.parts.recoveries import format_seconds as format_downtime
+from hub.dashboard.parts.times import TimeFormatter
 
 GIB = 1024**3
 EVENTS_MAX = 8
@@ -39,10 +39,10 @@ TITLES = {
 }
 
 
-class Work(Struct, frozen=True, kw_only=True):
+class DeviceReplica(Struct, frozen=True, kw_only=True):
     """A replica that the device runs, or ran before a failover."""
 
-    replica: Replica
+    replica: ReplicaSummary
     node: str
     """The other device that runs it now, or ""."""
     where: str
@@ -55,85 +55,89 @@ class Work(Struct, frozen=True, kw_only=True):
 class NodePage(Struct, frozen=True, kw_only=True):
     """The data of the device page."""
 
-    line: DeviceLine
+    line: DeviceSummary
     title: str
-    text: Sequence[tuple[Sign, str]]
+    text: Sequence[tuple[Badge, str]]
     """Replica counts by state; the first is shown with its badge."""
     reason: str
     """The evidence for the device's state."""
-    attention: Sequence[Need]
+    attention: Sequence[AttentionItem]
     """Alerts and maintenance notices for the device."""
-    replicas: Sequence[Work]
-    events: Sequence[Told]
+    replicas: Sequence[DeviceReplica]
+    events: Sequence[DeviceLogEntry]
     charts: Sequence[Chart]
-    steps: Sequence[Step]
+    steps: Sequence[SuggestedAction]
     facts: Sequence[tuple[str, str]]
     fingerprint: str
 
 
-def page(snapshot: Picture, name: str, clock: HubClock) -> NodePage | None:
+def build_page(
+    snapshot: DashboardSnapshot, name: str, clock: TimeFormatter
+) -> NodePage | None:
     """Build a device's page, or return None if it does not exist."""
     device = snapshot.devices.get(name)
     if device is None:
         return None
     view = snapshot.rollouts.fleet
-    row = rows.node(view, view.standings[NodeName(name)])
-    drawn = charts.of(snapshot.backdrop.measurements, name, clock.now)
+    row = rows.node_row(view, view.statuses[NodeName(name)])
+    drawn = charts.device_charts(snapshot.extras.metrics, name, clock.now)
     return NodePage(
         line=device,
         title=f"{name} {TITLES.get(device.state, f'is {device.state}')}.",
         text=tuple(_replica_counts(device)),
-        reason=sentence(device.reason),
-        attention=needs.at(snapshot, device.site, {name}),
+        reason=as_sentence(device.reason),
+        attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
-        events=happened.at_node(snapshot.backdrop.events, name, EVENTS_MAX),
+        events=event_log.device_log(snapshot.extras.events, name, EVENTS_MAX),
         charts=drawn if any("L" in each.line for each in drawn) else (),
         steps=tuple(_steps(device, row)),
         facts=tuple(_facts(row, clock)),
-        fingerprint=spelled(row.id),
+        fingerprint=format_fingerprint(row.id),
     )
 
 
-def spelled(device: str) -> str:
+def format_fingerprint(device: str) -> str:
     """Return a device's fingerprint as its screen shows it: in groups of four."""
     digits = device.removeprefix("d-")
     return " ".join(digits[i : i + 4] for i in range(0, len(digits), 4))
 
 
-def _replica_counts(device: DeviceLine) -> Iterator[tuple[Sign, str]]:
+def _replica_counts(device: DeviceSummary) -> Iterator[tuple[Badge, str]]:
     """Yield the number of replicas in each state, worst first."""
     labels = {"down": "down", "ok": "healthy"}
-    badges = tally(each.badge for each in device.replicas)
+    badges = count_badges(each.badge for each in device.replicas)
     for badge, count in badges.items():
         state = labels.get(badge) or next(
             e.state for e in device.replicas if e.badge == badge
         )
         verb = "is" if count == 1 else "are"
-        yield badge, f"{counted(count, 'replica')} {verb} {state}"
+        yield badge, f"{pluralise(count, 'replica')} {verb} {state}"
     if device.moved:
         yield "ok", f"{len(device.moved)} moved to neighbours"
 
 
-def _downtimes(snapshot: Picture, device: DeviceLine) -> Mapping[str, float]:
+def _downtimes(
+    snapshot: DashboardSnapshot, device: DeviceSummary
+) -> Mapping[str, float]:
     """Return each moved slot's downtime, as reported by its new device."""
-    loss = next((each for each in snapshot.losses if each.peer == device.name), None)
+    loss = next((each for each in snapshot.failures if each.peer == device.name), None)
     moves = loss.moves.values() if loss and device.state == "dead" else ()
     return {each.slot: each.served_after for each in moves if each.served_after}
 
 
 def _replicas(
-    device: DeviceLine, downtimes: Mapping[str, float], clock: HubClock
-) -> Iterator[Work]:
+    device: DeviceSummary, downtimes: Mapping[str, float], clock: TimeFormatter
+) -> Iterator[DeviceReplica]:
     for replica in (*device.replicas, *device.moved):
         row = replica.row
         is_here = row.node == device.name
         is_down = replica.badge == "down" and device.state == "dead"
         bound = ": it is bound to this device" if replica.is_bound else ""
         where = f"nowhere{bound}" if is_down else "here"
-        yield Work(
+        yield DeviceReplica(
             replica=replica,
             node="" if is_here else row.node,
-            where=where if is_here else shortened(row.node, device.site),
+            where=where if is_here else short_name(row.node, device.site),
             logs=f"edgectl logs {replica.workload}",
             downtime=clock.age(device.since)
             if is_down
@@ -143,7 +147,7 @@ def _replicas(
         )
 
 
-def _steps(device: DeviceLine, row: NodeRow) -> Iterator[Step]:
+def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
     """Yield the actions that apply now, the most likely first."""
     name = device.name
     if device.state == "revoked":
@@ -151,33 +155,39 @@ def _steps(device: DeviceLine, row: NodeRow) -> Iterator[Step]:
     if device.state == "pending":
         text = "Compare its fingerprint with the one on its own screen first."
         command = f"edgectl node approve {name}"
-        yield Step(
+        yield SuggestedAction(
             name="Approve", hint="let it run replicas", text=text, command=command
         )
     if device.state in {"dead", "offline"}:
         text = "When it is back, moved replicas stay where they have run longest."
         hint = "power, network cable, its screen"
-        yield Step(name="Check", hint=hint, text=text)
+        yield SuggestedAction(name="Check", hint=hint, text=text)
     if row.scheduling != "active":
         command = f"edgectl node uncordon {name}"
-        yield Step(name="Uncordon", hint="allow new replicas", command=command)
+        yield SuggestedAction(
+            name="Uncordon", hint="allow new replicas", command=command
+        )
     elif device.state != "pending":
         hint = "schedule no new replicas"
         command = f"edgectl node cordon {name}"
-        yield Step(name="Cordon", hint=hint, command=command)
+        yield SuggestedAction(name="Cordon", hint=hint, command=command)
     if row.reporting and row.scheduling != "drained" and device.replicas:
         moving = sum(not each.is_bound for each in device.replicas)
-        text = f"{counted(moving, 'replica')} can move; the others stop."
+        text = f"{pluralise(moving, 'replica')} can move; the others stop."
         command = f"edgectl node drain {name}"
-        yield Step(name="Drain", hint="before repairs", text=text, command=command)
-    sealed = counted(len(row.sealed), "secret")
+        yield SuggestedAction(
+            name="Drain", hint="before repairs", text=text, command=command
+        )
+    sealed = pluralise(len(row.sealed), "secret")
     them = f" Rotate the {sealed} that it can read." if row.sealed else ""
     text = f"The fleet stops trusting it.{them}"
     command = f"edgectl node revoke {name}"
-    yield Step(name="Revoke", hint="it is gone for good", text=text, command=command)
+    yield SuggestedAction(
+        name="Revoke", hint="it is gone for good", text=text, command=command
+    )
 
 
-def _facts(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
+def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
     """Yield the device's properties as label and value."""
     if row.facts:
         yield from _hardware(row.facts)
@@ -185,9 +195,9 @@ def _facts(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
         yield "Address", row.address
     labels = [f"{k}={v}" for k, v in row.labels.items() if not k.startswith("fact.")]
     if labels:
-        yield "Labels", few(labels, at_most=12)
+        yield "Labels", join_some(labels, at_most=12)
     if row.sealed:
-        yield "Secrets", few(row.sealed, at_most=12)
+        yield "Secrets", join_some(row.sealed, at_most=12)
     if row.version:
         yield "Software", f"edge-node {row.version}"
     by_token = f"with token {row.voucher}" if row.voucher else ""
@@ -198,7 +208,10 @@ def _facts(row: NodeRow, clock: HubClock) -> Iterator[tuple[str, str]]:
 
 def _hardware(facts: Facts) -> Iterator[tuple[str, str]]:
     yield "Model", ", ".join(filter(None, (facts.model, facts.architecture)))
-    yield "Size", f"{counted(facts.cpus, 'core')}, {facts.memory / GIB:.1f} GiB memory"
+    yield (
+        "Size",
+        f"{pluralise(facts.cpus, 'core')}, {facts.memory / GIB:.1f} GiB memory",
+    )
     if facts.disk_total:
         free, total = facts.disk / GIB, facts.disk_total / GIB
         yield "Disk", f"{free:.1f} of {total:.0f} GiB free"

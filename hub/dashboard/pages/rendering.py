@@ -12,12 +12,12 @@ from typing import Any
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from msgspec import Struct, field
 
-from edge.legible import plain
+from edge.text_utils import replace_unprintable
 
 OK, NOT_FOUND = 200, 404
 
 
-class Shown(Struct, frozen=True, kw_only=True):
+class RenderedPage(Struct, frozen=True, kw_only=True):
     """A rendered page: its full HTML and its live parts."""
 
     page: str
@@ -26,7 +26,7 @@ class Shown(Struct, frozen=True, kw_only=True):
     status: int = OK
 
 
-def render(template: str, values: Mapping[str, Any], status: int = OK) -> Shown:
+def render(template: str, values: Mapping[str, Any], status: int = OK) -> RenderedPage:
     """Return a template filled with values."""
     parts: dict[str, str] = {}
 
@@ -35,7 +35,7 @@ def render(template: str, values: Mapping[str, Any], status: int = OK) -> Shown:
         return parts[name]
 
     page = _environment().get_template(template).render(**values, live=live)
-    return Shown(page=page, parts=parts, status=status)
+    return RenderedPage(page=page, parts=parts, status=status)
 
 
 @cache
@@ -52,5 +52,5 @@ def _environment() -> Environment:
 def _sanitise(value: object) -> object:
     """Remove control characters from a value; our own markup is left unchanged."""
     if type(value) is str and not value.isprintable():
-        return plain(" ".join(value.split()))
+        return replace_unprintable(" ".join(value.split()))
     return value

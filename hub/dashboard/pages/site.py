@@ -4,31 +4,31 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge.legible import counted, few
 from edge.names import NodeName, Slot
-from hub.api.not_taken_over import Left, TakeoverInput
-from hub.dashboard.pages.filters import Asked
-from hub.dashboard.parts import callers, mesh, needs, timeline
-from hub.dashboard.parts.callers import Called, Way
-from hub.dashboard.parts.mesh import Mesh
-from hub.dashboard.parts.needs import Need
-from hub.dashboard.parts.timeline import Score
+from edge.text_utils import join_some, pluralise
+from hub.api.takeover_reasons import TakeoverCandidates, TakeoverInput
+from hub.dashboard.model.badges import Badge, count_badges
+from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.failures import DeviceFailure
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.parts import attention, mesh, services, timeline
+from hub.dashboard.parts.attention import AttentionItem
+from hub.dashboard.parts.mesh import MeshDiagram
+from hub.dashboard.parts.services import SiteService, SiteTunnel
+from hub.dashboard.parts.timeline import FailoverTimeline
 from hub.dashboard.parts.times import DAY
-from hub.dashboard.seen.badges import Sign, tally
-from hub.dashboard.seen.devices import DeviceLine
-from hub.dashboard.seen.losses import Loss
-from hub.dashboard.seen.picture import Picture
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
-FORESEEN_MAX = 24
+OUTLOOK_DEVICES_MAX = 24
 """The largest site for which the failure of each device is simulated."""
 
 
-class Outlook(Struct, frozen=True, kw_only=True):
+class FailoverOutlook(Struct, frozen=True, kw_only=True):
     """Whether the site's replicas could fail over if one more device went down."""
 
-    badge: Sign
+    badge: Badge
     text: str
     voters: str = ""
 
@@ -40,26 +40,28 @@ class SitePage(Struct, frozen=True, kw_only=True):
     title: str
     text: str
     tab: str
-    attention: Sequence[Need]
+    attention: Sequence[AttentionItem]
     """Alerts and maintenance notices for the site."""
-    mesh: Mesh | None
-    timeline: Score | None
+    mesh: MeshDiagram | None
+    timeline: FailoverTimeline | None
     """The timeline of the newest device failure; shown for a day."""
-    outlook: Outlook | None
-    services: Sequence[Called]
-    tunnels: Sequence[Way]
+    outlook: FailoverOutlook | None
+    services: Sequence[SiteService]
+    tunnels: Sequence[SiteTunnel]
     online_text: str
-    rows: Sequence[DeviceLine]
+    rows: Sequence[DeviceSummary]
     size: int
 
 
-def page(snapshot: Picture, name: str, filters: Asked) -> SitePage | None:
+def build_page(
+    snapshot: DashboardSnapshot, name: str, filters: PageFilters
+) -> SitePage | None:
     """Build a site's page, or return None if the site has no devices."""
     here = (each for each in snapshot.devices.values() if each.site == name)
     devices = [each for each in here if each.state != "revoked"]
     if not devices:
         return None
-    badges = tally(each.badge for each in devices)
+    badges = count_badges(each.badge for each in devices)
     worst, count = next(iter(badges.items()))
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
     return SitePage(
@@ -67,75 +69,77 @@ def page(snapshot: Picture, name: str, filters: Asked) -> SitePage | None:
         title=_title(name, devices),
         text=_text(devices),
         tab="healthy" if worst == "ok" else f"{count} {worst}",
-        attention=needs.at(snapshot, name, {each.name for each in devices}),
-        mesh=mesh.of(
-            devices, snapshot.rollouts.fleet.standings, _current_failure(snapshot, name)
+        attention=attention.site_notices(
+            snapshot, name, {each.name for each in devices}
+        ),
+        mesh=mesh.build_mesh(
+            devices, snapshot.rollouts.fleet.statuses, _current_failure(snapshot, name)
         ),
         timeline=_timeline(snapshot, name),
         outlook=_outlook(snapshot, name, devices),
-        services=callers.at(snapshot, devices),
-        tunnels=callers.tunnels(snapshot, name),
-        online_text=f"{online} of {counted(len(devices), 'device')} online",
-        rows=filters.cut(devices),
+        services=services.site_services(snapshot, devices),
+        tunnels=services.tunnels(snapshot, name),
+        online_text=f"{online} of {pluralise(len(devices), 'device')} online",
+        rows=filters.page_slice(devices),
         size=len(devices),
     )
 
 
-def _current_failure(snapshot: Picture, site: str) -> Loss | None:
+def _current_failure(snapshot: DashboardSnapshot, site: str) -> DeviceFailure | None:
     """Return a site's newest device failure, if that device is still dead."""
-    loss = next((each for each in snapshot.losses if each.site == site), None)
+    loss = next((each for each in snapshot.failures if each.site == site), None)
     line = snapshot.devices.get(loss.peer) if loss else None
     return loss if line and line.state == "dead" else None
 
 
-def _timeline(snapshot: Picture, site: str) -> Score | None:
+def _timeline(snapshot: DashboardSnapshot, site: str) -> FailoverTimeline | None:
     """Return the timeline of a site's newest device failure."""
-    for loss in snapshot.losses:
-        if loss.site == site and snapshot.folded_at - loss.at < DAY:
+    for loss in snapshot.failures:
+        if loss.site == site and snapshot.taken_at - loss.at < DAY:
             line = snapshot.devices.get(loss.peer)
             bound = (
                 [e.row.workload for e in line.replicas if e.is_bound] if line else []
             )
-            if drawn := timeline.of(loss, bound):
+            if drawn := timeline.build_timeline(loss, bound):
                 return drawn
     return None
 
 
-def _title(name: str, devices: Sequence[DeviceLine]) -> str:
+def _title(name: str, devices: Sequence[DeviceSummary]) -> str:
     if all(each.state == "offline" for each in devices):
         return f"{name} is offline."
     if all(each.state == "pending" for each in devices):
         return f"{name} is awaiting approval."
     dead = [each.short_name for each in devices if each.state == "dead"]
     if dead:
-        return f"{name} is running without {few(dead)}."
-    down = sum(len(each.down) for each in devices)
-    return f"{name}: {counted(down, 'replica')} down." if down else f"{name} is up."
+        return f"{name} is running without {join_some(dead)}."
+    down = sum(len(each.down_replicas) for each in devices)
+    return f"{name}: {pluralise(down, 'replica')} down." if down else f"{name} is up."
 
 
-def _text(devices: Sequence[DeviceLine]) -> str:
+def _text(devices: Sequence[DeviceSummary]) -> str:
     """Summarise how many replicas are healthy, down and moved."""
     replicas = [replica for each in devices for replica in each.replicas]
-    badges = tally(each.badge for each in replicas)
+    badges = count_badges(each.badge for each in replicas)
     healthy, down = badges.get("ok", 0), badges.get("down", 0)
     moved = sum(len(each.moved) for each in devices)
-    parts = [f"{healthy} of {counted(len(replicas), 'replica')} healthy"]
+    parts = [f"{healthy} of {pluralise(len(replicas), 'replica')} healthy"]
     parts += [f"{down} down"] if down else []
     parts += [f"{moved} failed over to neighbours"] if moved else []
     return f"{', '.join(parts)}." if replicas else "Nothing runs here."
 
 
 def _outlook(
-    snapshot: Picture, site: str, devices: Sequence[DeviceLine]
-) -> Outlook | None:
+    snapshot: DashboardSnapshot, site: str, devices: Sequence[DeviceSummary]
+) -> FailoverOutlook | None:
     view = snapshot.rollouts.fleet
     online = [
         device
         for each in devices
-        if (device := view.standings[NodeName(each.name)]).is_reporting
+        if (device := view.statuses[NodeName(each.name)]).is_reporting
         and each.state not in {"dead", "pending", "revoked", "leaving"}
     ]
-    if not online or len(online) > FORESEEN_MAX:
+    if not online or len(online) > OUTLOOK_DEVICES_MAX:
         return None
     inputs = TakeoverInput(
         deployments=view.ledger.deployments,
@@ -145,43 +149,47 @@ def _outlook(
     moving = {each.name: _movable_slots(each, inputs) for each in online}
     if not any(moving.values()):
         text = "No replica at this site is set to fail over."
-        return Outlook(badge="inactive", text=text)
+        return FailoverOutlook(badge="inactive", text=text)
     problem = next(_failover_problems(online, moving, inputs), "")
     voters = _voters(snapshot, site, {each.device: each.name for each in online})
     if problem:
-        return Outlook(badge="warning", text=problem, voters=voters)
+        return FailoverOutlook(badge="warning", text=problem, voters=voters)
     text = "Every movable replica can fail over."
-    return Outlook(badge="ok", text=text, voters=voters)
+    return FailoverOutlook(badge="ok", text=text, voters=voters)
 
 
-def _movable_slots(device: Standing, inputs: TakeoverInput) -> list[Slot]:
+def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
     """Return the slots that neighbours would take over from a device."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
-    workloads = ((slot, moves.workload_of(inputs.deployments, slot)) for slot in slots)
+    workloads = ((slot, moves.spec_for(inputs.deployments, slot)) for slot in slots)
     return [
-        slot for slot, owner in workloads if owner and moves.can_move(owner[1], slot)
+        slot
+        for slot, owner in workloads
+        if owner and moves.can_fail_over(owner[1], slot)
     ]
 
 
 def _failover_problems(
-    online: Sequence[Standing],
+    online: Sequence[DeviceStatus],
     moving: Mapping[NodeName, list[Slot]],
     inputs: TakeoverInput,
 ) -> Iterator[str]:
     """Yield each slot that could not fail over if its device went down."""
     for lost in online:
         others = [each for each in online if each is not lost]
-        candidates = Left(others, inputs)
+        candidates = TakeoverCandidates(others, inputs)
         for slot in moving[lost.name]:
             reasons = candidates.reasons(slot)
             if reasons or not others:
-                why = few((f"{n}: {why}" for n, why in reasons.items()), joint="; ")
+                why = join_some(
+                    (f"{n}: {why}" for n, why in reasons.items()), separator="; "
+                )
                 because = why or "it has no neighbour"
                 yield f"Without {lost.name} no device could run {slot}: {because}."
 
 
-def _voters(snapshot: Picture, site: str, online: Mapping[str, str]) -> str:
+def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -> str:
     """Describe whether enough voters are online for strict failover."""
     document = snapshot.rollouts.fleet.ledger.voters.get(site)
     if document is None or not document.voters:
@@ -190,6 +198,6 @@ def _voters(snapshot: Picture, site: str, online: Mapping[str, str]) -> str:
     present = [online[each] for each in document.voters if each in online]
     verb = "is" if len(present) == 1 else "are"
     return (
-        f"Strict failover needs {needed} of {counted(total, 'voter')}. "
-        f"{len(present)} {verb} online{f': {few(present)}' if present else ''}."
+        f"Strict failover needs {needed} of {pluralise(total, 'voter')}. "
+        f"{len(present)} {verb} online{f': {join_some(present)}' if present else ''}."
     )

@@ -7,16 +7,16 @@ from statistics import median
 from msgspec import Struct
 
 from hub.dashboard.parts.times import DAY
-from hub.telemetry.history import History, Point
+from hub.telemetry.history import MetricsHistory, Point
 
 WIDTH, HEIGHT = 288, 40
-CPU, MEMORY, HEAT = "cpu_percent", "mem_used_bytes", "temp_c"
+CPU, MEMORY, TEMPERATURE = "cpu_percent", "mem_used_bytes", "temp_c"
 RECEIVED, SENT = "net_rx_bytes", "net_tx_bytes"
-GAP, STEPS = 900.0, 3
+GAP_SECONDS, GAP_STEPS = 900.0, 3
 """A line breaks after this many seconds, and typical intervals, without a value."""
 KIB, MIB = 1024.0, 1024.0**2
 PERCENT = 100.0
-HOT = 100.0
+TEMPERATURE_MAX = 100.0
 """Degrees at the top of the temperature chart; boards throttle well below it."""
 
 
@@ -31,18 +31,20 @@ class Chart(Struct, frozen=True, kw_only=True):
     band: str
 
 
-def of(history: History | None, node: str, now: float) -> tuple[Chart, ...]:
+def device_charts(
+    history: MetricsHistory | None, node: str, now: float
+) -> tuple[Chart, ...]:
     """Return a chart for each metric that the device has reported."""
     if history is None:
         return ()
-    series = history.day(node, (CPU, MEMORY, HEAT, RECEIVED, SENT))
+    series = history.last_day(node, (CPU, MEMORY, TEMPERATURE, RECEIVED, SENT))
     day = {key: [e for e in row if now - e.at <= DAY] for key, row in series.items()}
     traffic = _sum(_rates(day[RECEIVED]), _rates(day[SENT]))
     memory = history.latest(node).get("mem_total_bytes", 0.0)
     drawn = (
         _chart("CPU", day[CPU], now, _percent, PERCENT),
         _chart("Memory", day[MEMORY], now, _memory, memory),
-        _chart("Temperature", day[HEAT], now, _celsius, HOT),
+        _chart("Temperature", day[TEMPERATURE], now, _celsius, TEMPERATURE_MAX),
         _chart("Network", traffic, now, _speed),
     )
     return tuple(each for each in drawn if each is not None)
@@ -84,7 +86,7 @@ def _chart(
 def _segments(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
     """Yield the runs of samples that have no gap."""
     steps = [after.at - before.at for before, after in pairwise(samples)]
-    gap = max(GAP, STEPS * median(steps)) if steps else GAP
+    gap = max(GAP_SECONDS, GAP_STEPS * median(steps)) if steps else GAP_SECONDS
     begin = 0
     for i, (before, after) in enumerate(pairwise(samples), start=1):
         if after.at - before.at > gap:

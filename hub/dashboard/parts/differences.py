@@ -2,18 +2,18 @@
 
 from msgspec import Struct
 
-from edge.ctl.deploy import difference
-from edge.ctl.deploy.difference import Field
+from edge import revision_diff
 from edge.documents import Deployment
-from edge.legible import line
 from edge.model import Workload
+from edge.revision_diff import FieldDiff
+from edge.text_utils import one_line
 
 VALUE_MAX = 120
 CONTEXT_CHARS = 20
 """Characters of a long value that are shown before the first changed one."""
 
 
-class Difference(Struct, frozen=True, kw_only=True):
+class DiffRow(Struct, frozen=True, kw_only=True):
     """A changed field of a workload; "" means that the value is not set."""
 
     workload: str
@@ -22,7 +22,7 @@ class Difference(Struct, frozen=True, kw_only=True):
     after: str
 
 
-def of(before: Deployment | None, after: Deployment) -> tuple[Difference, ...]:
+def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ...]:
     """Return the changes between two revisions, sorted by workload and field."""
     old = {each.name: each for each in before.workloads} if before else {}
     new = {each.name: each for each in after.workloads}
@@ -33,17 +33,19 @@ def of(before: Deployment | None, after: Deployment) -> tuple[Difference, ...]:
     )
 
 
-def _changed_fields(old: Workload | None, new: Workload | None) -> list[Field]:
+def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDiff]:
     """Return the changes; for an added or removed workload, its non-default fields."""
-    fields = difference.fields(old, new, is_verbatim=True)
+    fields = revision_diff.diff_fields(old, new, is_verbatim=True)
     if (workload := old or new) is None or (old and new):
         return list(fields)
     defaults = Workload(name=workload.name, image=workload.image)
-    shown = {each.path for each in difference.fields(defaults, workload)} | {"image"}
+    shown = {each.path for each in revision_diff.diff_fields(defaults, workload)} | {
+        "image"
+    }
     return [field for field in fields if field.path in shown]
 
 
-def _shortened_row(workload: str, field: Field) -> Difference:
+def _shortened_row(workload: str, field: FieldDiff) -> DiffRow:
     """Return a row in which the change is visible, however long the values are."""
     old, new = field.before, field.after
     pairs = enumerate(zip(old, new, strict=False))
@@ -51,7 +53,7 @@ def _shortened_row(workload: str, field: Field) -> Difference:
     start = common - CONTEXT_CHARS if common > VALUE_MAX // 2 else 0
     prefix = "…" if start else ""
     before, after = (
-        line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX)
+        one_line(f"{prefix}{value[start:]}" if value else "", at_most=VALUE_MAX)
         for value in (old, new)
     )
-    return Difference(workload=workload, field=field.path, before=before, after=after)
+    return DiffRow(workload=workload, field=field.path, before=before, after=after)

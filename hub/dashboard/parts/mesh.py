@@ -6,27 +6,27 @@ from math import cos, hypot, pi, sin
 
 from msgspec import Struct
 
-from edge.legible import few
 from edge.model import Neighbour
 from edge.names import NodeName, replica_of
-from hub.dashboard.seen.devices import DeviceLine
-from hub.dashboard.seen.losses import Loss
-from hub.fleet.devices import Standing
+from edge.text_utils import join_some
+from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.failures import DeviceFailure
+from hub.fleet.devices import DeviceStatus
 
 DRAWN_MAX = 12
 """The most devices that a diagram can show legibly."""
-MIDDLE, RADIUS = (210.0, 168.0), 112.0
-BESIDE, ABOVE, BELOW = 15.0, 20.0, 27.0
+CENTRE, RADIUS = (210.0, 168.0), 112.0
+LABEL_BESIDE, LABEL_ABOVE, LABEL_BELOW = 15.0, 20.0, 27.0
 """Pixels between a device's dot and its label."""
-BOW, CLEAR, TIP = 26.0, 14.0, (9.0, 4.0)
+ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
 """Pixels: an arrow's outward bend, its distance from the dots, its head's size."""
-HEARD = frozenset({"yes", "through others"})
+REACHABLE = frozenset({"yes", "through others"})
 
-Hears = Mapping[tuple[str, str], str]
+MeshLinks = Mapping[tuple[str, str], str]
 """(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
 
 
-class Dot(Struct, frozen=True, kw_only=True):
+class MeshDot(Struct, frozen=True, kw_only=True):
     """A device's position and label in the diagram."""
 
     name: str
@@ -38,7 +38,7 @@ class Dot(Struct, frozen=True, kw_only=True):
     anchor: str
 
 
-class Arrow(Struct, frozen=True, kw_only=True):
+class FailoverArrow(Struct, frozen=True, kw_only=True):
     """An arrow from a failed device to the neighbour that took over its replicas."""
 
     text: str
@@ -49,7 +49,7 @@ class Arrow(Struct, frozen=True, kw_only=True):
     anchor: str
 
 
-class Row(Struct, frozen=True, kw_only=True):
+class MeshRow(Struct, frozen=True, kw_only=True):
     """One device's row in the reachability table."""
 
     name: str
@@ -57,22 +57,22 @@ class Row(Struct, frozen=True, kw_only=True):
     """``yes``, ``no``, ``through others``, ``?``, or "" for itself."""
 
 
-class Mesh(Struct, frozen=True, kw_only=True):
+class MeshDiagram(Struct, frozen=True, kw_only=True):
     """The mesh diagram, with its text description and its table."""
 
     description: str
-    dots: Sequence[Dot]
-    lines: Sequence[tuple[Dot, Dot, bool]]
+    dots: Sequence[MeshDot]
+    lines: Sequence[tuple[MeshDot, MeshDot, bool]]
     """Pairs of connected devices, and whether the link is only indirect."""
-    arrows: Sequence[Arrow]
-    rows: Sequence[Row]
+    arrows: Sequence[FailoverArrow]
+    rows: Sequence[MeshRow]
 
 
-def of(
-    devices: Sequence[DeviceLine],
-    statuses: Mapping[NodeName, Standing],
-    loss: Loss | None = None,
-) -> Mesh | None:
+def build_mesh(
+    devices: Sequence[DeviceSummary],
+    statuses: Mapping[NodeName, DeviceStatus],
+    loss: DeviceFailure | None = None,
+) -> MeshDiagram | None:
     """Return the site's mesh, or None if it has too few or too many devices.
 
     ``loss`` is the failure of a device that is still down.
@@ -88,14 +88,14 @@ def of(
     dots = {
         each.name: _dot(each, i, len(around), links) for i, each in enumerate(around)
     }
-    return Mesh(
+    return MeshDiagram(
         description=_describe(len(devices), [each.short_name for each in unreachable]),
         dots=tuple(dots.values()),
         lines=tuple(
             (dots[a.name], dots[b.name], "through others" in both)
             for a, b in combinations(around, 2)
             for both in [{links.get((a.name, b.name)), links.get((b.name, a.name))}]
-            if both & HEARD and "no" not in both
+            if both & REACHABLE and "no" not in both
         ),
         arrows=tuple(_arrows(loss, dots)) if loss else (),
         rows=tuple(_row(each, devices, links) for each in devices),
@@ -103,15 +103,15 @@ def of(
 
 
 def _reported_links(
-    devices: Sequence[DeviceLine], statuses: Mapping[NodeName, Standing]
-) -> Hears:
+    devices: Sequence[DeviceSummary], statuses: Mapping[NodeName, DeviceStatus]
+) -> MeshLinks:
     """Return the links that online devices report; other reports are stale."""
     names = {each.name for each in devices}
     return {
         (each.name, peer.name): _link_state(peer)
         for each in devices
         if each.state not in {"dead", "offline", "relayed", "cut from hub", "pending"}
-        for latest in [statuses[NodeName(each.name)].heard]
+        for latest in [statuses[NodeName(each.name)].latest]
         if latest is not None
         for peer in latest.report.neighbours
         if peer.name in names and peer.state != "unknown"
@@ -124,22 +124,22 @@ def _link_state(peer: Neighbour) -> str:
     return "through others" if peer.path else "yes"
 
 
-def _is_reachable(name: str, links: Hears) -> bool:
+def _is_reachable(name: str, links: MeshLinks) -> bool:
     states = {how for (_, whom), how in links.items() if whom == name}
-    return bool(states & HEARD) or not states
+    return bool(states & REACHABLE) or not states
 
 
-def _dot(device: DeviceLine, index: int, count: int, links: Hears) -> Dot:
+def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> MeshDot:
     angle = 2 * pi * index / count
     right, up = sin(angle), cos(angle)
-    x, y = MIDDLE[0] + RADIUS * right, MIDDLE[1] - RADIUS * up
+    x, y = CENTRE[0] + RADIUS * right, CENTRE[1] - RADIUS * up
     is_upright = abs(right) < 0.1  # noqa: PLR2004 - straight above or below the middle
     if is_upright:
-        text, anchor = (x, y - ABOVE if up > 0 else y + BELOW), "middle"
+        text, anchor = (x, y - LABEL_ABOVE if up > 0 else y + LABEL_BELOW), "middle"
     else:
         side = 1 if right > 0 else -1
-        text, anchor = (x + BESIDE * side, y + 5), "start" if side > 0 else "end"
-    return Dot(
+        text, anchor = (x + LABEL_BESIDE * side, y + 5), "start" if side > 0 else "end"
+    return MeshDot(
         name=device.short_name,
         x=round(x),
         y=round(y),
@@ -150,30 +150,35 @@ def _dot(device: DeviceLine, index: int, count: int, links: Hears) -> Dot:
     )
 
 
-def _arrows(loss: Loss, dots: Mapping[str, Dot]) -> Iterator[Arrow]:
+def _arrows(
+    loss: DeviceFailure, dots: Mapping[str, MeshDot]
+) -> Iterator[FailoverArrow]:
     """Yield an arrow to each neighbour that took something over."""
     taken: dict[str, list[str]] = {}
     for move in loss.moves.values():
         taken.setdefault(move.node, []).append(replica_of(move.slot))
     for node, replicas in sorted(taken.items()):
         if loss.peer in dots and node in dots:
-            yield _arrow(dots[loss.peer], dots[node], few(replicas))
+            yield _arrow(dots[loss.peer], dots[node], join_some(replicas))
 
 
-def _arrow(source: Dot, target: Dot, text: str) -> Arrow:
+def _arrow(source: MeshDot, target: MeshDot, text: str) -> FailoverArrow:
     x, y = (source.x + target.x) / 2, (source.y + target.y) / 2
-    right, down = _unit(x - MIDDLE[0], y - MIDDLE[1])
-    x, y = x + BOW * right, y + BOW * down
+    right, down = _unit(x - CENTRE[0], y - CENTRE[1])
+    x, y = x + ARROW_BEND * right, y + ARROW_BEND * down
     begin, end = _unit(x - source.x, y - source.y), _unit(x - target.x, y - target.y)
-    from_x, from_y = source.x + CLEAR * begin[0], source.y + CLEAR * begin[1]
-    to_x, to_y = target.x + CLEAR * end[0], target.y + CLEAR * end[1]
-    long, wide = TIP
+    from_x, from_y = (
+        source.x + ARROW_MARGIN * begin[0],
+        source.y + ARROW_MARGIN * begin[1],
+    )
+    to_x, to_y = target.x + ARROW_MARGIN * end[0], target.y + ARROW_MARGIN * end[1]
+    long, wide = ARROW_HEAD
     back = (to_x + long * end[0], to_y + long * end[1])
     sides = [
         f"{back[0] + side * end[1]:.0f} {back[1] - side * end[0]:.0f}"
         for side in (wide, -wide)
     ]
-    return Arrow(
+    return FailoverArrow(
         text=text,
         line=f"M{from_x:.0f} {from_y:.0f}Q{x:.0f} {y:.0f} {to_x:.0f} {to_y:.0f}",
         tip=f"M{to_x:.0f} {to_y:.0f}L{sides[0]}L{sides[1]}z",
@@ -189,12 +194,14 @@ def _unit(x: float, y: float) -> tuple[float, float]:
     return (x / length, y / length) if length else (0.0, -1.0)
 
 
-def _row(device: DeviceLine, devices: Sequence[DeviceLine], links: Hears) -> Row:
+def _row(
+    device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks
+) -> MeshRow:
     cells = (
         "" if each is device else links.get((device.name, each.name), "?")
         for each in devices
     )
-    return Row(name=device.short_name, cells=tuple(cells))
+    return MeshRow(name=device.short_name, cells=tuple(cells))
 
 
 def _describe(count: int, unreachable: Sequence[str]) -> str:
@@ -202,4 +209,4 @@ def _describe(count: int, unreachable: Sequence[str]) -> str:
         return f"{count} devices can reach each other."
     reachable = count - len(unreachable)
     others = f"{reachable} devices can reach each other. " if reachable > 1 else ""
-    return f"{others}No device can reach {few(unreachable)}."
+    return f"{others}No device can reach {join_some(unreachable)}."

@@ -9,23 +9,23 @@ from math import ceil
 
 from msgspec import Struct
 
-from edge.legible import counted, few
 from edge.names import replica_of
-from hub.dashboard.parts.settled import spelled
-from hub.dashboard.seen.devices import shortened
-from hub.dashboard.seen.losses import Loss, Move
+from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.devices import short_name
+from hub.dashboard.model.failures import DeviceFailure, ReplicaTakeover
+from hub.dashboard.parts.recoveries import format_seconds
 
-BEFORE, AFTER = 2.0, 10.0
+SECONDS_BEFORE, SECONDS_AFTER_MIN = 2.0, 10.0
 """Seconds shown before the failure, and the minimum shown after it."""
-LANE, BAR, PAD = 24, 18, 7
+LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
 """Pixels: a lane, the bar in it, and the space above a track's first bar."""
-ROOM = 20.0
+LABEL_WIDTH = 20.0
 """Percentage of the width that a short label needs."""
 MOVES_MAX = 4
 """The most moved replicas that one timeline shows."""
 
 
-class Bar(Struct, frozen=True, kw_only=True):
+class TimelineBar(Struct, frozen=True, kw_only=True):
     """The period during which a replica ran on a device."""
 
     text: str
@@ -38,7 +38,7 @@ class Bar(Struct, frozen=True, kw_only=True):
     """Its start in seconds after the failure; None if it started before."""
 
 
-class Gap(Struct, frozen=True, kw_only=True):
+class TimelineGap(Struct, frozen=True, kw_only=True):
     """A replica's downtime, and the connector to the device that took it over."""
 
     y: int
@@ -48,7 +48,7 @@ class Gap(Struct, frozen=True, kw_only=True):
     since: float = 0.0
 
 
-class Stave(Struct, frozen=True, kw_only=True):
+class TimelineTrack(Struct, frozen=True, kw_only=True):
     """A device's track; ``lanes`` is the number of replicas on it."""
 
     name: str
@@ -57,7 +57,7 @@ class Stave(Struct, frozen=True, kw_only=True):
     bottom: float
 
 
-class Instant(Struct, frozen=True, kw_only=True):
+class TimelineStep(Struct, frozen=True, kw_only=True):
     """A numbered step of the failover, described below the timeline."""
 
     second: float
@@ -66,22 +66,24 @@ class Instant(Struct, frozen=True, kw_only=True):
     text: str
 
 
-class Score(Struct, frozen=True, kw_only=True):
+class FailoverTimeline(Struct, frozen=True, kw_only=True):
     """All elements of the failover timeline."""
 
-    loss: Loss
+    loss: DeviceFailure
     name: str
     until: float
     """Seconds after the failure at which the timeline ends."""
     failure_x: float
     height: int
-    tracks: Sequence[Stave]
-    bars: Sequence[Bar]
-    gaps: Sequence[Gap]
-    steps: Sequence[Instant]
+    tracks: Sequence[TimelineTrack]
+    bars: Sequence[TimelineBar]
+    gaps: Sequence[TimelineGap]
+    steps: Sequence[TimelineStep]
 
 
-def of(loss: Loss, bound: Sequence[str]) -> Score | None:
+def build_timeline(
+    loss: DeviceFailure, bound: Sequence[str]
+) -> FailoverTimeline | None:
     """Return a failure's timeline, or None if its timings were not reported.
 
     ``bound`` are the replicas that are bound to the failed device and cannot move.
@@ -92,22 +94,26 @@ def of(loss: Loss, bound: Sequence[str]) -> Score | None:
         return None
     last = max([loss.dead_after, *(e.served_after or e.taken_after for e in moves)])
     return _TimelineBuilder(
-        loss, moves, few(bound), max(AFTER, float(ceil(last * 1.2)))
-    ).drawn()
+        loss, moves, join_some(bound), max(SECONDS_AFTER_MIN, float(ceil(last * 1.2)))
+    ).build()
 
 
 class _TimelineBuilder:
     """Lays out the tracks from top to bottom."""
 
     def __init__(
-        self, loss: Loss, moves: Sequence[Move], bound: str, until: float
+        self,
+        loss: DeviceFailure,
+        moves: Sequence[ReplicaTakeover],
+        bound: str,
+        until: float,
     ) -> None:
         self._loss, self._moves, self._bound, self._until = loss, moves, bound, until
         self._y = 0
-        self._tracks: list[Stave] = []
-        self._bars: list[Bar] = []
+        self._tracks: list[TimelineTrack] = []
+        self._bars: list[TimelineBar] = []
 
-    def drawn(self) -> Score:
+    def build(self) -> FailoverTimeline:
         """Return the timeline: the failed device, then those that took over."""
         site = self._loss.site
         failure_x = self._position(0.0)
@@ -129,13 +135,13 @@ class _TimelineBuilder:
                 )
                 moved_y[text] = self._bar(text, kind, 100.0, since)
             self._end_track(node, len(moves))
-        others = self._loss.by - {each.node for each in self._moves}
+        others = self._loss.reported_by - {each.node for each in self._moves}
         if others:
             self._bar("nothing changed", "fixed", 100.0)
-            self._end_track("", 1, counted(len(others), "other"))
-        return Score(
+            self._end_track("", 1, pluralise(len(others), "other"))
+        return FailoverTimeline(
             loss=self._loss,
-            name=shortened(self._loss.peer, site),
+            name=short_name(self._loss.peer, site),
             until=self._until,
             failure_x=failure_x,
             height=self._y,
@@ -151,9 +157,9 @@ class _TimelineBuilder:
         """Draw a bar in the next lane and return its vertical centre."""
         begins = 0.0 if since is None else self._position(since)
         on_track = sum(each.y >= self._y for each in self._bars)
-        y = self._y + PAD + LANE * on_track
+        y = self._y + TRACK_PADDING + LANE_HEIGHT * on_track
         self._bars.append(
-            Bar(
+            TimelineBar(
                 text=text,
                 kind=kind,
                 y=y,
@@ -162,57 +168,63 @@ class _TimelineBuilder:
                 since=since,
             )
         )
-        return y + BAR // 2
+        return y + BAR_HEIGHT // 2
 
     def _end_track(self, node: str, lanes: int, name: str = "") -> None:
-        self._y += LANE * lanes + 8
+        self._y += LANE_HEIGHT * lanes + 8
         self._tracks.append(
-            Stave(
-                name=name or shortened(node, self._loss.site),
+            TimelineTrack(
+                name=name or short_name(node, self._loss.site),
                 href=f"/nodes/{node}" if node else "",
                 lanes=lanes,
                 bottom=self._y - 0.5,
             )
         )
 
-    def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[Gap]:
+    def _gaps(
+        self, failed_y: dict[str, int], moved_y: dict[str, int]
+    ) -> Iterator[TimelineGap]:
         for move in self._moves:
             text, since = replica_of(move.slot), move.served_after
             ends = self._position(since) if since else 100.0
-            has_room = ends - self._position(0.0) > ROOM
-            yield Gap(
+            has_room = ends - self._position(0.0) > LABEL_WIDTH
+            yield TimelineGap(
                 y=failed_y[text],
-                text=(spelled(since) if since else "still down") if has_room else "",
+                text=(format_seconds(since) if since else "still down")
+                if has_room
+                else "",
                 ends=ends,
-                hop_to=moved_y[text] - BAR // 2 if since else None,
+                hop_to=moved_y[text] - BAR_HEIGHT // 2 if since else None,
                 since=since,
             )
         if self._bound:
-            text = f"down until {shortened(self._loss.peer, self._loss.site)} is back"
-            yield Gap(y=failed_y[self._bound], text=text, ends=100.0)
+            text = f"down until {short_name(self._loss.peer, self._loss.site)} is back"
+            yield TimelineGap(y=failed_y[self._bound], text=text, ends=100.0)
 
-    def _steps(self) -> Iterator[Instant]:
+    def _steps(self) -> Iterator[TimelineStep]:
         loss = self._loss
-        name = shortened(loss.peer, loss.site)
+        name = short_name(loss.peer, loss.site)
         yield self._step(0.0, f"{name} is last seen.", "Its replicas stop answering.")
         agree = "neighbours agree: it is dead"
-        agree = "neighbour declares it dead" if len(loss.by) == 1 else agree
+        agree = "neighbour declares it dead" if len(loss.reported_by) == 1 else agree
         reason = f"{loss.reason[:1].upper()}{loss.reason[1:]}." if loss.reason else ""
-        yield self._step(loss.dead_after, f"{len(loss.by)} {agree}.", reason)
+        yield self._step(loss.dead_after, f"{len(loss.reported_by)} {agree}.", reason)
         for move in self._moves:
-            text, where = replica_of(move.slot), shortened(move.node, loss.site)
+            text, where = replica_of(move.slot), short_name(move.node, loss.site)
             if move.served_after:
-                taken = spelled(move.taken_after)
+                taken = format_seconds(move.taken_after)
                 detail = f"Taken over after {taken}, in term {move.term}."
                 yield self._step(
                     move.served_after, f"{text} answers on {where}.", detail
                 )
 
-    def _step(self, second: float, title: str, text: str) -> Instant:
-        return Instant(
+    def _step(self, second: float, title: str, text: str) -> TimelineStep:
+        return TimelineStep(
             second=second, place=self._position(second), title=title, text=text
         )
 
     def _position(self, second: float) -> float:
         """Return the horizontal position of a time, in percent."""
-        return round(100.0 * (second + BEFORE) / (self._until + BEFORE), 2)
+        return round(
+            100.0 * (second + SECONDS_BEFORE) / (self._until + SECONDS_BEFORE), 2
+        )

@@ -5,11 +5,11 @@ from datetime import UTC, datetime, tzinfo
 from msgspec import Struct
 
 MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
-SOON = 120.0
+SHOW_SECONDS_BELOW = 120.0
 """Durations below this are shown in seconds."""
 
 
-class HubClock(Struct, frozen=True, kw_only=True):
+class TimeFormatter(Struct, frozen=True, kw_only=True):
     """Formats Unix times relative to ``now``, the time at which a page renders."""
 
     now: float
@@ -40,7 +40,7 @@ class HubClock(Struct, frozen=True, kw_only=True):
 
     def duration(self, seconds: float) -> str:
         """Format a duration; for use in templates."""
-        return lasted(seconds) if seconds >= 1 else "under 1 s"
+        return format_duration(seconds) if seconds >= 1 else "under 1 s"
 
     def short_date(self, at: float) -> str:
         """Return ``2 Dec``, with the year if it is not the current one."""
@@ -55,7 +55,7 @@ class HubClock(Struct, frozen=True, kw_only=True):
 
     def age(self, at: float) -> str:
         """Format the age of a time; a time in the future counts as now."""
-        return lasted(max(0.0, self.now - at))
+        return format_duration(max(0.0, self.now - at))
 
     def is_today(self, at: float) -> bool:
         return self._local(at).date() == self._local(self.now).date()
@@ -64,9 +64,9 @@ class HubClock(Struct, frozen=True, kw_only=True):
         return datetime.fromtimestamp(at, self.zone)
 
 
-def lasted(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in seconds, minutes, hours or days."""
-    if seconds < SOON:
+    if seconds < SHOW_SECONDS_BELOW:
         return f"{seconds:.0f} s"
     if seconds < 2 * HOUR:
         return f"{seconds / MINUTE:.0f} min"

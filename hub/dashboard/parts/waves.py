@@ -6,11 +6,11 @@ from typing import Literal
 from msgspec import Struct
 
 from edge.api.deployments import RolloutRow, UnitRow
-from edge.legible import counted, few
 from edge.rollout.shapes import Rollout
-from hub.dashboard.seen.badges import Sign, tally
+from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.badges import Badge, count_badges
 
-NOTES_MAX = 150
+BADGES_MAX = 150
 """Replicas per wave that get a badge each; larger waves show counts."""
 
 
@@ -22,16 +22,16 @@ class WaveView(Struct, frozen=True, kw_only=True):
     position: Literal["past", "here", "later"]
     headline: str
     text: str
-    badges: Sequence[Sign]
-    counts: Mapping[Sign, int]
+    badges: Sequence[Badge]
+    counts: Mapping[Badge, int]
 
 
-def of(row: RolloutRow, limits: Rollout) -> tuple[WaveView, ...]:
+def rollout_waves(row: RolloutRow, limits: Rollout) -> tuple[WaveView, ...]:
     """Return the waves of a rollout."""
     return tuple(_wave(row, limits, number) for number in range(1, row.waves + 1))
 
 
-def badge(row: RolloutRow, unit: UnitRow) -> Sign:
+def badge(row: RolloutRow, unit: UnitRow) -> Badge:
     """Return the badge for a replica's progress in the rollout."""
     if unit.bad:
         return "down"
@@ -44,7 +44,7 @@ def badge(row: RolloutRow, unit: UnitRow) -> Sign:
 
 def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
     badges = [badge(row, each) for each in row.units if each.wave == number]
-    counts = tally(badges)
+    counts = count_badges(badges)
     wave = limits.waves[number - 1]
     share = f"{wave.share / 100:g}%" if wave.share else ""
     is_past = number < row.wave or row.phase == "done"
@@ -54,22 +54,22 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
     verified, total = counts.get("ok", 0), len(badges)
     return WaveView(
         number=number,
-        targets=", ".join(filter(None, (few(wave.nodes), share))),
+        targets=", ".join(filter(None, (join_some(wave.nodes), share))),
         position="past" if is_past else position,
         headline=f"{total} waiting"
         if position == "later" and not is_past
         else f"{verified} of {total} verified",
         text=_text(row, number, counts, is_past=is_past),
-        badges=sorted(badges, key=ORDER.index) if total <= NOTES_MAX else (),
+        badges=sorted(badges, key=BADGE_ORDER.index) if total <= BADGES_MAX else (),
         counts=counts,
     )
 
 
-ORDER: tuple[Sign, ...] = ("ok", "down", "busy", "offline", "wait")
+BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 
 def _text(
-    row: RolloutRow, number: int, counts: Mapping[Sign, int], *, is_past: bool
+    row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool
 ) -> str:
     busy, unreachable = counts.get("busy", 0), counts.get("offline", 0)
     offline = f"{unreachable} offline" if unreachable else ""
@@ -92,15 +92,15 @@ def _later(count: int) -> str:
     return f"{'updates' if count == 1 else 'update'} when back online"
 
 
-def given(row: RolloutRow) -> tuple[int, int]:
+def update_counts(row: RolloutRow) -> tuple[int, int]:
     """Return how many replicas have the new revision, and how many do not."""
     updated = sum(row.version in {each.version, each.wanted} for each in row.units)
     return updated, len(row.units) - updated
 
 
-def said(row: RolloutRow) -> str:
+def progress_summary(row: RolloutRow) -> str:
     """Summarise a rollout's progress in one sentence."""
     proved = sum(each.proved for each in row.units)
     bad = sum(each.bad for each in row.units)
     failed = f"{bad} failed" if bad else "none failed"
-    return f"{proved} of {counted(len(row.units), 'replica')} verified, {failed}."
+    return f"{proved} of {pluralise(len(row.units), 'replica')} verified, {failed}."

@@ -23,29 +23,29 @@ from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 from edge.errors import StoreAway, StoreError
 from edge.mqtt import dial
 from hub.settings import without_password
-from hub.store.records import Seat
+from hub.store.records import HubSession
 
-LOCK = 0x74757474
+LEADER_LOCK_ID = 0x74757474
 """The id of the leader's advisory lock: "tutt" in ASCII."""
-SILENT_FOR = 4000
+TCP_TIMEOUT_MS = 4000
 """Milliseconds until each end treats the other as unreachable."""
-OUR_END = {
+CLIENT_OPTIONS = {
     "connect_timeout": 3,
     "target_session_attrs": "read-write",  # of several hosts, the primary
     "client_encoding": "utf8",
     "keepalives_idle": 1,
     "keepalives_interval": 1,
-    "tcp_user_timeout": SILENT_FOR,
+    "tcp_user_timeout": TCP_TIMEOUT_MS,
 }
 """Default connection options; the database URL can override them."""
-ITS_END = {
+SERVER_OPTIONS = {
     "tcp_keepalives_idle": 1,
     "tcp_keepalives_interval": 1,
     "tcp_keepalives_count": 3,
-    "tcp_user_timeout": SILENT_FOR,
+    "tcp_user_timeout": TCP_TIMEOUT_MS,
 }
-CALLED = "edge-hub "
-SEATS = """
+APPLICATION_PREFIX = "edge-hub "
+HUB_SESSIONS_QUERY = """
 SELECT pid, application_name, extract(epoch FROM backend_start)::float8,
     coalesce(extract(epoch FROM
         CASE WHEN state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'
@@ -61,7 +61,7 @@ ORDER BY backend_start
 
 A hub that is waiting for the server counts as active.
 """
-ADVICE = {
+ERROR_ADVICE = {
     "No space left": "free up space on its disk",
     "read-only": "make it writable, or use its primary",
     "password": "check the user, and the password in the address or in `pgpass`",
@@ -70,7 +70,7 @@ ADVICE = {
 }
 
 
-class Postgres:
+class PostgresEngine:
     """The `DatabaseEngine` for PostgreSQL; a lock serialises access by threads."""
 
     def __init__(self, url: str, passwords: Path, *, writes: bool = True) -> None:
@@ -78,7 +78,7 @@ class Postgres:
         self.name = without_password(url)
         self._mutex = threading.RLock()
         try:
-            options: dict[str, Any] = {**OUR_END, **conninfo_to_dict(url)}
+            options: dict[str, Any] = {**CLIENT_OPTIONS, **conninfo_to_dict(url)}
         except psycopg.Error:  # its message would contain the password
             advice = "check what follows `?`, and percent-encode the password"
             raise StoreError(f"cannot read {self.name}: {advice}") from None
@@ -112,62 +112,65 @@ class Postgres:
             yield connection
             connection.commit()
 
-    def lock(self) -> bool:
+    def try_lock(self) -> bool:
         """Take the leader lock if it is free; return whether this hub holds it."""
-        return bool(self._query("SELECT pg_try_advisory_lock(%s)", LOCK)[0][0])
+        return bool(
+            self._query("SELECT pg_try_advisory_lock(%s)", LEADER_LOCK_ID)[0][0]
+        )
 
     @property
     def own_address(self) -> str:
         """Return the local address of the connection, or "" for a Unix socket."""
-        return dial.own_address(self._socket)
+        return dial.local_address(self._socket)
 
-    def sit_down(self, address: str) -> None:
+    def register_hub(self, address: str) -> None:
         """Publish this hub's API address to the other hubs."""
         self._query(
-            "SELECT set_config('application_name', %s, false)", CALLED + address
+            "SELECT set_config('application_name', %s, false)",
+            APPLICATION_PREFIX + address,
         )
 
-    def seats(self) -> tuple[Seat, ...]:
+    def hub_sessions(self) -> tuple[HubSession, ...]:
         """Return the connected hubs; this query is also this hub's heartbeat."""
         return tuple(
-            Seat(
-                process=process,
-                address=name.removeprefix(CALLED),
+            HubSession(
+                pid=process,
+                address=name.removeprefix(APPLICATION_PREFIX),
                 since=since,
-                heard_at=last_seen,
+                last_seen=last_seen,
                 has_lock=has_lock,
             )
             for process, name, since, last_seen, has_lock in self._query(
-                SEATS, LOCK, CALLED
+                HUB_SESSIONS_QUERY, LEADER_LOCK_ID, APPLICATION_PREFIX
             )
         )
 
-    def oust(self, session: Seat) -> None:
+    def terminate_session(self, session: HubSession) -> None:
         """Terminate another hub's connection, which releases its lock."""
-        self._query("SELECT pg_terminate_backend(%s)", session.process)
+        self._query("SELECT pg_terminate_backend(%s)", session.pid)
 
     @contextmanager
-    def alone(self) -> Iterator[None]:
+    def exclusive(self) -> Iterator[None]:
         """Stop any hub from becoming leader; raise `StoreAway` if one already is."""
-        if not self.lock():
+        if not self.try_lock():
             problem = f"cannot lock {self.name}: another hub is its leader"
             raise StoreAway(f"{problem}; stop every other hub first")
         try:
             yield
         finally:
             with suppress(StoreAway):  # the lock was released with the connection
-                self._query("SELECT pg_advisory_unlock(%s)", LOCK)
+                self._query("SELECT pg_advisory_unlock(%s)", LEADER_LOCK_ID)
 
-    def hold_still(self, connection: Connection) -> None:
+    def begin_snapshot(self, connection: Connection) -> None:
         """Make a transaction read one consistent snapshot."""
         connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
 
-    def count_on(self, connection: Connection, table: sa.Table) -> None:
+    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Set a table's id sequence to its highest id."""
         sequence = sa.func.pg_get_serial_sequence(table.name, "id")
         connection.execute(sa.select(sa.func.setval(sequence, sa.func.max(table.c.id))))
 
-    def sever(self) -> None:
+    def abort(self) -> None:
         """Shut down the socket, interrupting any thread that is waiting on it."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
@@ -192,7 +195,7 @@ class Postgres:
             advice = "recreate it: createdb --encoding UTF8 --template template0"
             raise StoreError(f"cannot use {self.name}: it uses {encoding}; {advice}")
         durable = {"synchronous_commit": "on"} if synchronous == "off" else {}
-        for name, value in (*ITS_END.items(), *durable.items()):
+        for name, value in (*SERVER_OPTIONS.items(), *durable.items()):
             self._query("SELECT set_config(%s, %s, false)", name, str(value))
 
     def _query(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
@@ -206,6 +209,8 @@ class Postgres:
         except (SQLAlchemyError, psycopg.Error) as error:
             full = str(error.orig if isinstance(error, DBAPIError) else error)
             cause = " ".join(full.partition("\n")[0].split())
-            matches = (advice for pattern, advice in ADVICE.items() if pattern in cause)
+            matches = (
+                advice for pattern, advice in ERROR_ADVICE.items() if pattern in cause
+            )
             advice = next(matches, "check that PostgreSQL is running, and read its log")
             raise StoreAway(f"cannot {verb} {self.name}: {cause}; {advice}") from error

@@ -12,12 +12,12 @@ from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 from edge import files
 from edge.errors import StoreError
 
-BUSY_FOR = 5_000
+BUSY_TIMEOUT_MS = 5_000
 """Milliseconds to wait for `edge-hub status` to finish reading."""
-DAMAGE = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
+CORRUPTION_ERRORS = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
 
 
-class Sqlite:
+class SqliteEngine:
     """The `DatabaseEngine` for an SQLite file."""
 
     def __init__(self, path: Path) -> None:
@@ -41,20 +41,20 @@ class Sqlite:
                 connection.commit()
         except (SQLAlchemyError, OSError) as error:
             cause = str(error.orig) if isinstance(error, DBAPIError) else str(error)
-            if any(word in cause for word in DAMAGE):
+            if any(word in cause for word in CORRUPTION_ERRORS):
                 raise self._damaged(verb, cause) from error
             advice = "check the disk's free space and permissions"
             raise StoreError(f"cannot {verb} {self.name}: {cause}; {advice}") from error
 
-    def alone(self) -> AbstractContextManager[None]:
+    def exclusive(self) -> AbstractContextManager[None]:
         """Do nothing: no other machine can use this file."""
         return nullcontext()
 
-    def hold_still(self, connection: Connection) -> None:
+    def begin_snapshot(self, connection: Connection) -> None:
         """Begin a transaction now; Python's driver would wait for a write."""
         connection.exec_driver_sql("BEGIN")
 
-    def count_on(self, connection: Connection, table: sa.Table) -> None:
+    def reset_sequence(self, connection: Connection, table: sa.Table) -> None:
         """Do nothing: SQLite continues after the highest id by itself."""
 
     def close(self) -> None:
@@ -74,13 +74,13 @@ class Sqlite:
         )
 
 
-def remove(path: Path) -> None:
+def remove_database(path: Path) -> None:
     """Delete a database with its WAL files, which a new one would otherwise use."""
     for suffix in ("", "-wal", "-shm"):
         files.remove(path.with_name(path.name + suffix))
 
 
 def _prepare(connection: Any, _record: object) -> None:  # noqa: ANN401 - DB-API
-    connection.execute(f"PRAGMA busy_timeout = {BUSY_FOR}")
+    connection.execute(f"PRAGMA busy_timeout = {BUSY_TIMEOUT_MS}")
     connection.execute("PRAGMA journal_mode = WAL")
     connection.execute("PRAGMA synchronous = FULL")

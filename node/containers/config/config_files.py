@@ -11,12 +11,12 @@ from pathlib import Path
 from threading import Lock
 
 from edge import files
-from node.containers.config.config_mounts import digest, places
+from node.containers.config.config_mounts import digest, host_paths
 
-READABLE, ENTERED = 0o644, 0o755
-OURS = "tutti-"
+FILE_MODE, FOLDER_MODE = 0o644, 0o755
+CONTAINER_PREFIX = "tutti-"
 """Only folders with this prefix are ever removed."""
-TOLD, DIGEST_MAX = "told", 64
+LOADED_FILE, DIGEST_MAX = "told", 64
 """Holds the digest of the files that the process has loaded; survives a power cut."""
 
 
@@ -33,10 +33,10 @@ class ConfigFiles:
         """Write the files for a container that is about to be created."""
         with self._lock:
             self._known = (self._known or frozenset()) - {container}
-            files.make_folder(Path(self._root, container), mode=ENTERED)
-            for target, path in places(self._root, container, texts).items():
-                files.write(Path(path), texts[target].encode(), mode=READABLE)
-        self.told(container, texts)
+            files.make_folder(Path(self._root, container), mode=FOLDER_MODE)
+            for target, path in host_paths(self._root, container, texts).items():
+                files.write(Path(path), texts[target].encode(), mode=FILE_MODE)
+        self.mark_loaded(container, texts)
 
     def rewrite(self, container: str, texts: Mapping[str, str]) -> None:
         """Overwrite the files in place, as a bind mount does not follow a rename.
@@ -44,34 +44,34 @@ class ConfigFiles:
         First checks that the new content fits on the disk, because the old content is
         lost.
         """
-        marker = Path(self._root, container, TOLD)
+        marker = Path(self._root, container, LOADED_FILE)
         with self._lock:
             self._loaded.pop(container, None)
             files.write(marker, "".join(texts.values()).encode())
             files.remove(marker)
-            for target, path in places(self._root, container, texts).items():
+            for target, path in host_paths(self._root, container, texts).items():
                 with Path(path).open("r+b") as file:
                     file.write(texts[target].encode())
                     file.truncate()
                     os.fsync(file.fileno())
 
-    def told(self, container: str, texts: Mapping[str, str]) -> None:
+    def mark_loaded(self, container: str, texts: Mapping[str, str]) -> None:
         """Record that a container's process has loaded these files."""
         with self._lock:
             checksum = digest(texts)
-            files.write(Path(self._root, container, TOLD), checksum.encode())
+            files.write(Path(self._root, container, LOADED_FILE), checksum.encode())
             self._loaded[container] = checksum
 
-    def digest(self, container: str) -> str:
+    def loaded_digest(self, container: str) -> str:
         """Return the digest of the files that a container has loaded, or ""."""
         with self._lock:
             if container not in self._loaded:
-                marker = Path(self._root, container, TOLD)
+                marker = Path(self._root, container, LOADED_FILE)
                 content = files.read(marker, at_most=DIGEST_MAX) or b""
                 self._loaded[container] = content.decode(errors="replace")
             return self._loaded[container]
 
-    def only(self, containers: Iterable[str]) -> None:
+    def prune(self, containers: Iterable[str]) -> None:
         """Remove the files of containers not listed; call it before creating any.
 
         A container created after the list was read keeps its files.
@@ -81,7 +81,9 @@ class ConfigFiles:
         existing, root = frozenset(containers), Path(self._root)
         with self._lock:
             if self._known is None:
-                self._known = frozenset(each.name for each in root.glob(f"{OURS}*"))
+                self._known = frozenset(
+                    each.name for each in root.glob(f"{CONTAINER_PREFIX}*")
+                )
             for name in self._known - existing:
                 shutil.rmtree(root / name, ignore_errors=True)
                 self._loaded.pop(name, None)

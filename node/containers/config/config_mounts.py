@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Iterable, Mapping
 
 
-def places(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
+def host_paths(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
     """Map each config file's path in the container to its path on the host."""
     return {
         target: f"{root}/{container}/{number}"

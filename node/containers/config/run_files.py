@@ -13,73 +13,78 @@ from pathlib import Path
 
 from edge import files
 from edge.errors import StoreError
-from node.containers.config.run_mounts import HANDED_MAX, folder, message, places
+from node.containers.config.run_mounts import (
+    MAX_OUTPUT_BYTES,
+    host_paths,
+    message_folder,
+    run_folder,
+)
 from node.containers.replica import Replica
 
-ANSWER, ANSWER_MAX = "answer", 16 * 1024 * 1024
-BLOCK = 4096
+RESPONSE_FILE, RESPONSE_MAX = "answer", 16 * 1024 * 1024
+MIN_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
-MESSAGE, READABLE = "message", 0o644
-ANYBODY, OPEN_FOLDER = 0o1777, 0o755
+MESSAGE_FILE, FILE_MODE = "message", 0o644
+OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
 """A job may run as any user, and the daemon's umask would lock it out."""
-AS_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
-AS_FOLDER = AS_FILE | os.O_DIRECTORY
-OURS_ABOVE = 4
+OPEN_FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+OPEN_FOLDER_FLAGS = OPEN_FILE_FLAGS | os.O_DIRECTORY
+PARENTS_TO_SYNC = 4
 """Parents of an output folder: run, deployment, all outputs, and the state folder."""
 
 
 def prepare(root: str, replica: Replica) -> None:
     """Create a job attempt's folders, discarding the previous attempt's output."""
-    for host_path, is_written in places(root, replica).values():
+    for host_path, is_written in host_paths(root, replica).values():
         if is_written:
             remove(host_path)
         path = Path(host_path)
         if not path.exists():
             path.mkdir(parents=True, exist_ok=True)
-            path.chmod(ANYBODY if is_written else OPEN_FOLDER)
+            path.chmod(OUTPUT_MODE if is_written else INPUT_MODE)
     if replica.message is not None and replica.attempt is not None:
-        run = folder(root, replica.deployment, replica.attempt.run)
-        message_file = Path(message(run, replica.workload.name), MESSAGE)
+        run = run_folder(root, replica.deployment, replica.attempt.run)
+        message_file = Path(message_folder(run, replica.workload.name), MESSAGE_FILE)
         message_file.write_bytes(replica.message.payload)
-        message_file.chmod(READABLE)
+        message_file.chmod(FILE_MODE)
 
 
-def answer(root: str, deployment: str, run: str, workload: str) -> bytes:
+def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
     """Return the response that a function wrote, or b"" if there is none.
 
     A symlink is ignored, because it would resolve to a file on the host.
     """
-    path = f"{folder(root, deployment, run)}/{workload}/{ANSWER}"
+    path = f"{run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
     with suppress(OSError):
         if stat.S_ISREG(os.lstat(path).st_mode):
-            with os.fdopen(os.open(path, AS_FILE), "rb") as file:
-                return file.read(ANSWER_MAX)
+            with os.fdopen(os.open(path, OPEN_FILE_FLAGS), "rb") as file:
+                return file.read(RESPONSE_MAX)
     return b""
 
 
-def size(path: str) -> int:
+def folder_size(path: str) -> int:
     """Return a folder's size in bytes; counting stops above the output limit."""
     total = 0
     for parent, name in _walk(path):
         with suppress(OSError):  # the job may have just removed it
-            total += max(os.lstat(name, dir_fd=parent).st_size, BLOCK)
-        if total > HANDED_MAX:
+            total += max(os.lstat(name, dir_fd=parent).st_size, MIN_FILE_BYTES)
+        if total > MAX_OUTPUT_BYTES:
             break
     return total
 
 
-def save(path: str) -> None:
+def sync_to_disk(path: str) -> None:
     """Fsync a job's output so that it survives a power cut; raise `StoreError`."""
     try:
         for parent, name in _walk(path):
             mode = os.lstat(name, dir_fd=parent).st_mode
             if stat.S_ISREG(mode) or stat.S_ISDIR(mode):
-                descriptor = os.open(name, AS_FILE, dir_fd=parent)
+                descriptor = os.open(name, OPEN_FILE_FLAGS, dir_fd=parent)
                 try:
                     os.fsync(descriptor)
                 finally:
                     os.close(descriptor)
-        for directory in (Path(path), *Path(path).parents[:OURS_ABOVE]):
+        for directory in (Path(path), *Path(path).parents[:PARENTS_TO_SYNC]):
             files.sync_folder(directory)
     except OSError as error:
         raise StoreError(f"cannot save {path}: {error.strerror}") from error
@@ -94,9 +99,9 @@ def remove(path: str) -> None:
         Path(path).rmdir()
 
 
-def keep_only(root: str, deployment: str, runs: Iterable[str]) -> None:
+def prune(root: str, deployment: str, runs: Iterable[str]) -> None:
     """Remove the outputs of a deployment's runs, except those of ``runs``."""
-    retained = {folder(root, deployment, each) for each in runs}
+    retained = {run_folder(root, deployment, each) for each in runs}
     with suppress(OSError):
         for path in Path(root, deployment).iterdir():
             if str(path) not in retained:
@@ -110,7 +115,7 @@ def _remove(parent: int, name: str) -> None:
         unlink(name, dir_fd=parent)
     except PermissionError:
         os.fchown(parent, os.geteuid(), -1)
-        os.fchmod(parent, files.PRIVATE_FOLDER)
+        os.fchmod(parent, files.PRIVATE_FOLDER_MODE)
         unlink(name, dir_fd=parent)
 
 
@@ -121,7 +126,7 @@ def _walk(path: str) -> Iterator[tuple[int, str]]:
     recursion or descriptors. The walk stops if a folder is moved meanwhile.
     """
     try:
-        current = os.open(path, AS_FOLDER)
+        current = os.open(path, OPEN_FOLDER_FLAGS)
     except OSError:
         return
     stack: list[tuple[os.stat_result, str, list[str]]] = []
@@ -151,6 +156,6 @@ def _walk(path: str) -> Iterator[tuple[int, str]]:
 
 def _enter(current: int, name: str) -> int:
     """Open the folder ``name``, close the current one, and return the descriptor."""
-    opened = os.open(name, AS_FOLDER, dir_fd=current)
+    opened = os.open(name, OPEN_FOLDER_FLAGS, dir_fd=current)
     os.close(current)
     return opened

@@ -6,28 +6,30 @@ survive power cuts and daemon restarts.
 
 from node.containers.replica import Replica
 
-OUT, INTO = "/run/edge/out", "/run/edge/in"
+OUTPUT_PATH, INPUT_PATH = "/run/edge/out", "/run/edge/in"
 """Paths in the container; inputs have one subfolder per earlier step."""
-HANDED_MAX = 64 * 1024 * 1024
+MAX_OUTPUT_BYTES = 64 * 1024 * 1024
 """The most that a step may pass on; larger data belongs in a volume."""
 
 
-def places(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
+def host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
     """Map each path in a job's container to (host folder, is writable)."""
     if replica.attempt is None:
         return {}
-    run = folder(root, replica.deployment, replica.attempt.run)
-    inputs = {f"{INTO}/{each}": (f"{run}/{each}", False) for each in replica.inputs}
+    run = run_folder(root, replica.deployment, replica.attempt.run)
+    inputs = {
+        f"{INPUT_PATH}/{each}": (f"{run}/{each}", False) for each in replica.inputs
+    }
     if replica.message is not None:
-        inputs |= {INTO: (message(run, replica.workload.name), False)}
-    return {OUT: (f"{run}/{replica.workload.name}", True), **inputs}
+        inputs |= {INPUT_PATH: (message_folder(run, replica.workload.name), False)}
+    return {OUTPUT_PATH: (f"{run}/{replica.workload.name}", True), **inputs}
 
 
-def message(run: str, workload: str) -> str:
+def message_folder(run: str, workload: str) -> str:
     """Return the folder that holds the message which triggered a function."""
     return f"{run}/{workload}.in"
 
 
-def folder(root: str, deployment: str, run: str) -> str:
+def run_folder(root: str, deployment: str, run: str) -> str:
     """Return the folder of one run of a deployment; ``run`` names any of its steps."""
     return f"{root}/{deployment}/{run.partition('@')[2].replace(':', '-')}"

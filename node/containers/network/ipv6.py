@@ -15,74 +15,79 @@ from typing import Any
 from msgspec import Struct
 
 from netmesh import addresses, netlink
-from netmesh.addresses import Machine
-from node.containers.podman_api import NOT_FOUND, Call, PodmanApi
+from netmesh.addresses import NetworkState
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
 
-NAME = "tutti"
+NETWORK_NAME = "tutti"
 NETWORK = {
-    "name": NAME,
+    "name": NETWORK_NAME,
     "driver": "bridge",
     "ipv6_enabled": True,
     "dns_enabled": False,
 }
 LINK_LOCAL = "169.254."  # self-assigned when there is no IPv4 network
-CONFIGURED = Path("/proc/sys/net/ipv6/conf")
-FORGETS = "1"
+IPV6_SYSCTLS = Path("/proc/sys/net/ipv6/conf")
+ACCEPT_RA_UNLESS_FORWARDING = "1"
 """The ``accept_ra`` value that ignores router advertisements while forwarding."""
 
 
-def is_needed(machine: Machine) -> bool:
-    own = addresses.outward(machine)
+def is_ipv6_only(machine: NetworkState) -> bool:
+    own = addresses.external_addresses(machine)
     is_ipv4 = any(":" not in each and not each.startswith(LINK_LOCAL) for each in own)
     return bool(own) and not is_ipv4
 
 
-class OwnNetwork(Struct, kw_only=True):
+class Ipv6Network(Struct, kw_only=True):
     """Manages the IPv6 network in Podman. Methods block, so call them from a thread."""
 
     api: PodmanApi
-    cannot: bool = False
+    is_unsupported: bool = False
     """Whether the kernel or netavark turned out not to support the network."""
 
     def join(self, spec: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return the container spec, attached to this network if it is needed."""
-        if spec["netns"]["nsmode"] != "bridge" or self.cannot:
+        if spec["netns"]["nsmode"] != "bridge" or self.is_unsupported:
             return spec
-        machine = netlink.machine()
-        if not is_needed(machine) or would_forget(machine, CONFIGURED):
+        machine = netlink.read_network_state()
+        if not is_ipv6_only(machine) or forwarding_drops_addresses(
+            machine, IPV6_SYSCTLS
+        ):
             return spec
         reply = self.api.call(
-            Call("GET", f"/networks/{NAME}/exists"), missing_is_fine=True
+            PodmanCall("GET", f"/networks/{NETWORK_NAME}/exists"), missing_is_fine=True
         )
         if reply.status == NOT_FOUND:
-            self.api.call(Call("POST", "/networks/create", body=NETWORK))
-        return {**spec, "Networks": {NAME: {}}}
+            self.api.call(PodmanCall("POST", "/networks/create", body=NETWORK))
+        return {**spec, "Networks": {NETWORK_NAME: {}}}
 
-    def is_at_fault(self, container: str, problem: str) -> bool:
+    def caused_failure(self, container: str, problem: str) -> bool:
         """Return whether this network is why a container failed to start.
 
         A minimal kernel may lack IPv6 NAT. The network is then not used again until the
         daemon restarts.
         """
-        if "netavark" not in problem or self.cannot:
+        if "netavark" not in problem or self.is_unsupported:
             return False
-        request = Call("GET", f"/containers/{container}/json")
+        request = PodmanCall("GET", f"/containers/{container}/json")
         answer = self.api.call(request, missing_is_fine=True)
         if answer.status == NOT_FOUND:
             return False
         settings = answer.json().get("NetworkSettings") or {}
-        self.cannot = NAME in (settings.get("Networks") or {})
-        return self.cannot
+        self.is_unsupported = NETWORK_NAME in (settings.get("Networks") or {})
+        return self.is_unsupported
 
 
-def would_forget(machine: Machine, sysctls: Path) -> bool:
+def forwarding_drops_addresses(machine: NetworkState, sysctls: Path) -> bool:
     """Return whether enabling forwarding would drop autoconfigured addresses."""
     if _read(sysctls / "all" / "forwarding") == "1":
         return False
-    own = addresses.outward(machine)
+    own = addresses.external_addresses(machine)
     indexes = {each.interface for each in machine.addresses if each.address in own}
     names = {name for index, name in socket.if_nameindex() if index in indexes}
-    return any(_read(sysctls / name / "accept_ra") == FORGETS for name in names)
+    return any(
+        _read(sysctls / name / "accept_ra") == ACCEPT_RA_UNLESS_FORWARDING
+        for name in names
+    )
 
 
 def _read(path: Path) -> str:

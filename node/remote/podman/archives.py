@@ -9,20 +9,20 @@ from contextlib import closing, suppress
 import msgspec
 
 from edge.errors import ConfigError, WireError
-from edge.remote.bodies import Landing
+from edge.remote.bodies import CopyTarget
 from node.containers.podman_api import NOT_FOUND
 from node.remote.podman import podman_stream
-from node.remote.podman.podman_stream import CHUNK, PodmanStream, StreamingRequest
+from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
 
 FOLDER_MODE = 1 << 31  # the directory bit of Go's file modes
-STAT = "x-docker-container-path-stat"
+STAT_HEADER = "x-docker-container-path-stat"
 
 
 class _Stat(msgspec.Struct):
     mode: int = 0
 
 
-class Archives(msgspec.Struct, frozen=True):
+class ContainerFiles(msgspec.Struct, frozen=True):
     """Reads and writes the files of a container, or of one folder in it, as tar."""
 
     podman: str
@@ -35,9 +35,9 @@ class Archives(msgspec.Struct, frozen=True):
     async def read(self, path: str) -> AsyncGenerator[bytes, None]:
         """Yield the archive of a file or folder."""
         with closing(await self._request("GET", path)) as response:
-            if await response.answer(f"read {path}") == NOT_FOUND:
+            if await response.read_status(f"read {path}") == NOT_FOUND:
                 raise self._missing(path)
-            while content := await response.reader.read(CHUNK):
+            while content := await response.reader.read(CHUNK_SIZE):
                 yield content
 
     async def write(self, folder: str, parts: AsyncIterator[bytes]) -> int:
@@ -49,25 +49,25 @@ class Archives(msgspec.Struct, frozen=True):
                     size += len(part)
                     await target.send(part)
                 await target.send(b"")
-            if await target.answer(f"write to {folder}") == NOT_FOUND:
+            if await target.read_status(f"write to {folder}") == NOT_FOUND:
                 raise self._missing(folder)
         return size
 
-    async def landing(self, path: str) -> tuple[Landing, str]:
+    async def resolve_target(self, path: str) -> tuple[CopyTarget, str]:
         """Return whether a path is a folder, and the folder to extract a copy into."""
         if await self._is_folder(path):
-            return Landing(is_folder=True), path
+            return CopyTarget(is_folder=True), path
         folder = posixpath.dirname(path.rstrip("/")) or "/"
         if not await self._is_folder(folder):
             raise self._missing(folder)
-        return Landing(), folder
+        return CopyTarget(), folder
 
     async def _is_folder(self, path: str) -> bool:
         with closing(await self._request("HEAD", path)) as response:
-            if await response.answer(f"look at {path}") == NOT_FOUND:
+            if await response.read_status(f"look at {path}") == NOT_FOUND:
                 return False
         try:
-            stat = base64.urlsafe_b64decode(response.headers.get(STAT, ""))
+            stat = base64.urlsafe_b64decode(response.headers.get(STAT_HEADER, ""))
             return bool(msgspec.json.decode(stat, type=_Stat).mode & FOLDER_MODE)
         except (binascii.Error, msgspec.MsgspecError) as error:
             raise WireError(f"cannot determine the file type of {path}") from error
@@ -77,7 +77,7 @@ class Archives(msgspec.Struct, frozen=True):
             path = posixpath.normpath(self.root + posixpath.normpath(path))
         endpoint = f"/containers/{self.container}/archive"
         request = StreamingRequest(verb=verb, path=endpoint, query={"path": path})
-        return await podman_stream.ask(self.podman, request)
+        return await podman_stream.send_request(self.podman, request)
 
     def _missing(self, path: str) -> ConfigError:
         return ConfigError(f"cannot find {path} in {self.title}")

@@ -11,27 +11,27 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 
 from edge.errors import RuntimeFailure, Unreachable
-from edge.remote import terminal
-from edge.remote.bodies import Execute, Size
+from edge.remote import exec_stream
+from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import podman_api
-from node.containers.podman_api import Call, PodmanApi
+from node.containers.podman_api import PodmanApi, PodmanCall
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
-UNTYPED = ",".join(["ctrl-_"] * 16)
+DETACH_KEYS = ",".join(["ctrl-_"] * 16)
 """An unlikely sequence: Podman's default, Ctrl-P Ctrl-Q, is used in every shell."""
-FRAME = 8
-CODE_AGAIN = 0.02
-CODE_WITHIN = 5.0
+FRAME_HEADER_BYTES = 8
+POLL_INTERVAL = 0.02
+EXIT_CODE_TIMEOUT = 5.0
 """Seconds that Podman may take to record a command's exit code."""
-RESIZES_MAX = 1000
+RESIZE_ATTEMPTS = 1000
 """A busy Podman takes a while to record that a command is running."""
 
 
 class ExecSession:
     """A command that has been created in a container and can be started."""
 
-    def __init__(self, podman: str, name: str, request: Execute) -> None:
+    def __init__(self, podman: str, name: str, request: ExecRequest) -> None:
         """``name`` is Podman's id of the session."""
         self._api = PodmanApi(podman)
         self._podman = podman
@@ -48,27 +48,27 @@ class ExecSession:
             headers={"Connection": "Upgrade", "Upgrade": "tcp"},
             body=body,
         )
-        self._stream = await podman_stream.ask(self._podman, request)
-        await self._stream.answer("start a command")
+        self._stream = await podman_stream.send_request(self._podman, request)
+        await self._stream.read_status("start a command")
         return self._stream.reader
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""
         if self._terminal is not None:
-            while content := await reader.read(terminal.CONTENT_MAX):
-                yield terminal.OUTPUT + content
+            while content := await reader.read(exec_stream.CONTENT_MAX):
+                yield exec_stream.STDOUT + content
             return
         with suppress(asyncio.IncompleteReadError):  # it ended
             while True:
-                head = await reader.readexactly(FRAME)
+                head = await reader.readexactly(FRAME_HEADER_BYTES)
                 left = int.from_bytes(head[4:], "big")
-                kind = terminal.ERRORS if head[0] == terminal.ERRORS[0] else None
+                kind = exec_stream.STDERR if head[0] == exec_stream.STDERR[0] else None
                 while left:
-                    content = await reader.read(min(left, terminal.CONTENT_MAX))
+                    content = await reader.read(min(left, exec_stream.CONTENT_MAX))
                     if not content:
                         return
                     left -= len(content)
-                    yield (kind or terminal.OUTPUT) + content
+                    yield (kind or exec_stream.STDOUT) + content
 
     async def write(self, content: bytes) -> None:
         """Write to the command's stdin."""
@@ -77,12 +77,12 @@ class ExecSession:
             self._stream.writer.write(content)
             await self._stream.writer.drain()
 
-    def finish(self) -> None:
+    def close_stdin(self) -> None:
         assert self._stream is not None  # noqa: S101 - it was started
         with suppress(OSError):
             self._stream.writer.write_eof()
 
-    async def resize(self, size: Size) -> None:
+    async def resize(self, size: TerminalSize) -> None:
         """Set the size of the command's terminal.
 
         Podman rejects this until it has recorded that the command is running. Each
@@ -90,27 +90,27 @@ class ExecSession:
         newer one.
         """
         query = {"h": str(size.rows), "w": str(size.columns)}
-        for _ in range(RESIZES_MAX):
+        for _ in range(RESIZE_ATTEMPTS):
             with suppress(RuntimeFailure):
                 await self._call("POST", "resize", query)
                 return
-            await asyncio.sleep(CODE_AGAIN)
+            await asyncio.sleep(POLL_INTERVAL)
 
     async def exit_code(self) -> int:
         """Return the exit code; raise once Podman has dropped the session (soon)."""
-        async with asyncio.timeout(CODE_WITHIN):
+        async with asyncio.timeout(EXIT_CODE_TIMEOUT):
             while True:
                 state = await self._inspect()
                 if not state["Running"]:
                     return int(state["ExitCode"])
-                await asyncio.sleep(CODE_AGAIN)
+                await asyncio.sleep(POLL_INTERVAL)
 
     async def aclose(self) -> None:
         """Send SIGHUP if the command is still running, as a closed terminal does."""
         if self._stream is not None:
             self._stream.close()
         with suppress(RuntimeFailure, Unreachable, TimeoutError, OSError):
-            async with asyncio.timeout(CODE_WITHIN):
+            async with asyncio.timeout(EXIT_CODE_TIMEOUT):
                 state = await self._inspect()
                 if state["Running"] and state.get("Pid"):
                     os.kill(int(state["Pid"]), signal.SIGHUP)
@@ -122,12 +122,14 @@ class ExecSession:
 
     async def _call(
         self, verb: str, what: str, query: Mapping[str, str] | None = None
-    ) -> podman_api.Reply:
-        request = Call(verb, f"/exec/{self._name}/{what}", query or {})
-        return await podman_api.call(self._api.call, request)
+    ) -> podman_api.PodmanReply:
+        request = PodmanCall(verb, f"/exec/{self._name}/{what}", query or {})
+        return await podman_api.run_in_thread(self._api.call, request)
 
 
-async def make(podman: str, container: str, execute: Execute) -> ExecSession:
+async def create_session(
+    podman: str, container: str, execute: ExecRequest
+) -> ExecSession:
     """Return a session for a command in a running container."""
     body = {
         "Cmd": list(execute.command),
@@ -135,9 +137,9 @@ async def make(podman: str, container: str, execute: Execute) -> ExecSession:
         "AttachStdout": True,
         "AttachStderr": True,
         "Tty": execute.terminal is not None,
-        "DetachKeys": UNTYPED,
+        "DetachKeys": DETACH_KEYS,
         "Env": [f"TERM={execute.kind}"] if execute.kind else [],
     }
-    request = Call("POST", f"/containers/{container}/exec", body=body)
-    response = await podman_api.call(PodmanApi(podman).call, request)
+    request = PodmanCall("POST", f"/containers/{container}/exec", body=body)
+    response = await podman_api.run_in_thread(PodmanApi(podman).call, request)
     return ExecSession(podman, str(response.json()["Id"]), execute)

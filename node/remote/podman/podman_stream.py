@@ -12,10 +12,10 @@ import msgspec
 
 from edge.errors import RuntimeFailure, Unreachable
 from node.containers import podman_api
-from node.containers.podman_api import NOT_FOUND, REFUSED, VERSION
+from node.containers.podman_api import API_VERSION, BAD_REQUEST, NOT_FOUND
 
-CHUNK = 16 * 1024
-COMPLAINT_MAX = 4096  # bytes
+CHUNK_SIZE = 16 * 1024
+ERROR_BODY_MAX = 4096  # bytes
 HEAD_END = b"\r\n\r\n"
 
 
@@ -51,7 +51,7 @@ class PodmanStream:
         self.writer = writer
         self.headers: Mapping[str, str] = {}
 
-    async def answer(self, action: str) -> int:
+    async def read_status(self, action: str) -> int:
         """Read the response headers and return the status code.
 
         Raises `RuntimeFailure` for an error status other than 404.
@@ -65,9 +65,11 @@ class PodmanStream:
         pairs = (each.partition(":") for each in lines)
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
         status = int(first.split(" ")[1])
-        if status >= REFUSED and status != NOT_FOUND:
-            reply = podman_api.Reply(status, await self.reader.read(COMPLAINT_MAX))
-            raise RuntimeFailure(f"cannot {action}: {podman_api.complaint(reply)}")
+        if status >= BAD_REQUEST and status != NOT_FOUND:
+            reply = podman_api.PodmanReply(
+                status, await self.reader.read(ERROR_BODY_MAX)
+            )
+            raise RuntimeFailure(f"cannot {action}: {podman_api.error_message(reply)}")
         return status
 
     async def send(self, content: bytes) -> None:
@@ -80,9 +82,9 @@ class PodmanStream:
         self.writer.close()
 
 
-async def ask(podman: str, request: StreamingRequest) -> PodmanStream:
+async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
     """Send a request and return its connection; an archive body is sent later."""
-    path = f"/v{VERSION}/libpod{quote(request.path)}?{urlencode(request.query)}"
+    path = f"/v{API_VERSION}/libpod{quote(request.path)}?{urlencode(request.query)}"
     is_whole = request.body is not None or request.verb != "PUT"
     body = b"" if request.body is None else msgspec.json.encode(request.body)
     size = {"Content-Length": str(len(body))}
@@ -97,7 +99,7 @@ async def ask(podman: str, request: StreamingRequest) -> PodmanStream:
     first = f"{request.verb} {path} HTTP/{version}"
     lines = [first, *map(": ".join, headers.items())]
     loop = asyncio.get_running_loop()
-    reader = _ResetTolerantReader(CHUNK, loop)
+    reader = _ResetTolerantReader(CHUNK_SIZE, loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
     try:
         transport, _ = await loop.create_unix_connection(

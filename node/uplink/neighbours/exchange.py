@@ -11,96 +11,103 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
 
-from netmesh.view import View
+from netmesh.view import MeshView
 from node.desired.agent import Agent
-from node.uplink.neighbours import messages, shelf
-from node.uplink.neighbours.asking import Asking, Mail
-from node.uplink.neighbours.messages import Compare, Newer, Read
+from node.uplink.neighbours import messages, sync_server
+from node.uplink.neighbours.messages import ChunkRequest, CompareReply, CompareRequest
+from node.uplink.neighbours.sync_client import OutgoingRequest, SyncClient
 
 
-class Neighbours(Protocol):
+class SyncTransport(Protocol):
     """The part of `netmesh.mesh` that document sync uses."""
 
     @property
-    def view(self) -> View:
+    def view(self) -> MeshView:
         """Return the latest membership view of the site."""
 
-    def tell(self, device: str, body: bytes) -> None:
+    def send_message(self, device: str, body: bytes) -> None:
         """Send one message, best effort."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Exchange:
+class DocumentSync:
     """Fetches and serves documents over the mesh; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
-    mesh: Neighbours
+    mesh: SyncTransport
     rng: Random
     clock: Callable[[], float]
-    later: Callable[[float, Callable[[], None]], object]
+    call_later: Callable[[float, Callable[[], None]], object]
     """Schedules a callback after a number of seconds."""
-    learn: Callable[[bytes], None]
+    on_bundle: Callable[[bytes], None]
     """Receives each fetched bundle."""
-    _client: Asking = field(init=False)
+    _client: SyncClient = field(init=False)
     _served: tuple[tuple[str, tuple[int, ...]], bytes] | None = None
     """The bundle that a neighbour is downloading, cached between its chunks."""
 
     def __post_init__(self) -> None:
-        self._client = Asking(rng=self.rng, held=self._held)
+        self._client = SyncClient(rng=self.rng, held=self._held)
 
-    def look(self, *, has_hub: bool) -> None:
+    def tick(self, *, has_hub: bool) -> None:
         """Start a sync round if one is due; called every few seconds."""
         self._served = None
         peers = self.mesh.view.peers.values()
         alive = [each.device for each in peers if each.state == "alive"]
-        self._send(self._client.begin(alive, self.clock(), has_hub=has_hub))
+        self._send(self._client.start_round(alive, self.clock(), has_hub=has_hub))
 
-    def take(self, device: str, body: bytes) -> bool:
+    def handle_message(self, device: str, body: bytes) -> bool:
         """Handle a neighbour's message; return False if it is not a sync message."""
         message = messages.decode(body)
         match message:
             case None:
                 return False
-            case Compare():
+            case CompareRequest():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
-                streams = shelf.newer(message.held, ledger, missing, device)
-                answer = messages.encode(Newer(message.number, streams))
-                self.mesh.tell(device, answer)
-            case Read():
-                answer = messages.encode(
-                    shelf.piece(message, self._bundle_for(device, message))
+                streams = sync_server.newer_streams(
+                    message.held, ledger, missing, device
                 )
-                self.mesh.tell(device, answer)
+                answer = messages.encode(CompareReply(message.number, streams))
+                self.mesh.send_message(device, answer)
+            case ChunkRequest():
+                answer = messages.encode(
+                    sync_server.chunk_reply(message, self._bundle_for(device, message))
+                )
+                self.mesh.send_message(device, answer)
             case _:
                 self._on_reply(self._client.receive(device, message, self.clock()))
         return True
 
-    def _held(self) -> messages.Held:
-        return shelf.held(self.agent.ledger, self.agent.device.store.missing)
+    def _held(self) -> messages.StreamVersions:
+        return sync_server.wanted_streams(
+            self.agent.ledger, self.agent.device.store.missing
+        )
 
-    def _bundle_for(self, device: str, request: Read) -> bytes:
+    def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
         """Return the requested bundle, or b"" if the neighbour may not have it."""
-        if not shelf.may_have(device, request.stream, self.agent.ledger):
+        if not sync_server.may_fetch(device, request.stream, self.agent.ledger):
             return b""
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
             envelopes = self.agent.device.store.envelopes
-            self._served = key, shelf.bundle(request, self.agent.ledger, envelopes)
+            self._served = (
+                key,
+                sync_server.build_bundle(request, self.agent.ledger, envelopes),
+            )
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:
         """Deliver a completed bundle and continue; after a round, check for more."""
         if bundle:
-            self.learn(bundle)
+            self.on_bundle(bundle)
         if self._client.is_busy:
             self._wake()
         elif bundle:
-            self.look(has_hub=False)
+            self.tick(has_hub=False)
 
-    def _send(self, outgoing: Mail | None) -> None:
+    def _send(self, outgoing: OutgoingRequest | None) -> None:
         if outgoing is not None:
             device, request = outgoing
-            self.mesh.tell(device, messages.encode(request))
+            self.mesh.send_message(device, messages.encode(request))
             self._wake()
 
     def _wake(self) -> None:
@@ -109,6 +116,6 @@ class Exchange:
 
         def poll() -> None:
             if self._client.wake_at == at:
-                self._send(self._client.go_on(self.clock()))
+                self._send(self._client.poll(self.clock()))
 
-        self.later(max(0.0, at - self.clock()), poll)
+        self.call_later(max(0.0, at - self.clock()), poll)

@@ -14,75 +14,77 @@ from edge import envelope
 from edge.names import Counter
 
 BODY_MAX = 600  # bytes of one message (`netmesh.wire`)
-PIECE = 512  # bytes of a bundle in one message
-ROOM = 540  # for the streams of one request
+CHUNK_BYTES = 512  # bytes of a bundle in one message
+PAGE_BYTES = 540  # for the streams of one request
 STREAMS_MAX = 64
 MARK_BYTES = 8
 Stream = Annotated[str, Meta(max_length=100)]
-Numbers = Annotated[tuple[Counter, ...], Meta(max_length=4)]
+DocumentCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 """A document's version counter; empty if none is stored."""
-Held = tuple[tuple[Stream, Numbers], ...]
+StreamVersions = tuple[tuple[Stream, DocumentCounter], ...]
 
 
-class Compare(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
+class CompareRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
     """Asks which of these streams the neighbour has a newer version of."""
 
     number: Counter
-    held: Annotated[Held, Meta(max_length=STREAMS_MAX)]
+    held: Annotated[StreamVersions, Meta(max_length=STREAMS_MAX)]
 
 
-class Newer(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
+class CompareReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
     """The requested streams of which the neighbour has a newer version."""
 
     number: Counter
     streams: Annotated[tuple[Stream, ...], Meta(max_length=STREAMS_MAX)]
 
 
-class Read(msgspec.Struct, frozen=True, array_like=True, tag="read"):
+class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
     """Requests a stream's documents above a counter, starting at a byte offset."""
 
     number: Counter
     stream: Stream
-    above: Numbers
+    above: DocumentCounter
     offset: Annotated[int, Meta(ge=0, le=envelope.BUNDLE_MAX)]
 
 
-class Piece(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
+class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
     """One chunk of a bundle; the last is shorter than `CHUNK_BYTES`."""
 
     number: Counter
     mark: Annotated[bytes, Meta(max_length=MARK_BYTES)]
     """A hash of the bundle, to detect a change between chunks."""
-    data: Annotated[bytes, Meta(max_length=PIECE)]
+    data: Annotated[bytes, Meta(max_length=CHUNK_BYTES)]
 
 
-Message = Compare | Newer | Read | Piece
+SyncMessage = CompareRequest | CompareReply | ChunkRequest | ChunkReply
 
 
-def encode(message: Message) -> bytes:
+def encode(message: SyncMessage) -> bytes:
     return msgspec.msgpack.encode(message)
 
 
-def decode(body: bytes) -> Message | None:
+def decode(body: bytes) -> SyncMessage | None:
     """Decode a neighbour's message; return None if it is not a sync message."""
     if len(body) > BODY_MAX:
         return None
     try:
-        message: Message = msgspec.msgpack.decode(body, type=Message)
+        message: SyncMessage = msgspec.msgpack.decode(body, type=SyncMessage)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return message
 
 
-def pages(versions: Iterable[tuple[str, Numbers]]) -> Iterator[Held]:
+def paginate(
+    versions: Iterable[tuple[str, DocumentCounter]],
+) -> Iterator[StreamVersions]:
     """Split the stream versions into pages that each fit into one request."""
-    page: list[tuple[str, Numbers]] = []
-    room = ROOM
+    page: list[tuple[str, DocumentCounter]] = []
+    room = PAGE_BYTES
     for entry in versions:
         size = len(msgspec.msgpack.encode(entry))
         if page and (size > room or len(page) == STREAMS_MAX):
             yield tuple(page)
-            page, room = [], ROOM
+            page, room = [], PAGE_BYTES
         page.append(entry)
         room -= size
     if page:

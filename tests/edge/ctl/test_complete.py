@@ -7,14 +7,14 @@ import sys
 import msgspec
 import pytest
 
-from edge.ctl.home import contexts, last_seen
+from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
-from edge.ctl.home.last_seen import Names
+from edge.ctl.home.trust_store import CompletionNames
 
 SHOP = Context(fleet="shop", anchor="sha256:" + "a" * 64)
 KNOWN = {
-    "shop": Names(nodes=("till-1", "till-2"), deployments=("web",)),
-    "farm": Names(nodes=("gate",), deployments=("pump", "probe")),
+    "shop": CompletionNames(nodes=("till-1", "till-2"), deployments=("web",)),
+    "farm": CompletionNames(nodes=("gate",), deployments=("pump", "probe")),
 }
 
 
@@ -23,7 +23,7 @@ def home(tmp_path):
     """A home with two fleets whose keys are locked and whose hubs are away."""
     for name, known in KNOWN.items():
         folder = contexts.create_context(name, SHOP, tmp_path)
-        (folder / last_seen.NAMES).write_bytes(msgspec.json.encode(known))
+        (folder / trust_store.NAMES_FILE).write_bytes(msgspec.json.encode(known))
     contexts.use("shop", tmp_path)
     return tmp_path
 

@@ -4,7 +4,7 @@ import pytest
 
 from edge.ctl import listing
 from edge.ctl.listing import Listing
-from edge.ctl.options import Chosen
+from edge.ctl.options import GlobalOptions
 
 
 class Over(Exception):  # noqa: N818 - nobody's error
@@ -25,7 +25,7 @@ def watched(chosen, *answers):
     def table(rows):
         return "\n".join(["NAME  STATE", *(f"{r['name']}  {r['state']}" for r in rows)])
 
-    shown = Listing(ask=ask, data=lambda row: row, table=table, key=("name",))
+    shown = Listing(fetch=ask, data=lambda row: row, table=table, key=("name",))
     with pytest.raises(Over):
         listing.show(chosen, shown, is_watched=True)
 
@@ -45,7 +45,7 @@ ANSWERS = (
 
 def test_people_read_titles_once_and_then_what_changed(capsys):
     """A device that merely reported again is no news."""
-    watched(Chosen(), *ANSWERS)
+    watched(GlobalOptions(), *ANSWERS)
     said = capsys.readouterr()
     assert said.out.splitlines() == [
         "NAME  STATE",
@@ -58,7 +58,7 @@ def test_people_read_titles_once_and_then_what_changed(capsys):
 
 def test_programs_read_a_line_of_json_for_each_change(capsys):
     """With the fields that the list itself has."""
-    watched(Chosen(output="json"), *ANSWERS)
+    watched(GlobalOptions(output="json"), *ANSWERS)
     lines = capsys.readouterr().out.splitlines()
     assert lines[2:] == ['{"name":"n2","state":"offline","last_seen":0}']
     assert len(lines) == 3

@@ -11,7 +11,7 @@ import pytest
 from edge.ctl import main
 from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
-from edge.ctl.output.exits import Exit, not_found
+from edge.ctl.output.exits import ExitCode, not_found
 from edge.errors import ConfigError
 
 SHOP = Context(fleet="shop", anchor="sha256:" + "a" * 64)
@@ -28,7 +28,7 @@ def end(error):
 
 def test_a_command_that_returns_is_fine():
     """0, or what click says of --help."""
-    assert main.run(lambda: None) == Exit.OK
+    assert main.run(lambda: None) == ExitCode.OK
     assert main.run(lambda: 0) == 0
 
 
@@ -68,7 +68,7 @@ def test_a_question_that_nobody_can_answer_names_yes(monkeypatch, capfd, tmp_pat
         words = ["context", "remove", "shop"]
         code = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
     captured = capfd.readouterr()
-    assert (code, captured.out) == (Exit.FAILURE, "")
+    assert (code, captured.out) == (ExitCode.FAILURE, "")
     assert "confirm with --yes" in captured.err
 
 
@@ -92,7 +92,7 @@ def test_a_slip_is_told_what_was_meant(typed, meant, capsys):
     """At the first level as below it, where no command was imported yet."""
     words = [typed]
     code = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
-    assert code == Exit.USAGE
+    assert code == ExitCode.USAGE
     assert f"'{meant}'" in capsys.readouterr().err
 
 
@@ -116,7 +116,7 @@ def test_help_imports_no_command():
 BESIDE_THE_HUB = {"edge.manifest", "edge.placement", "edge.ctl.logs", "edge.ctl.remote"}
 BESIDE_THE_DEVICES = {"edge.ctl.deploy.watch", "edge.ctl.output.live"}
 SELDOM = {"_strptime", "logging", "subprocess", "typing_extensions"}
-PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.delivery")
+PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.submission")
 
 
 @pytest.mark.parametrize(
@@ -146,12 +146,14 @@ def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later):
 def test_whoever_stands_by_has_loaded_all_that_a_deploy_needs():
     """Each copy would load the rest anew, which takes a tenth of a deploy's time."""
     code = (
-        "import importlib, sys; from edge.ctl.standby import server\n"
+        "import importlib, sys; from edge.ctl.command_server import server\n"
         "for each in server.LOADED: importlib.import_module(each)\n"
         "print(*sys.modules)"
     )
     said = subprocess.check_output([sys.executable, "-c", code], text=True)
-    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.early"} <= {*said.split()}
+    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.prefetch"} <= {
+        *said.split()
+    }
 
 
 def test_the_program_ends_without_what_a_thread_still_uses():
@@ -169,7 +171,7 @@ def test_the_program_ends_without_what_a_thread_still_uses():
     done = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, check=False, text=True
     )
-    assert done.returncode == Exit.USAGE
+    assert done.returncode == ExitCode.USAGE
     assert "frobnicate" in done.stderr
 
 

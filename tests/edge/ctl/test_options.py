@@ -8,21 +8,21 @@ import yaml
 from click.testing import CliRunner
 
 from edge.ctl import options
-from edge.ctl.options import DURATION, LIFETIME, NAME, SELECTOR, Chosen
+from edge.ctl.options import DURATION, LIFETIME, NAME, SELECTOR, GlobalOptions
 
 
 @click.group()
-@options.output
-@options.context
+@options.output_option
+@options.context_option
 @click.pass_context
 def cli(ctx, context_name, output_as):
     """Stand in for `edgectl`."""
-    ctx.obj = Chosen(context=context_name, output=output_as or options.TABLE)
+    ctx.obj = GlobalOptions(context=context_name, output=output_as or options.TABLE)
 
 
 @cli.command()
 @click.argument("name", default="")
-@options.shared
+@options.with_global_options
 def show(chosen, name):
     """Print what was chosen."""
     click.echo(f"{chosen.context} {chosen.output} {name}".rstrip())
@@ -88,10 +88,14 @@ def test_labels_select_devices():
 def test_a_program_reads_yaml_as_it_reads_json():
     """With the same fields, and words that YAML would take for something else."""
     value = {"b": ("on", "1"), "a": None, "text": "x: y\nz"}
-    text = Chosen(output="yaml").data(value)
-    assert yaml.safe_load(text) == json.loads(Chosen(output="json").data(value))
+    text = GlobalOptions(output="yaml").format_data(value)
+    assert yaml.safe_load(text) == json.loads(
+        GlobalOptions(output="json").format_data(value)
+    )
     assert text.startswith("b:\n")
-    lines = [Chosen(output="yaml").line(each) for each in (value, {"a": 1})]
+    lines = [
+        GlobalOptions(output="yaml").format_line(each) for each in (value, {"a": 1})
+    ]
     assert yaml.safe_load("\n".join(lines))[1] == {"a": 1}
 
 

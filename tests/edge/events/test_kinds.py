@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import get_args
 
 from edge.events import kinds
-from edge.events.kinds import KINDS
-from netmesh.view import State
+from edge.events.kinds import EVENT_KINDS
+from netmesh.view import PeerState
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/observability.md"
@@ -45,13 +45,15 @@ def _words(word: ast.expr | None) -> Iterator[str]:
 
 def test_every_kind_that_is_told_has_its_row():
     """And every row is told by whom it says."""
-    by_device = told_in("node") | (set(get_args(State)) - SUSPICION)
+    by_device = told_in("node") | (set(get_args(PeerState)) - SUSPICION)
     tellers = {"device": by_device, "hub": told_in("hub")}
     for name, told in tellers.items():
-        known = {kind for kind, row in KINDS.items() if row.by in {name, "both"}}
+        known = {
+            kind for kind, row in EVENT_KINDS.items() if row.source in {name, "both"}
+        }
         assert told == known, name
 
 
 def test_the_page_has_the_same_table():
     """If not, the failure shows the table to copy."""
-    assert kinds.table() in PAGE.read_text()
+    assert kinds.markdown_table() in PAGE.read_text()

@@ -7,10 +7,10 @@ import pytest
 
 from edge.errors import ImageError
 from edge.image import build
-from edge.image.content.parts import Wishes
+from edge.image.content.parts import BuildOptions
 from edge.image.content.recipe import Recipe
-from edge.image.layout import gpt, packing
-from edge.image.layout.card import Card
+from edge.image.layout import compression, gpt
+from edge.image.layout.card import CardContents
 from tests.support import images
 
 
@@ -21,7 +21,7 @@ def work(tmp_path, monkeypatch):
     made.mkdir()
     monkeypatch.setenv("TMPDIR", str(made))
     # A gigabyte of empty slots takes seconds to pack and to sum up.
-    monkeypatch.setattr(gpt, "SLOT_LEAST", gpt.SLOT_STEP)
+    monkeypatch.setattr(gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP)
     return made
 
 
@@ -30,12 +30,12 @@ def listed(folder: Path) -> list[str]:
     return sorted(each.name for each in folder.iterdir())
 
 
-def finish(tmp_path: Path, name: str) -> build.Built:
+def finish(tmp_path: Path, name: str) -> build.BuildResult:
     """Make an image of small parts."""
     (tmp_path / "out").mkdir(exist_ok=True)
     parts = images.parts(tmp_path / "parts")
-    card = Card(join=images.join_text())
-    return build.finish(parts, card, tmp_path / "out" / name, images.silent)
+    card = CardContents(join=images.join_text())
+    return build.write_image(parts, card, tmp_path / "out" / name, images.silent)
 
 
 @pytest.mark.slow
@@ -43,8 +43,8 @@ def finish(tmp_path: Path, name: str) -> build.Built:
 def test_the_name_says_whether_it_is_packed(tmp_path, work, name):
     """And lists, SBOM and checksum lie beside it."""
     built = finish(tmp_path, name)
-    assert packing.is_packed(built.image) == name.endswith(".zst")
-    found = {each.name: each.stat().st_mode & 0o777 for each in built.beside}
+    assert compression.is_compressed(built.image) == name.endswith(".zst")
+    found = {each.name: each.stat().st_mode & 0o777 for each in built.sidecar_files}
     assert found == {
         f"{name}.packages": 0o644,
         f"{name}.spdx.json": 0o644,
@@ -74,7 +74,7 @@ def test_a_failure_leaves_nothing(tmp_path, work):
     parts = images.parts(tmp_path / "parts")
     parts.initrd.unlink()
     with pytest.raises(ImageError):
-        build.finish(parts, Card(), output, images.silent)
+        build.write_image(parts, CardContents(), output, images.silent)
     assert listed(tmp_path / "out") == ["shop.img.zst"]
     assert output.read_text() == "of yesterday"
     assert listed(work) == []
@@ -93,22 +93,26 @@ def test_a_build_that_fails_leaves_nothing(tmp_path, work):
         options="",
     )
     with pytest.raises(ImageError):
-        build.build(nowhere, Wishes(), Card(), tmp_path / "x.img", images.silent)
+        build.build(
+            nowhere, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent
+        )
     assert listed(work) == []
 
 
 def test_a_file_that_cannot_be_written_is_noticed_first(tmp_path):
     """Not after four minutes."""
     with pytest.raises(ImageError, match="name a file in a folder that exists"):
-        build.check(tmp_path / "nowhere" / "x.img")
+        build.check_output_path(tmp_path / "nowhere" / "x.img")
     with pytest.raises(ImageError, match="name a file"):
-        build.check(tmp_path)
+        build.check_output_path(tmp_path)
 
 
 def test_the_progress_of_a_step_is_a_part_of_the_whole():
     """One bar from the first package to the last byte."""
     seen = []
-    report = build.between(lambda what, share: seen.append((what, share)), 0.5, 1.0)
+    report = build.scale_progress(
+        lambda what, share: seen.append((what, share)), 0.5, 1.0
+    )
     report("x", 0.0)
     report("x", 0.5)
     assert seen == [("x", 0.5), ("x", 0.75)]

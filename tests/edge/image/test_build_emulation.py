@@ -17,7 +17,7 @@ def machine(
     for name, script in scripts.items():
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (folder / name).chmod(0o755)
-    monkeypatch.setattr(tools, "PATH", str(folder))
+    monkeypatch.setattr(tools, "SEARCH_PATH", str(folder))
 
 
 def test_its_own_architecture_needs_nothing(

@@ -6,8 +6,8 @@ from edge import joinfile
 from edge.errors import ConfigError, ImageError
 from edge.image import disk
 from edge.image.content import tools
-from edge.image.disk import Change
-from edge.image.layout import card, fat, gpt, packing
+from edge.image.disk import CardUpdate
+from edge.image.layout import card, compression, fat, gpt
 from tests.support import images
 
 NOW = 1_000_000.0
@@ -18,32 +18,34 @@ NETWORK = 'hostname = "till-7"\n'
 def image(tmp_path, monkeypatch):
     """A raw image with a join file of fleet shop."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    monkeypatch.setattr(gpt, "SLOT_LEAST", gpt.SLOT_STEP)  # or packing takes seconds
+    monkeypatch.setattr(
+        gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP
+    )  # or packing takes seconds
     return images.image(tmp_path)[0]
 
 
 def configure(image, **changes):
     """Configure without a progress."""
-    return disk.configure(image, Change(**changes), NOW, images.silent)
+    return disk.configure(image, CardUpdate(**changes), NOW, images.silent)
 
 
 def root(image):
     """The root file system in an image."""
-    table = disk.read_table(image)
+    table = disk.read_partition_table(image)
     with image.open("rb") as file:
-        file.seek(table[gpt.ROOT_A].start)
+        file.seek(table[gpt.ROOT_A_NAME].start)
         return file.read(3 * gpt.MIB + 4)
 
 
 def test_another_join_file_replaces_the_first(image):
     """The rest of the disk is as it was, and the network settings too."""
-    before, table = root(image), disk.read_table(image)
+    before, table = root(image), disk.read_partition_table(image)
     configure(image, join=images.join_text("other"))
-    found = disk.read_card(image, disk.read_table(image))
+    found = disk.read_card(image, disk.read_partition_table(image))
     assert joinfile.parse(found.join).fleet == "other"
-    assert found.network == card.NO_NETWORK
+    assert found.network == card.NETWORK_TEMPLATE
     assert root(image) == before
-    assert disk.read_table(image) == table
+    assert disk.read_partition_table(image) == table
     blocks = images.written(image).values()
     assert not any(b'fleet = "shop"' in block for block in blocks)
 
@@ -53,12 +55,12 @@ def test_another_join_file_replaces_the_first(image):
 def test_a_packed_image_stays_packed(image, tmp_path):
     """Nothing of the work is left beside it."""
     packed = tmp_path / "shop.img.zst"
-    packing.pack(image, packed, images.silent)
+    compression.compress(image, packed, images.silent)
     configure(packed, network=NETWORK)
-    assert packing.is_packed(packed)
+    assert compression.is_compressed(packed)
     raw = tmp_path / "again.img"
-    packing.unpack(packed, raw, images.silent)
-    assert disk.read_card(raw, disk.read_table(raw)).network == NETWORK
+    compression.decompress(packed, raw, images.silent)
+    assert disk.read_card(raw, disk.read_partition_table(raw)).network == NETWORK
     names = {each.name for each in tmp_path.iterdir()}
     assert names == {"made.img", "parts", "shop.img.zst", "again.img"}
 
@@ -80,23 +82,27 @@ def test_a_refused_change_leaves_the_image(image):
 def test_a_damaged_card_can_be_written_anew(image):
     """By naming everything that would be on it."""
     with image.open("r+b") as file:
-        file.seek(disk.read_table(image)[gpt.CARD].start)
+        file.seek(disk.read_partition_table(image)[gpt.CARD_NAME].start)
         file.write(b"\xff" * gpt.MIB)
     with pytest.raises(
         ImageError, match=r"partition TUTTI of .* is damaged; pass both"
     ):
         configure(image, join=images.join_text())
     configure(image, join=images.join_text(), network=NETWORK)
-    assert disk.read_card(image, disk.read_table(image)).network == NETWORK
+    assert disk.read_card(image, disk.read_partition_table(image)).network == NETWORK
 
 
 def test_a_card_that_is_full_is_written_anew(image):
     """Somebody kept their photos on it."""
-    volume = fat.at(image, disk.read_table(image)[gpt.CARD], images.EPOCH)
-    fat.put(volume, {"photo": b"x" * 60 * gpt.MIB})
+    volume = fat.partition_volume(
+        image, disk.read_partition_table(image)[gpt.CARD_NAME], images.EPOCH
+    )
+    fat.write_files(volume, {"photo": b"x" * 60 * gpt.MIB})
     configure(image, join=images.join_text("other"))
-    table = disk.read_table(image)
-    assert "photo" not in fat.names(fat.at(image, table[gpt.CARD], 0))
+    table = disk.read_partition_table(image)
+    assert "photo" not in fat.list_folder(
+        fat.partition_volume(image, table[gpt.CARD_NAME], 0)
+    )
 
 
 def test_an_image_without_a_join_file_needs_one_for_a_hub(image, tmp_path):
@@ -120,7 +126,7 @@ def test_a_foreign_disk_is_refused(tmp_path, table, problem):
     image = tmp_path / "x.img"
     with image.open("xb") as file:
         file.truncate(8 * gpt.MIB)
-    tools.call("sfdisk", "--quiet", image, data=table)
+    tools.run_command("sfdisk", "--quiet", image, data=table)
     with pytest.raises(ImageError, match=problem):
         configure(image, network=NETWORK)
 
@@ -137,6 +143,6 @@ def test_something_else_is_no_image(tmp_path):
 def test_an_image_that_was_cut_short_is_refused(image):
     """A copy that ran out of disk."""
     with image.open("r+b") as file:
-        file.truncate(disk.read_table(image)[gpt.ROOT_B].start)
+        file.truncate(disk.read_partition_table(image)[gpt.ROOT_B_NAME].start)
     with pytest.raises(ImageError, match="cannot use"):
-        disk.read_table(image)
+        disk.read_partition_table(image)

@@ -61,9 +61,9 @@ def test_a_disk_on_which_writing_ended_has_no_table(disk, raw):
 def test_a_file_is_no_block_device(disk, tmp_path):
     """Nor is nothing."""
     with pytest.raises(ImageError, match="it is not a block device"):
-        flash.look(disk)
+        flash.inspect_disk(disk)
     with pytest.raises(ImageError, match="No such file"):
-        flash.look(tmp_path / "nowhere")
+        flash.inspect_disk(tmp_path / "nowhere")
 
 
 def test_a_disk_that_takes_nothing_is_named(raw):

@@ -3,7 +3,7 @@
 import json
 
 from edge.image import target
-from edge.image.target import STATE_LEAST, Target
+from edge.image.target import MIN_STATE_SIZE, BlockDevice
 
 GIB = 1024**3
 
@@ -25,7 +25,7 @@ def device(**changes: object) -> dict[str, object]:
     return {**shown, **changes}
 
 
-def seen(**changes: object) -> Target:
+def seen(**changes: object) -> BlockDevice:
     """What we make of it."""
     return target.parse(json.dumps({"blockdevices": [device(**changes)]}).encode())
 
@@ -37,22 +37,22 @@ def part(**changes: object) -> dict[str, object]:
 
 def test_a_card_in_a_reader_may_be_written():
     """And is shown by what is written on its case."""
-    assert target.refusal(seen(), GIB) == ""
+    assert target.refusal_reason(seen(), GIB) == ""
     assert seen().title == "/dev/sdb (Card Reader (usb), 34.4 GB)"
-    assert seen().holds == ()
+    assert seen().contents == ()
 
 
 def test_what_is_on_it_is_told():
     """A person recognises their photos."""
     photos = part(fstype="exfat", label="PHOTOS")
-    assert seen(children=[photos]).holds == ("/dev/sdb1: exfat PHOTOS, 1.1 GB",)
-    assert seen(fstype="ext4").holds == ("/dev/sdb: ext4, 34.4 GB",)
+    assert seen(children=[photos]).contents == ("/dev/sdb1: exfat PHOTOS, 1.1 GB",)
+    assert seen(fstype="ext4").contents == ("/dev/sdb: ext4, 34.4 GB",)
 
 
 def test_a_disk_with_a_mounted_part_is_refused():
     """Also deep inside: an encrypted volume on a partition."""
     inner = device(name="/dev/mapper/x", type="crypt", mountpoints=["/mnt/x"])
-    problem = target.refusal(seen(children=[part(children=[inner])]), GIB)
+    problem = target.refusal_reason(seen(children=[part(children=[inner])]), GIB)
     assert problem == "it is in use; unmount /mnt/x first"
 
 
@@ -60,26 +60,33 @@ def test_the_disk_this_machine_runs_from_is_refused():
     """Nobody means that one."""
     for place in ("/", "/boot", "[SWAP]"):
         system = seen(children=[part(mountpoints=[None, place])])
-        assert "this machine runs from it" in target.refusal(system, GIB)
+        assert "this machine runs from it" in target.refusal_reason(system, GIB)
 
 
 def test_a_partition_is_no_disk():
     """The table would be inside of it, where no firmware looks."""
-    assert target.refusal(seen(type="part"), GIB) == "it is a part, not a whole disk"
+    assert (
+        target.refusal_reason(seen(type="part"), GIB)
+        == "it is a part, not a whole disk"
+    )
 
 
 def test_a_locked_card_is_refused():
     """With a hint at the switch."""
-    assert "read-only" in target.refusal(seen(ro=True), GIB)
+    assert "read-only" in target.refusal_reason(seen(ro=True), GIB)
 
 
 def test_a_disk_with_larger_sectors_is_refused():
     """Its firmware would look for the partition table elsewhere, and start nothing."""
-    assert target.refusal(seen(**{"log-sec": 512}), GIB) == ""
-    assert "sectors have 4096 bytes" in target.refusal(seen(**{"log-sec": 4096}), GIB)
+    assert target.refusal_reason(seen(**{"log-sec": 512}), GIB) == ""
+    assert "sectors have 4096 bytes" in target.refusal_reason(
+        seen(**{"log-sec": 4096}), GIB
+    )
 
 
 def test_a_disk_without_room_for_the_state_is_refused():
     """The image alone would fit, and the device never start."""
-    assert "too small" in target.refusal(seen(size=GIB + STATE_LEAST - 1), GIB)
-    assert target.refusal(seen(size=GIB + STATE_LEAST), GIB) == ""
+    assert "too small" in target.refusal_reason(
+        seen(size=GIB + MIN_STATE_SIZE - 1), GIB
+    )
+    assert target.refusal_reason(seen(size=GIB + MIN_STATE_SIZE), GIB) == ""

@@ -2,17 +2,19 @@
 
 import pytest
 
-from edge.install import machine, packages
-from edge.install.steps import Needs
+from edge.install import packages, system
+from edge.install.steps import Requirements
 
 
-@pytest.mark.parametrize("needed", [packages.DEVICE, packages.HUB])
+@pytest.mark.parametrize("needed", [packages.DEVICE_PACKAGES, packages.HUB_PACKAGES])
 def test_what_is_installed_is_found(needed):
     """`./dev` installed it all here; a wrong name would ask for it for ever."""
-    assert machine.look(Needs(packages=needed)).missing == ()
+    assert system.inspect(Requirements(packages=needed)).missing_packages == ()
 
 
 def test_what_is_not_there_is_missed():
     """By the name that apt knows."""
-    needs = Needs(packages={"iptables": ("no-such-program",), "podman": ("podman",)})
-    assert machine.look(needs).missing == ("iptables",)
+    needs = Requirements(
+        packages={"iptables": ("no-such-program",), "podman": ("podman",)}
+    )
+    assert system.inspect(needs).missing_packages == ("iptables",)

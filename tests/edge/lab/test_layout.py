@@ -9,22 +9,22 @@ from hypothesis import strategies as st
 
 from edge.errors import LabError
 from edge.lab import layout
-from edge.lab.layout import LabLayout, Place
+from edge.lab.layout import LabLayout, NodeSpec
 
 HOME = Path("/var/lib/tutti/labs")
 LONGEST_INTERFACE = 15  # IFNAMSIZ less its terminating zero
 LONGEST_SOCKET = 107  # sun_path less its terminating zero
 
-lab_names = st.from_regex(layout.NAME, fullmatch=True).filter(
+lab_names = st.from_regex(layout.NAME_PATTERN, fullmatch=True).filter(
     lambda name: name not in layout.RESERVED_NAMES
 )
-counts = st.integers(min_value=1, max_value=layout.MOST_NODES)
+counts = st.integers(min_value=1, max_value=layout.MAX_NODES)
 
 
 def lab(name: str = "lab", nodes: int = 3) -> LabLayout:
     """A lab of that many nodes on the default subnet."""
-    places = layout.parse_places(nodes, None)
-    return layout.plan(name, layout.DEFAULT_SUBNET, places, HOME)
+    places = layout.parse_nodes(nodes, None)
+    return layout.plan_lab(name, layout.DEFAULT_SUBNET, places, HOME)
 
 
 def test_addresses_are_the_documented_ones() -> None:
@@ -108,18 +108,18 @@ def test_a_lab_name_that_cannot_be_derived_from_is_refused(name: str) -> None:
 def test_only_a_private_24_is_a_subnet(subnet: str) -> None:
     """Public addresses would hide someone's real hosts."""
     with pytest.raises(LabError, match="cannot use subnet"):
-        layout.plan("lab", subnet, (Place(name="n1", site="a"),), HOME)
+        layout.plan_lab("lab", subnet, (NodeSpec(name="n1", site="a"),), HOME)
 
 
 def test_a_lab_without_nodes_is_refused() -> None:
     """There would be nothing to try."""
     with pytest.raises(LabError, match="cannot plan lab lab without nodes"):
-        layout.plan("lab", layout.DEFAULT_SUBNET, (), HOME)
+        layout.plan_lab("lab", layout.DEFAULT_SUBNET, (), HOME)
 
 
 def test_sites_number_their_nodes_through() -> None:
     """n4 is the first node of the second site."""
-    places = layout.parse_places(None, "a:3, b:2")
+    places = layout.parse_nodes(None, "a:3, b:2")
     assert [(place.name, place.site) for place in places] == [
         ("n1", "a"),
         ("n2", "a"),
@@ -131,7 +131,7 @@ def test_sites_number_their_nodes_through() -> None:
 
 def test_three_nodes_on_one_site_are_the_default() -> None:
     """`edgectl lab up` needs no options."""
-    places = layout.parse_places(None, None)
+    places = layout.parse_nodes(None, None)
     assert [place.name for place in places] == ["n1", "n2", "n3"]
     assert {place.site for place in places} == {layout.DEFAULT_SITE}
 
@@ -140,26 +140,26 @@ def test_three_nodes_on_one_site_are_the_default() -> None:
 def test_a_site_that_cannot_be_read_shows_how_to_write_it(sites: str) -> None:
     """The message carries the shape."""
     with pytest.raises(LabError, match="write it as name:count"):
-        layout.parse_places(None, sites)
+        layout.parse_nodes(None, sites)
 
 
 def test_a_site_is_named_once() -> None:
     """Two sizes for one site have no meaning."""
     with pytest.raises(LabError, match="cannot use site 'a' twice"):
-        layout.parse_places(None, "a:1,a:2")
+        layout.parse_nodes(None, "a:1,a:2")
 
 
 def test_a_count_that_contradicts_the_sites_is_refused() -> None:
     """Neither of the two is right more than the other."""
     with pytest.raises(LabError, match="4 nodes: --site a:3 adds up to 3"):
-        layout.parse_places(4, "a:3")
+        layout.parse_nodes(4, "a:3")
 
 
-@pytest.mark.parametrize("count", [0, -1, layout.MOST_NODES + 1])
+@pytest.mark.parametrize("count", [0, -1, layout.MAX_NODES + 1])
 def test_a_lab_has_no_more_nodes_than_addresses(count: int) -> None:
     """The last address is the broadcast's."""
     with pytest.raises(LabError, match=f"cannot create {count} nodes"):
-        layout.parse_places(count, None)
+        layout.parse_nodes(count, None)
 
 
 @pytest.mark.parametrize(
@@ -174,13 +174,13 @@ def test_the_most_particular_setting_says_where_labs_are(
     environ: dict[str, str], home: str
 ) -> None:
     """EDGE_LAB_HOME, then the XDG folder, then the system's."""
-    assert layout.homes(environ) == Path(home)
+    assert layout.labs_dir(environ) == Path(home)
 
 
 def test_a_relative_home_is_refused() -> None:
     """The next command may be run from another folder."""
     with pytest.raises(LabError, match="EDGE_LAB_HOME must be absolute"):
-        layout.homes({"EDGE_LAB_HOME": "labs"})
+        layout.labs_dir({"EDGE_LAB_HOME": "labs"})
 
 
 @pytest.mark.parametrize(("text", "percent"), [("20%", 20), ("0", 0), ("0.5%", 0.5)])
@@ -209,7 +209,7 @@ def test_a_lab_takes_the_first_network_that_is_nobody_s(
     taken: tuple[str, ...], free: str
 ) -> None:
     """Another lab, a container's bridge, a company's network behind a VPN."""
-    places = layout.parse_places(1, None)
+    places = layout.parse_nodes(1, None)
     found = layout.free_subnet([IPv4Network(each) for each in taken])
     assert found == free
-    assert str(layout.plan("lab", found, places, HOME).subnet) == free
+    assert str(layout.plan_lab("lab", found, places, HOME).subnet) == free

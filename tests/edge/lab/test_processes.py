@@ -12,7 +12,7 @@ import pytest
 
 from edge.errors import LabError
 from edge.lab import processes
-from edge.lab.processes import Process
+from edge.lab.processes import ProcessRecord
 
 SLEEP = ("sleep", "60.1234")
 STUBBORN = ("sh", "-c", "trap '' TERM; echo ready; while :; do sleep 0.05; done")
@@ -33,7 +33,7 @@ def has_lines(log: Path, count: int) -> bool:
     return log.read_text().count("\n") == count
 
 
-def start(log: Path, *argv: str, **environ: str) -> Process:
+def start(log: Path, *argv: str, **environ: str) -> ProcessRecord:
     """A detached process with that environment."""
     return processes.start(argv, environ=environ, log=log)
 
@@ -42,7 +42,7 @@ def test_a_process_runs_detached(tmp_path: Path) -> None:
     """It belongs to init: the command that started it may leave."""
     process = start(tmp_path / "log", *SLEEP)
     parent = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[1]
-    processes.end(process, within=1)
+    processes.terminate(process, within=1)
     assert int(parent) != os.getpid()
 
 
@@ -51,7 +51,7 @@ def test_it_is_known_by_the_number_it_keeps(tmp_path: Path) -> None:
     process = start(tmp_path / "log", *SLEEP)
     command = Path(f"/proc/{process.pid}/cmdline")
     became = within(1, lambda: command.read_bytes().startswith(b"sleep\0"))
-    processes.end(process, within=1)
+    processes.terminate(process, within=1)
     assert became
 
 
@@ -81,7 +81,7 @@ def test_ending_asks_first(tmp_path: Path) -> None:
     told = "trap 'echo bye; exit' TERM; echo ready; while :; do sleep 0.02; done"
     process = start(log, "sh", "-c", told)
     assert within(1, lambda: "ready" in log.read_text())
-    processes.end(process, within=2)
+    processes.terminate(process, within=2)
     assert log.read_text() == "ready\nbye\n"
 
 
@@ -90,7 +90,7 @@ def test_ending_kills_what_does_not_listen(tmp_path: Path) -> None:
     log = tmp_path / "log"
     process = start(log, *STUBBORN)
     assert within(1, lambda: "ready" in log.read_text())
-    processes.end(process, within=0.1)
+    processes.terminate(process, within=0.1)
     assert not processes.is_alive(process)
 
 
@@ -98,7 +98,7 @@ def test_ending_twice_is_fine(tmp_path: Path) -> None:
     """The second `down` finds nothing."""
     process = start(tmp_path / "log", *SLEEP)
     for _ in range(2):
-        processes.end(process, within=1)
+        processes.terminate(process, within=1)
     assert not processes.is_alive(process)
 
 
@@ -106,7 +106,7 @@ def test_a_number_given_away_again_is_not_ended() -> None:
     """Our own number with another start time is somebody else's process."""
     myself = processes.identify(os.getpid())
     assert myself is not None
-    processes.end(msgspec.structs.replace(myself, started=1), within=0.1)
+    processes.terminate(msgspec.structs.replace(myself, started=1), within=0.1)
     assert processes.is_alive(myself)
 
 
@@ -121,20 +121,20 @@ def test_a_recorded_process_is_recalled(tmp_path: Path) -> None:
     """Another command, later, must find it."""
     myself = processes.identify(os.getpid())
     assert myself is not None
-    processes.record(tmp_path / "me", myself)
-    assert processes.recall(tmp_path / "me") == myself
+    processes.save_record(tmp_path / "me", myself)
+    assert processes.load_record(tmp_path / "me") == myself
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\0" * 9999])
 def test_a_damaged_record_recalls_nothing(tmp_path: Path, content: bytes) -> None:
     """It names nobody we could end with a clear conscience."""
     (tmp_path / "me").write_bytes(content)
-    assert processes.recall(tmp_path / "me") is None
+    assert processes.load_record(tmp_path / "me") is None
 
 
 def test_a_missing_record_recalls_nothing(tmp_path: Path) -> None:
     """It was never started."""
-    assert processes.recall(tmp_path / "me") is None
+    assert processes.load_record(tmp_path / "me") is None
 
 
 def test_every_process_that_belongs_is_killed(tmp_path: Path) -> None:
@@ -142,7 +142,7 @@ def test_every_process_that_belongs_is_killed(tmp_path: Path) -> None:
     mark = f"mark-{tmp_path.name}-{os.getpid()}"
     wait = "while :; do sleep 0.05; done"
     pair = [start(tmp_path / "log", "sh", "-c", wait, "sh", mark) for _ in range(2)]
-    processes.kill_every(processes.mentions("sh", mark))
+    processes.kill_matching(processes.with_arguments("sh", mark))
     assert not any(processes.is_alive(process) for process in pair)
 
 
@@ -152,17 +152,17 @@ def test_who_starts_them_again_from_outside_holds_nobody_up(tmp_path: Path) -> N
     again = f"while :; do sleep {mark} & done"
     outside = start(tmp_path / "log", "sh", "-c", again)
     try:
-        processes.kill_every(processes.mentions("sleep", mark), within=0.3)
+        processes.kill_matching(processes.with_arguments("sleep", mark), within=0.3)
     finally:
-        processes.end(outside, within=0)
-        processes.kill_every(processes.mentions("sleep", mark))
+        processes.terminate(outside, within=0)
+        processes.kill_matching(processes.with_arguments("sleep", mark))
 
 
 def test_a_zombie_does_not_hold_up_a_kill(tmp_path: Path) -> None:
     """Its parent may take its time; there is nothing left to kill."""
     child = os.posix_spawn("/bin/sleep", ["sleep", "60.4321"], {})
     os.kill(child, signal.SIGKILL)
-    processes.kill_every(lambda pid: pid == child)
+    processes.kill_matching(lambda pid: pid == child)
     os.waitpid(child, 0)
 
 
@@ -170,16 +170,16 @@ def test_who_is_on_the_way_into_a_network_is_found(tmp_path: Path) -> None:
     """It has opened the namespace, whose place may be gone by then."""
     place = tmp_path / "namespace"
     place.touch()
-    network = processes.network_at(place)
+    network = processes.namespace_id(place)
     assert network is not None
     hold = 'exec 3< "$0"; rm "$0"; echo in; sleep 60.1234'
     words = ("sh", "-c", hold, str(place), f"--net={place}")
     log = tmp_path / "log"
     process = start(log, *words)
     opened = within(5, lambda: has_lines(log, 1))
-    enters = processes.is_entering(place, network)
+    enters = processes.entering_namespace(place, network)
     found = enters(process.pid), enters(os.getpid())
-    processes.end(process, within=1)
+    processes.terminate(process, within=1)
     assert opened
     assert found == (True, False)
 

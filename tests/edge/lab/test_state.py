@@ -14,8 +14,8 @@ NAME = "teststate"  # nobody's lab: claims and traces are looked up host-wide
 @pytest.fixture
 def lab(tmp_path: Path) -> LabLayout:
     """A lab of two sites that was recorded."""
-    planned = layout.plan(
-        NAME, "10.91.33.0/24", layout.parse_places(None, "a:2,b:1"), tmp_path
+    planned = layout.plan_lab(
+        NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path
     )
     state.save(planned)
     return planned
@@ -46,7 +46,7 @@ def test_a_lab_that_never_was_is_none(tmp_path: Path) -> None:
 )
 def test_a_damaged_record_is_refused(lab: LabLayout, record: bytes) -> None:
     """Nothing is built on a guess."""
-    lab.record.write_bytes(record)
+    lab.record_file.write_bytes(record)
     with pytest.raises(LabError, match="cannot"):
         state.load(NAME, lab.home)
 
@@ -54,7 +54,7 @@ def test_a_damaged_record_is_refused(lab: LabLayout, record: bytes) -> None:
 def test_a_damaged_lab_is_recovered_from_its_folders(lab: LabLayout) -> None:
     """`down` must find the machines all the same."""
     lab.machine("n3").folder.mkdir(parents=True)
-    lab.record.write_bytes(b"{")
+    lab.record_file.write_bytes(b"{")
     recovered = state.recover(NAME, lab.home)
     assert [machine.namespace for machine in recovered.nodes] == [f"{NAME}-n3"]
 
@@ -73,31 +73,33 @@ def test_recovery_of_nothing_is_a_lab_with_nothing_to_find(tmp_path: Path) -> No
 
 def test_a_name_belongs_to_one_folder_at_a_time(lab: LabLayout, tmp_path: Path) -> None:
     """Namespaces are the host's: two folders with one name would fight over them."""
-    other = layout.plan(NAME, str(lab.subnet), lab.places, tmp_path / "other")
-    state.claim(lab)
+    other = layout.plan_lab(NAME, str(lab.subnet), lab.node_specs, tmp_path / "other")
+    state.claim_name(lab)
     try:
         with pytest.raises(LabError, match=f"it belongs to {lab.folder}"):
             state.check_claim(other)
     finally:
-        state.release(lab)
+        state.release_name(lab)
 
 
 def test_a_claim_of_a_folder_that_is_gone_is_free(lab: LabLayout) -> None:
     """Whoever removed the folder by hand has given the name up."""
-    state.claim(lab)
+    state.claim_name(lab)
     try:
         lab.folder.rename(lab.home / "moved")
-        other = layout.plan(NAME, str(lab.subnet), lab.places, lab.home / "other")
+        other = layout.plan_lab(
+            NAME, str(lab.subnet), lab.node_specs, lab.home / "other"
+        )
         state.check_claim(other)
     finally:
-        state.release(lab)
+        state.release_name(lab)
 
 
 def recorded(home: Path, *names: str) -> Path:
     """Return a folder with labs of these names."""
     for name in names:
-        places = layout.parse_places(1, None)
-        state.save(layout.plan(name, "10.91.33.0/24", places, home))
+        places = layout.parse_nodes(1, None)
+        state.save(layout.plan_lab(name, "10.91.33.0/24", places, home))
     return home
 
 
@@ -115,17 +117,17 @@ def test_a_command_without_a_name_means_the_lab_people_mean(
     tmp_path: Path, labs: tuple[str, ...], current: str, meant: str
 ) -> None:
     """`lab up --name docs`, then `lab kill n2`."""
-    assert state.meant(current, recorded(tmp_path, *labs)) == meant
+    assert state.default_lab(current, recorded(tmp_path, *labs)) == meant
 
 
 def test_among_several_labs_nobody_guesses(tmp_path: Path) -> None:
     """Killing a device of the wrong one would be a long search."""
     with pytest.raises(LabError, match="there are docs, sec; add --name"):
-        state.meant("shop", recorded(tmp_path, "docs", "sec"))
+        state.default_lab("shop", recorded(tmp_path, "docs", "sec"))
 
 
 def test_networks_of_labs_that_are_down_stay_theirs(lab: LabLayout) -> None:
     """After a reboot they have no route; a damaged record hides no other."""
     (lab.home / "broken").mkdir()
     (lab.home / "broken" / "lab.json").write_bytes(b"{")
-    assert [str(each) for each in state.subnets(lab.home)] == ["10.91.33.0/24"]
+    assert [str(each) for each in state.used_subnets(lab.home)] == ["10.91.33.0/24"]

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from edge.errors import WireError
-from edge.mqtt.connection import Connection, Received, Settings, Will
-from edge.mqtt.events import Delivery, Message
+from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
+from edge.mqtt.events import MqttMessage, PublishResult
 
-SETTINGS = Settings(
-    host="broker", port=1, client_id="n1", packet_max=1000, answer_within=0.3
+SETTINGS = MqttSettings(
+    host="broker", port=1, client_id="n1", packet_max=1000, response_timeout=0.3
 )
 WELCOME = bytes.fromhex("2003000000")  # CONNACK, no session, success, no properties
 TOPIC = b"\x00\x01t"
@@ -33,9 +33,9 @@ def publish(payload: bytes, qos: int = 1, packet: int = 1) -> bytes:
 class Line:
     """A connection, the other end of its socket, and what came out of it."""
 
-    connection: Connection
+    connection: MqttConnection
     theirs: socket.socket
-    received: list[Received] = field(default_factory=list)
+    received: list[ReceivedPacket] = field(default_factory=list)
 
     def heard(self) -> bytes:
         """What the broker got so far."""
@@ -50,25 +50,25 @@ async def line() -> AsyncIterator[Line]:
     """A connection that the broker has welcomed."""
     opened = joined(SETTINGS)
     opened.theirs.send(WELCOME)
-    assert await opened.connection.greet() is False
+    assert await opened.connection.connect() is False
     opened.heard()
     yield opened
     opened.connection.end("test is over")
     opened.theirs.close()
 
 
-def joined(chosen: Settings, room: int = 10) -> Line:
+def joined(chosen: MqttSettings, room: int = 10) -> Line:
     """A connection whose broker is this test."""
     ours, theirs = socket.socketpair()
     ours.settimeout(0)
     theirs.settimeout(0)
-    received: list[Received] = []
+    received: list[ReceivedPacket] = []
 
-    def keep(_: Connection, one: Received) -> bool:
+    def keep(_: MqttConnection, one: ReceivedPacket) -> bool:
         received.append(one)
         return len(received) < room
 
-    return Line(Connection(chosen, ours, keep), theirs, received)
+    return Line(MqttConnection(chosen, ours, keep), theirs, received)
 
 
 async def until_ended(line: Line) -> str:
@@ -80,10 +80,10 @@ async def until_ended(line: Line) -> str:
 
 async def test_the_limits_are_told_in_the_first_packet():
     """CONNECT carries receive maximum, packet size and the last will."""
-    will = Will(topic="gone", payload=b"offline")
+    will = LastWill(topic="gone", payload=b"offline")
     line = joined(replace(SETTINGS, will=will, queue_max=7, session_for=9))
     line.theirs.send(WELCOME)
-    await line.connection.greet()
+    await line.connection.connect()
     sent = line.heard()
     for part in (b"MQTT\x05", b"\x21\x00\x07", b"\x11\x00\x00\x00\x09", b"gone"):
         assert part in sent
@@ -99,7 +99,7 @@ async def test_a_broker_that_says_no_is_told_from_one_that_is_busy(code, is_refu
     """A refused certificate needs the operator, an overloaded broker needs time."""
     line = joined(SETTINGS)
     line.theirs.send(bytes([0x20, 3, 0, code, 0]))
-    assert await line.connection.greet() is None
+    assert await line.connection.connect() is None
     end = line.connection.ended.result()
     assert end.reason.startswith("cannot log in to the broker: ")
     assert end.is_refusal is is_refusal
@@ -109,7 +109,7 @@ async def test_a_broker_that_says_no_is_told_from_one_that_is_busy(code, is_refu
 async def test_a_broker_that_never_welcomes_is_left():
     """A port that swallows CONNECT must not hold a device for ever."""
     line = joined(SETTINGS)
-    assert await line.connection.greet() is None
+    assert await line.connection.connect() is None
     assert "no response in 0.3 s" in await until_ended(line)
     line.theirs.close()
 
@@ -120,7 +120,7 @@ async def test_a_publish_waits_for_its_acknowledgement(line):
     await asyncio.sleep(0.01)
     assert not waiting.done()
     line.theirs.send(bytes.fromhex("40020001"))
-    assert await waiting is Delivery.ACCEPTED
+    assert await waiting is PublishResult.ACCEPTED
 
 
 async def until_pinged(line: Line) -> float:
@@ -134,9 +134,9 @@ async def until_pinged(line: Line) -> float:
 
 async def test_a_ping_leaves_after_an_answer_to_something_else():
     """Each costs bytes and a wake-up; QoS 0 shows nothing of the broker."""
-    line = joined(replace(SETTINGS, keepalive=1, answer_within=60))
+    line = joined(replace(SETTINGS, keepalive=1, response_timeout=60))
     line.theirs.send(WELCOME)
-    await line.connection.greet()
+    await line.connection.connect()
     clock = asyncio.get_running_loop().time
     greeted_at = clock()
     await asyncio.sleep(0.3)
@@ -154,13 +154,13 @@ async def test_a_publish_against_the_rules_is_refused(line):
     """MQTT 5 says so in the acknowledgement: not authorized."""
     line.theirs.send(bytes.fromhex("4003000187"))
     waiting = asyncio.create_task(line.connection.publish("t", b"x", 1, retain=False))
-    assert await waiting is Delivery.REFUSED
+    assert await waiting is PublishResult.REFUSED
 
 
 async def test_a_publish_without_an_answer_ends_the_connection(line):
     """A broker that hangs is as good as gone; the caller keeps the message."""
     verdict = await line.connection.publish("t", b"x", 1, retain=False)
-    assert verdict is Delivery.OFFLINE
+    assert verdict is PublishResult.OFFLINE
     assert "no response" in await until_ended(line)
 
 
@@ -171,7 +171,7 @@ async def test_a_slow_answer_is_not_a_missing_one(line):
         await asyncio.sleep(0.07)
         line.theirs.send(bytes.fromhex("d000"))
     line.theirs.send(bytes.fromhex("40020001"))
-    assert await waiting is Delivery.ACCEPTED
+    assert await waiting is PublishResult.ACCEPTED
 
 
 async def test_an_end_answers_everybody_who_waits(line):
@@ -180,7 +180,7 @@ async def test_an_end_answers_everybody_who_waits(line):
     waiting = asyncio.gather(*sends)
     await asyncio.sleep(0.01)
     line.theirs.close()
-    assert set(await waiting) == {Delivery.OFFLINE}
+    assert set(await waiting) == {PublishResult.OFFLINE}
 
 
 async def test_only_so_many_publishes_are_in_flight(line):
@@ -197,7 +197,7 @@ async def test_a_broker_that_takes_fewer_gets_fewer():
     """It would hang up on the next one, at every attempt to tell it much."""
     line = joined(SETTINGS)
     line.theirs.send(bytes.fromhex("2006000003210003"))
-    await line.connection.greet()
+    await line.connection.connect()
     sends = (line.connection.publish("t", b"", 1, retain=False) for _ in range(9))
     waiting = asyncio.gather(*sends)
     await asyncio.sleep(0.01)
@@ -216,7 +216,7 @@ async def test_qos_0_is_accepted_when_it_left(line):
 async def test_a_payload_over_the_limit_is_refused_before_it_is_sent(line):
     """The broker would hang up on it, again and again."""
     assert await line.connection.publish("t", b"x" * 999, 1, retain=False) == (
-        Delivery.REFUSED
+        PublishResult.REFUSED
     )
     assert line.heard() == b""
 
@@ -225,9 +225,9 @@ async def test_the_smaller_of_both_limits_counts():
     """The broker's own limit comes with its welcome."""
     line = joined(SETTINGS)
     line.theirs.send(bytes.fromhex("200800000527000000c8"))
-    await line.connection.greet()
+    await line.connection.connect()
     verdict = await line.connection.publish("t", b"x" * 200, 1, retain=False)
-    assert verdict is Delivery.REFUSED
+    assert verdict is PublishResult.REFUSED
     line.connection.end("done")
     line.theirs.close()
 
@@ -250,7 +250,7 @@ async def test_a_message_is_acknowledged_when_the_consumer_says_so(line):
     """Not when it arrives: what is not taken yet would be lost in a crash."""
     line.theirs.send(publish(b"hello", packet=5))
     await asyncio.sleep(0.01)
-    assert line.received[0].message == Message(
+    assert line.received[0].message == MqttMessage(
         topic="t", payload=b"hello", retain=False
     )
     assert line.heard() == b""
@@ -270,7 +270,7 @@ async def test_a_message_before_the_welcome_ends_the_connection():
     """Nobody subscribed yet."""
     line = joined(SETTINGS)
     line.theirs.send(publish(b"early"))
-    assert await line.connection.greet() is None
+    assert await line.connection.connect() is None
     assert "more messages than allowed" in await until_ended(line)
     assert line.received == []
     line.theirs.close()
@@ -315,15 +315,15 @@ async def test_a_takeover_is_named(line):
 
 @pytest.mark.parametrize(
     ("will", "goodbye"),
-    [(None, "e00100"), (Will(topic="gone", payload=b""), "e00104")],
+    [(None, "e00100"), (LastWill(topic="gone", payload=b""), "e00104")],
 )
 async def test_leaving_says_what_becomes_of_the_will(will, goodbye):
     """Reason 4 publishes it: whoever leaves is offline, whatever way it leaves."""
     line = joined(replace(SETTINGS, will=will))
     line.theirs.send(WELCOME)
-    await line.connection.greet()
+    await line.connection.connect()
     line.heard()
-    await line.connection.leave(with_will=True)
+    await line.connection.disconnect(with_will=True)
     assert line.heard().hex() == goodbye
     assert "closed by this client" in await until_ended(line)
     line.theirs.close()
@@ -335,14 +335,16 @@ async def met(script: bytes) -> list[dict[str, object]]:
     asyncio.get_running_loop().set_exception_handler(
         lambda _, context: problems.append(context)
     )
-    line = joined(replace(SETTINGS, answer_within=0.02))  # most say nothing we wait for
+    line = joined(
+        replace(SETTINGS, response_timeout=0.02)
+    )  # most say nothing we wait for
     line.theirs.send(WELCOME + script)
-    await line.connection.greet()
+    await line.connection.connect()
     publishing = line.connection.publish("t", b"x", 1, retain=False)
     subscribing = line.connection.subscribe(["t"])
     async with asyncio.timeout(5):
         results = await asyncio.gather(publishing, subscribing)
-    assert isinstance(results[0], Delivery)
+    assert isinstance(results[0], PublishResult)
     line.connection.end("done")
     line.theirs.close()
     await asyncio.sleep(0)
@@ -368,9 +370,9 @@ def test_no_bytes_of_a_broker_do_more_than_end_the_connection(script):
 
 async def test_a_flood_is_read_in_small_parts_while_publishes_are_open():
     """Hundreds at once leave so many acknowledgements waiting that it gives up."""
-    line = joined(replace(SETTINGS, queue_max=128, answer_within=30), room=1000)
+    line = joined(replace(SETTINGS, queue_max=128, response_timeout=30), room=1000)
     line.theirs.send(WELCOME)
-    await line.connection.greet()
+    await line.connection.connect()
     asked = (line.connection.publish("t", b"", 1, retain=False) for _ in range(20))
     unanswered = asyncio.gather(*asked)
     await asyncio.sleep(0)

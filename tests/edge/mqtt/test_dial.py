@@ -35,7 +35,11 @@ def server_context(tmp_path, *hosts: str) -> ssl.SSLContext:
 async def opened(port: int, context=None, judge=None, host="127.0.0.1", within=5.0):
     """Open as the broker does."""
     return await dial.open_socket(
-        host, dial.Way(host, port), tls=context, judge=judge, within=within
+        host,
+        dial.DialTarget(host, port),
+        tls=context,
+        check_certificate=judge,
+        within=within,
     )
 
 
@@ -164,7 +168,7 @@ def test_bytes_both_ways_are_progress():
     limited, theirs = pair(10)
     theirs.send(b"abc")
     limited.send(b"defg")
-    assert (limited.recv(10), limited.moved) == (b"abc", 7)
+    assert (limited.recv(10), limited.bytes_moved) == (b"abc", 7)
     limited.close()
     theirs.close()
 

@@ -6,18 +6,20 @@ from edge import documents, names
 from edge.documents import Secret
 from edge.errors import WireError
 from edge.registry import access
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 
 
 def test_what_was_encoded_is_decoded():
     """Devices open what `edgectl` sealed."""
-    made = Access(username="till", password="pä:ss", ca="PEM", is_plain=True)
+    made = RegistryAccess(username="till", password="pä:ss", ca="PEM", is_plain=True)
     assert access.decode(access.encode(made)) == made
 
 
 def test_a_field_of_a_later_release_is_ignored():
     """Who logs in with a new edgectl has old devices too."""
-    assert access.decode(b'{"username":"a","colour":"red"}') == Access(username="a")
+    assert access.decode(b'{"username":"a","colour":"red"}') == RegistryAccess(
+        username="a"
+    )
 
 
 @pytest.mark.parametrize(
@@ -32,12 +34,12 @@ def test_nonsense_is_refused_without_being_quoted(content):
 
 def test_a_password_is_never_shown():
     """Tracebacks and logs are read by others."""
-    assert "hidden" not in repr(Access(username="a", password="hidden"))
+    assert "hidden" not in repr(RegistryAccess(username="a", password="hidden"))
 
 
 def test_docker_hub_answers_under_another_name():
     """And keeps its own images in a folder."""
-    assert access.host("docker.io") == "registry-1.docker.io"
+    assert access.api_host("docker.io") == "registry-1.docker.io"
     assert access.repository("docker.io", "nginx") == "library/nginx"
     assert access.repository("docker.io", "shop/till") == "shop/till"
     assert access.repository("quay.io", "till") == "till"
@@ -66,12 +68,12 @@ def test_a_fleets_login_has_a_name_that_every_release_takes(registry):
 
 def test_a_login_is_for_a_registry_or_a_folder_of_it():
     """The narrowest first, as Podman's own files have it."""
-    assert access.places("ghcr.io/team-a/till") == (
+    assert access.login_prefixes("ghcr.io/team-a/till") == (
         "ghcr.io/team-a/till",
         "ghcr.io/team-a",
         "ghcr.io",
     )
-    assert access.registry("[fd00::1]:5000/team-a") == "[fd00::1]:5000"
+    assert access.registry_of("[fd00::1]:5000/team-a") == "[fd00::1]:5000"
 
 
 def test_two_registries_never_share_a_name():
@@ -92,8 +94,8 @@ def test_two_registries_never_share_a_name():
 )
 def test_a_scopes_login_is_the_last_resort_for_other_scopes(logins, scopes, expected):
     """``logins`` maps each place to the scope that sealed its login."""
-    known = {place: Access(registry=place, username="u") for place in logins}
-    chosen = access.chosen_for(
+    known = {place: RegistryAccess(registry=place, username="u") for place in logins}
+    chosen = access.select_access_for_scopes(
         "r.example/x/web", scopes, known.get, lambda place: logins.get(place, "")
     )
     assert chosen.registry == expected

@@ -3,20 +3,20 @@
 import pytest
 
 from edge.errors import RequestError, TemporaryError, TrustError, Unreachable, WireError
-from edge.registry.access import Access
-from edge.registry.client import Client
+from edge.registry.access import RegistryAccess
+from edge.registry.client import RegistryClient
 from tests.support.odd_registry import Said, odd, own_authority
 from tests.support.proxy import gate
 
 LOGIN = "Basic dGlsbDpzZWNyZXQ="  # till:secret
-KNOWN = Access(username="till", password="secret", is_plain=True)
-STRANGER = Access(is_plain=True)
+KNOWN = RegistryAccess(username="till", password="secret", is_plain=True)
+STRANGER = RegistryAccess(is_plain=True)
 BLOB = bytes(range(256)) * 40
 
 
 def asked(server, access=STRANGER, reference="1"):
     """What a manifest's body is."""
-    with Client(server.name, access, {}) as client:
+    with RegistryClient(server.name, access, {}) as client:
         return client.manifest("web", reference).body
 
 
@@ -29,7 +29,7 @@ def test_a_password_is_given_when_it_is_asked_for():
         return Said(401, headers=(("WWW-Authenticate", 'Basic realm="R"'),))
 
     with odd(rule) as server:
-        with Client(server.name, KNOWN, {}) as client:
+        with RegistryClient(server.name, KNOWN, {}) as client:
             assert client.manifest("web", "1").body == b"there"
             assert client.manifest("web", "2").body == b"there"
         assert len(server.asked) == 3
@@ -37,7 +37,9 @@ def test_a_password_is_given_when_it_is_asked_for():
             asked(server)
         assert caught.value.reason == "login-needed"
         with pytest.raises(RequestError) as caught:
-            asked(server, Access(username="till", password="old", is_plain=True))
+            asked(
+                server, RegistryAccess(username="till", password="old", is_plain=True)
+            )
         assert caught.value.reason == "login-refused"
 
 
@@ -64,7 +66,7 @@ def test_a_token_is_fetched_where_the_registry_says():
     with odd(tokens) as server:
         assert asked(server) == b"Bearer anybody"
         assert asked(server, KNOWN, "private") == b"Bearer mine"
-        identity = Access(identity_token="long", is_plain=True)
+        identity = RegistryAccess(identity_token="long", is_plain=True)
         assert asked(server, identity, "private") == b"Bearer mine"
         with pytest.raises(RequestError) as caught:
             asked(server, STRANGER, "private")
@@ -86,7 +88,7 @@ def test_a_token_that_ended_is_fetched_anew():
             return Said(body=b"there")
         return Said(401, headers=(("WWW-Authenticate", 'Bearer realm="/token"'),))
 
-    with odd(rule) as server, Client(server.name, STRANGER, {}) as client:
+    with odd(rule) as server, RegistryClient(server.name, STRANGER, {}) as client:
         client.manifest("web", "1")
         good[0] = "Bearer 2"
         assert client.manifest("web", "1").body == b"there"
@@ -103,7 +105,7 @@ def test_a_login_does_not_follow_to_another_host():
                 return Said(307, headers=(("Location", "../../../here?a=b"),))
             return Said(302, headers=(("Location", f"http://{other.name}/there"),))
 
-        with odd(rule) as server, Client(server.name, KNOWN, {}) as client:
+        with odd(rule) as server, RegistryClient(server.name, KNOWN, {}) as client:
             with client.blob("web", "sha256:1") as blob:
                 assert blob.read(10) == BLOB[:10]
             assert server.paths()[-1] == "/here?a=b"
@@ -131,7 +133,7 @@ def test_a_blob_goes_on_where_reading_stopped():
         return Said(206, BLOB[start:], (("Content-Range", said),))
 
     for rule in (ranged, lambda _: Said(body=BLOB)):
-        with odd(rule) as server, Client(server.name, STRANGER, {}) as client:
+        with odd(rule) as server, RegistryClient(server.name, STRANGER, {}) as client:
             for offset in (0, 1, 5000, len(BLOB)):
                 with client.blob("web", "sha256:1", offset) as blob:
                     assert (blob.at, blob.size) == (offset, len(BLOB))
@@ -144,7 +146,7 @@ def test_a_line_that_breaks_is_no_end():
     length = (("Content-Length", str(2 * len(BLOB))), ("Connection", "close"))
     with (
         odd(lambda _: Said(body=BLOB, headers=length)) as server,
-        Client(server.name, STRANGER, {}) as client,
+        RegistryClient(server.name, STRANGER, {}) as client,
         client.blob("web", "sha256:1") as blob,
     ):
         while blob.at < len(BLOB):
@@ -158,7 +160,7 @@ def test_another_part_than_asked_for_is_refused():
     wrong = Said(206, BLOB, (("Content-Range", "bytes 0-9/10"),))
     with (
         odd(lambda _: wrong) as server,
-        Client(server.name, STRANGER, {}) as client,
+        RegistryClient(server.name, STRANGER, {}) as client,
         pytest.raises(WireError, match="wrong range"),
         client.blob("web", "sha256:1", 5),
     ):
@@ -169,7 +171,7 @@ def test_a_tag_is_looked_up_without_a_pull():
     """Registries count GET, not HEAD."""
     headers = (("Docker-Content-Digest", "sha256:1"),)
     with odd(lambda _: Said(headers=headers)) as server:
-        with Client(server.name, STRANGER, {}) as client:
+        with RegistryClient(server.name, STRANGER, {}) as client:
             assert client.digest("web", "1") == "sha256:1"
         assert [each.method for each in server.asked] == ["HEAD"]
 
@@ -186,16 +188,16 @@ def test_an_own_authority_is_believed_by_who_names_it(tmp_path):
     """And by nobody else."""
     ca, pem = own_authority(tmp_path)
     with odd(lambda _: Said(body=b"there"), pem) as server:
-        assert asked(server, Access(ca=ca)) == b"there"
+        assert asked(server, RegistryAccess(ca=ca)) == b"there"
         with pytest.raises(TrustError):
-            asked(server, Access())
+            asked(server, RegistryAccess())
 
 
 def test_a_registry_without_tls_is_asked_without_only_if_that_is_allowed():
     """A login over a plain line is everybody's."""
     with odd(lambda _: Said(body=b"there")) as server:
         with pytest.raises(Unreachable, match="does not use TLS"):
-            asked(server, Access())
+            asked(server, RegistryAccess())
         assert asked(server) == b"there"
 
 
@@ -205,9 +207,9 @@ def test_a_proxy_is_asked_where_the_machine_has_one(tmp_path):
     with gate() as proxy, odd(lambda _: Said(body=b"there"), pem) as server:
         said = {"https_proxy": proxy.url, "http_proxy": proxy.url}
         name = f"registry.test:{server.name.partition(':')[2]}"
-        with Client(name, Access(ca=ca), said) as client:
+        with RegistryClient(name, RegistryAccess(ca=ca), said) as client:
             assert client.manifest("web", "1").body == b"there"
-        with Client("registry.test:5000", STRANGER, said) as client:
+        with RegistryClient("registry.test:5000", STRANGER, said) as client:
             assert client.manifest("web", "1").body == b"passed on"
     login = "Basic bWU6eW91"
     plain = "http://registry.test:5000/v2/web/manifests/1"

@@ -5,15 +5,17 @@ import pytest
 
 from edge.errors import WireError
 from edge.remote import bodies
-from edge.remote.bodies import Execute, Restart, Size
+from edge.remote.bodies import ExecRequest, RestartRequest, TerminalSize
 
-ASKED = Execute(slot="web/web.1", command=("ls", "-l"), terminal=Size(columns=9))
+ASKED = ExecRequest(
+    slot="web/web.1", command=("ls", "-l"), terminal=TerminalSize(columns=9)
+)
 
 
 def test_a_body_comes_out_as_it_went_in():
     """The device reads what was signed."""
     body = msgspec.json.encode(ASKED)
-    assert bodies.read(body, Execute) == ASKED
+    assert bodies.decode_body(body, ExecRequest) == ASKED
     assert bodies.slot_of(body.decode()) == "web/web.1"
 
 
@@ -31,7 +33,7 @@ def test_a_body_comes_out_as_it_went_in():
 def test_another_shape_is_refused(body):
     """With a sentence for the operator."""
     with pytest.raises(WireError, match="cannot"):
-        bodies.read(body, Restart)
+        bodies.decode_body(body, RestartRequest)
 
 
 @pytest.mark.parametrize("body", ["", "{}", '{"slot":"x"}', "[" * 5000])

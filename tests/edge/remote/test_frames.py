@@ -4,9 +4,9 @@ import pytest
 
 from edge.errors import WireError
 from edge.remote import frames
-from edge.remote.frames import Frame
+from edge.remote.frames import CallFrame
 
-FRAME = Frame(call=bytes(range(16)), kind=frames.SEALED, content=b"?")
+FRAME = CallFrame(call=bytes(range(16)), kind=frames.SEALED, content=b"?")
 
 
 def test_a_frame_comes_out_as_it_went_in():

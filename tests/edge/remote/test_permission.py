@@ -7,14 +7,14 @@ from edge.documents import Command, Scope
 from edge.errors import TrustError
 from edge.model import Security
 from edge.remote import permission
-from edge.remote.permission import Subject
+from edge.remote.permission import CallTarget
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 NONCE, KEY = a.opening_key("nonce").public, a.opening_key("key").public
 ALL, SHOP = Scope(), Scope(name="shop", sites=("home",))
-PLAIN = Subject(deployment="web", workload=a.workload())
-OPEN = Subject(deployment="web", workload=a.workload(network="host"))
+PLAIN = CallTarget(deployment="web", workload=a.workload())
+OPEN = CallTarget(deployment="web", workload=a.workload(network="host"))
 
 
 def ledger(scope=ALL, owner="shop", also=(), **trust):
@@ -49,7 +49,7 @@ def command(**changes):
 def read(ledger, signer=a.OPERATOR, now=a.NOW, **changes):
     """Return what n1 makes of a command."""
     signed = documents.sign(command(**changes), signer)
-    return permission.read(signed, ledger, now, nonce=NONCE, key=KEY)
+    return permission.verify_command(signed, ledger, now, nonce=NONCE, key=KEY)
 
 
 def test_an_operator_is_obeyed_by_name():
@@ -80,25 +80,27 @@ def test_everything_else_is_refused(changes):
 def test_other_documents_are_no_commands():
     """Though an operator signed them."""
     with pytest.raises(TrustError, match="not a command"):
-        permission.read(a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY)
+        permission.verify_command(
+            a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY
+        )
 
 
 def test_bytes_are_no_command():
     """Whoever sealed them."""
     with pytest.raises(TrustError):
-        permission.read(b"ls", ledger(), a.NOW, nonce=NONCE, key=KEY)
+        permission.verify_command(b"ls", ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
 def test_an_operator_without_a_scope_reaches_everything():
     """The device itself included."""
     found = read(ledger())
     for subject in (PLAIN, OPEN, None):
-        permission.demand(found, subject)
+        permission.require_authorised(found, subject)
 
 
 def test_a_scope_reaches_what_it_deployed():
     """It could deploy a workload that does the same."""
-    permission.demand(read(ledger(SHOP)), PLAIN)
+    permission.require_authorised(read(ledger(SHOP)), PLAIN)
 
 
 @pytest.mark.parametrize(
@@ -116,17 +118,17 @@ def test_a_scope_reaches_what_it_deployed():
 def test_a_scope_reaches_no_further_than_a_deployment_of_its(scope, owner, subject):
     """What root said of an operator before there were calls must not mean more now."""
     with pytest.raises(TrustError) as refused:
-        permission.demand(read(ledger(scope, owner)), subject)
+        permission.require_authorised(read(ledger(scope, owner)), subject)
     assert refused.value.reason == "out-of-scope"
 
 
 def test_host_opens_containers_that_reach_the_device():
     """As it lets them be deployed."""
     scope = Scope(name="shop", sites=("home",), host=True)
-    permission.demand(read(ledger(scope)), OPEN)
+    permission.require_authorised(read(ledger(scope)), OPEN)
     privileged = a.workload(security=Security(privileges=True))
-    subject = Subject(deployment="web", workload=privileged)
-    permission.demand(read(ledger(scope)), subject)
+    subject = CallTarget(deployment="web", workload=privileged)
+    permission.require_authorised(read(ledger(scope)), subject)
 
 
 def test_where_two_have_to_sign_one_is_not_enough():
@@ -139,6 +141,8 @@ def test_where_two_have_to_sign_one_is_not_enough():
 @pytest.mark.parametrize("owner", ["shop", "bakery", "", None])
 def test_a_volume_without_a_workload_is_its_deployments(owner):
     """Where nobody knows whose that was, no scope reaches it."""
-    left = Subject(deployment="web", workload=None)
-    assert permission.reaches(read(ledger(SHOP, owner)), left) == (owner == "shop")
-    assert permission.reaches(read(ledger(ALL, owner)), left)
+    left = CallTarget(deployment="web", workload=None)
+    assert permission.is_authorised(read(ledger(SHOP, owner)), left) == (
+        owner == "shop"
+    )
+    assert permission.is_authorised(read(ledger(ALL, owner)), left)

@@ -12,4 +12,4 @@ def test_every_strategy_that_can_be_signed_is_in_the_table():
 
 def test_a_strategy_of_a_newer_hub_replaces_what_runs():
     """An older `edgectl` still shows how far such a rollout is."""
-    assert strategies.of("rainbow") == strategies.of("rolling")
+    assert strategies.get_strategy("rainbow") == strategies.get_strategy("rolling")

@@ -8,7 +8,7 @@ from edge.services import addresses, egress
 from edge.services.egress import EgressPolicy
 from tests.support import builders as a
 
-DB = addresses.address("shop", "db")
+DB = addresses.service_address("shop", "db")
 
 
 @pytest.mark.parametrize(
@@ -63,5 +63,7 @@ def test_literal_addresses_are_checked_before_signing(fields, scoped, unscoped):
     """Names are left to the device, which resolves them."""
     deployment = a.deployment(workloads=(a.workload(**fields),))
     for has_host_access, count in ((False, scoped), (True, unscoped)):
-        problems = list(egress.problems(deployment, has_host_access=has_host_access))
+        problems = list(
+            egress.denied_destinations(deployment, has_host_access=has_host_access)
+        )
         assert len(problems) == count

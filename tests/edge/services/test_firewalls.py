@@ -69,8 +69,8 @@ ALL = {"Docker": DOCKER, "ufw": UFW, "firewalld": FIREWALLD, "inet filter forwar
 @pytest.mark.parametrize(("name", "ruleset"), ALL.items())
 def test_a_firewall_that_cuts_containers_off_is_named(name, ruleset):
     """Each comes with commands that were tried with the real one."""
-    assert firewalls.in_the_way(f"table inet tutti {{\n}}\n{ruleset}") == name
-    assert firewalls.cure(name).count("240.0.0.0/7") == 2
+    assert firewalls.blocking_firewall(f"table inet tutti {{\n}}\n{ruleset}") == name
+    assert firewalls.fix_command(name).count("240.0.0.0/7") == 2
 
 
 @pytest.mark.parametrize("ruleset", ALL.values())
@@ -78,7 +78,7 @@ def test_one_that_was_told_of_containers_is_none(ruleset):
     """Whatever its rule for them is: somebody meant it."""
     rule = "\t\tip saddr 240.0.0.0/7 accept\n\t}\n}\n"
     mended = ruleset.removesuffix("\t}\n}\n") + rule
-    assert not firewalls.in_the_way(mended)
+    assert not firewalls.blocking_firewall(mended)
 
 
 @pytest.mark.parametrize(
@@ -95,11 +95,11 @@ def test_one_that_was_told_of_containers_is_none(ruleset):
 )
 def test_nothing_is_said_where_containers_may_pass(ruleset):
     """A false alarm would send people to change what works."""
-    assert not firewalls.in_the_way(ruleset)
+    assert not firewalls.blocking_firewall(ruleset)
 
 
 @pytest.mark.parametrize("name", ["newwall", "inet a $(reboot)", "ip a b; reboot"])
 def test_a_word_that_we_do_not_know_is_no_part_of_a_command(name):
     """It comes from a device, and somebody will paste what is shown."""
-    assert firewalls.cure(name) == "nft list ruleset"
-    assert firewalls.told(name).startswith(f"{name} cuts")
+    assert firewalls.fix_command(name) == "nft list ruleset"
+    assert firewalls.describe_problem(name).startswith(f"{name} cuts")

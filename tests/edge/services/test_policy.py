@@ -8,7 +8,7 @@ from tests.support.services import FLEETS, POSTED, POSTED_BEFORE, SQL, fleet
 
 def names(deployments, deployment, workload):
     """Return the names that a workload knows, and what each is."""
-    found = policy.reached(deployments, deployment, workload)
+    found = policy.reachable_services(deployments, deployment, workload)
     return {each.name: each.service.name for each in found}
 
 
@@ -74,17 +74,17 @@ def test_the_network_of_a_workload_limits_it():
 def test_who_is_not_there_calls_nobody():
     """A device may hold a replica whose deployment is gone."""
     shop = fleet(shop={"db": {"serves": SQL}})
-    assert policy.reached(shop, "till", "web") == ()
-    assert policy.reached(shop, "shop", "web") == ()
-    assert policy.callers(shop, "till", "web") == ()
+    assert policy.reachable_services(shop, "till", "web") == ()
+    assert policy.reachable_services(shop, "shop", "web") == ()
+    assert policy.allowed_callers(shop, "till", "web") == ()
 
 
 def test_two_services_with_one_address_are_named():
     """Calls to one would reach the other."""
     same = fleet(a={"w804": {"serves": SQL}, "w9016": {"serves": SQL}})
-    (said,) = policy.clashes(same)
+    (said,) = policy.address_conflicts(same)
     assert said == "a/w804 and a/w9016 have the same address, 241.40.151.193"
-    assert not policy.clashes(fleet(a={"w804": {"serves": SQL}, "w9016": {}}))
+    assert not policy.address_conflicts(fleet(a={"w804": {"serves": SQL}, "w9016": {}}))
 
 
 @given(FLEETS)
@@ -95,10 +95,12 @@ def test_both_sides_see_the_same(written):
     for caller in everybody:
         found = {
             (each.service.deployment, each.service.workload)
-            for each in policy.reached(deployments, *caller)
+            for each in policy.reachable_services(deployments, *caller)
         }
         assert found == {
-            each for each in everybody if caller in policy.callers(deployments, *each)
+            each
+            for each in everybody
+            if caller in policy.allowed_callers(deployments, *each)
         }
 
 
@@ -121,7 +123,12 @@ def test_a_function_is_called_as_what_serves():
         shop={"hook": hook, "old": {"run": POSTED_BEFORE}},
         till={"till": {"calls": ("shop/hook",)}, "other": {}},
     )
-    (service,) = policy.services(made)
+    (service,) = policy.list_services(made)
     assert (service.name, [e.port for e in service.serves]) == ("shop/hook", [8095])
-    assert policy.callers(made, "shop", "hook") == (("shop", "old"), ("till", "till"))
-    assert not policy.reached(fleet(shop={"hook": {"run": POSTED}}), "shop", "hook")
+    assert policy.allowed_callers(made, "shop", "hook") == (
+        ("shop", "old"),
+        ("till", "till"),
+    )
+    assert not policy.reachable_services(
+        fleet(shop={"hook": {"run": POSTED}}), "shop", "hook"
+    )

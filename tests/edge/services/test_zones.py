@@ -4,16 +4,16 @@ import pytest
 
 from edge.errors import RequestError
 from edge.services import zones
-from node.containers.network import cable
+from node.containers.network import veth
 
 
 @pytest.mark.parametrize(
     ("zone", "addresses"),
     [
         ("loopback", ["127.0.0.1", "127.9.9.9", "::1", "::", "::ffff:127.0.0.1"]),
-        ("device", [cable.GATE, "fe80::1%lo"]),
+        ("device", [veth.GATEWAY_ADDRESS, "fe80::1%lo"]),
         ("overlay", ["241.1.2.3", "240.0.5.2", "::ffff:241.1.2.3"]),
-        ("overlay", [f"{cable.SUBNET}2", cable.sixth(f"{cable.SUBNET}2")]),
+        ("overlay", [f"{veth.SUBNET}2", veth.ipv6_address(f"{veth.SUBNET}2")]),
         ("external", ["192.0.2.5", "2001:db8::5"]),
     ],
 )

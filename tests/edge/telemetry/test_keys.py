@@ -5,7 +5,7 @@ import re
 import pytest
 
 from edge.telemetry import keys
-from edge.telemetry.keys import KEYS
+from edge.telemetry.keys import METRICS_BY_NAME
 from tests import telemetry_keys
 
 FIRST_RELEASE = (
@@ -16,15 +16,15 @@ FIRST_RELEASE = (
 
 def test_what_the_first_release_told_is_still_told():
     """Somebody's dashboard reads it."""
-    assert set(FIRST_RELEASE) <= set(KEYS)
+    assert set(FIRST_RELEASE) <= set(METRICS_BY_NAME)
 
 
 def test_every_key_can_be_read_by_any_program():
     """Home Assistant, Prometheus and a shell take such names as they are."""
-    for key in KEYS:
+    for key in METRICS_BY_NAME:
         assert re.fullmatch(r"[a-z][a-z0-9_]*", key)
-        assert not key.startswith(keys.APP)
-        assert not key.endswith((keys.LOWEST, keys.HIGHEST))
+        assert not key.startswith(keys.APP_PREFIX)
+        assert not key.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX))
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_every_key_can_be_read_by_any_program():
 )
 def test_each_series_says_how_it_degrades(name, how):
     """Ours in the table, those of workloads by how their names end."""
-    assert keys.degrade(name) == how
+    assert keys.aggregation_of(name) == how
 
 
 def test_counters_are_told_apart():
@@ -53,7 +53,7 @@ def test_counters_are_told_apart():
 @pytest.mark.parametrize("name", ["app_", "app_A", "app_a b", "app_" + "a" * 41, "x"])
 def test_odd_names_are_no_keys(name):
     """They would end in pages, queries and file names."""
-    assert not keys.is_key(name)
+    assert not keys.is_metric_name(name)
 
 
 @pytest.mark.long

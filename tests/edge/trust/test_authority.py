@@ -6,8 +6,13 @@ from hypothesis import strategies as st
 
 from edge.documents import KeySet, Scope
 from edge.trust import Head, authority
-from edge.trust.authority import consent, covers_name, covers_workload, meets
-from edge.trust.claim import Claim
+from edge.trust.authority import (
+    authorise,
+    covers_name,
+    covers_workload,
+    meets_threshold,
+)
+from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused
 from tests.support import builders as a
 from tests.support.trials import reason
@@ -26,11 +31,13 @@ labels = st.dictionaries(st.sampled_from("abc"), st.sampled_from("12"), max_size
 sites = st.lists(st.sampled_from(["x", "y", "z"]), unique=True, max_size=3).map(tuple)
 
 
-def claim(*who: str, threshold=1, now: float | None = a.NOW, version=1) -> Claim:
+def claim(
+    *who: str, threshold=1, now: float | None = a.NOW, version=1
+) -> VerificationInput:
     """Return a deployment's claim in a fleet with four operators."""
     trusted = a.trusted(operators=OPERATORS, operator_threshold=threshold)
     document = a.deployment("web", version)
-    return Claim(
+    return VerificationInput(
         document=document,
         digest=a.digest(document),
         signers=frozenset(OPS[each].public for each in who),
@@ -49,93 +56,93 @@ def test_a_key_set_is_met_by_enough_of_its_own(signed, threshold):
     """Strangers and repeats do not count."""
     keys = KeySet(keys=("k0", "k1", "k1", "k2"), threshold=threshold)
     signers = frozenset(f"k{each}" for each in signed)
-    assert meets(keys, signers) == (len(signed & {0, 1, 2}) >= threshold)
+    assert meets_threshold(keys, signers) == (len(signed & {0, 1, 2}) >= threshold)
 
 
 def test_one_operator_is_enough_at_threshold_one():
     """The usual fleet."""
-    assert answer(consent(claim("wide"), lambda _: True, "")) == ""
+    assert answer(authorise(claim("wide"), lambda _: True, "")) == ""
 
 
 def test_nobody_is_not_enough():
     """Nor is a fleet that has no trust document yet."""
-    assert answer(consent(claim(), lambda _: True, "")) == "not-authorised"
-    nothing = authority.operators(a.empty_ledger(), frozenset({"k"}), a.NOW)
+    assert answer(authorise(claim(), lambda _: True, "")) == "not-authorised"
+    nothing = authority.valid_operators(a.empty_ledger(), frozenset({"k"}), a.NOW)
     assert isinstance(nothing, Refused)
     assert "no trust" in nothing.problem
 
 
 def test_two_operators_are_two_keys():
     """At threshold two, one is too few."""
-    assert answer(consent(claim("wide", threshold=2), lambda _: True, "")) == (
+    assert answer(authorise(claim("wide", threshold=2), lambda _: True, "")) == (
         "not-authorised"
     )
     both = claim("wide", "other", threshold=2)
-    assert answer(consent(both, lambda _: True, "")) == ""
+    assert answer(authorise(both, lambda _: True, "")) == ""
 
 
 def test_an_expired_key_is_named():
     """And does not fill up a threshold."""
-    refused = consent(claim("old"), lambda _: True, "")
+    refused = authorise(claim("old"), lambda _: True, "")
     assert refused is not None
     assert refused.reason == "expired"
     assert "unless this clock is wrong" in refused.problem
     assert "'old'" in refused.problem
     both = claim("wide", "old", threshold=2)
-    assert answer(consent(both, lambda _: True, "")) == "expired"
+    assert answer(authorise(both, lambda _: True, "")) == "expired"
 
 
 def test_the_floor_expires_keys_where_the_clock_says_1970():
     """A device that lost its clock does not go back to trusting an old key."""
-    assert answer(consent(claim("old", now=0.0), lambda _: True, "")) == "expired"
+    assert answer(authorise(claim("old", now=0.0), lambda _: True, "")) == "expired"
 
 
 def test_a_signature_beyond_its_reach_does_not_fill_a_threshold():
     """Two must agree; one of them has no say there, so only one did."""
     both = claim("wide", "seven", threshold=2)
-    assert answer(consent(both, authority.is_fleet_wide, "no")) == "out-of-scope"
+    assert answer(authorise(both, authority.is_fleet_wide, "no")) == "out-of-scope"
     both = claim("wide", "other", threshold=2)
-    assert answer(consent(both, authority.is_fleet_wide, "no")) == ""
+    assert answer(authorise(both, authority.is_fleet_wide, "no")) == ""
 
 
 def test_who_lost_the_newest_trust_believes_nobody():
     """An operator or a hub removed by it would count again."""
     late = claim("wide")
     late.ledger.heads["trust"] = Head(counter=(2,), digest=a.INDEX)
-    assert answer(consent(late, lambda _: True, "")) == "not-authorised"
-    hub = Claim(
+    assert answer(authorise(late, lambda _: True, "")) == "not-authorised"
+    hub = VerificationInput(
         document=a.beacon(),
         digest="",
         signers=frozenset({a.HUB.public}),
         ledger=late.ledger,
         now=a.NOW,
     )
-    assert not authority.is_hub(hub)
+    assert not authority.is_signed_by_hub(hub)
     assert reason(a.trusted(2), late.ledger) == "conflict"
     assert reason(a.trusted(3), late.ledger) == "accepted"
 
 
 def test_beyond_the_scope_has_its_own_sentence():
     """What the caller says is what the operator reads."""
-    refused = consent(claim("seven"), authority.is_fleet_wide, "not yours")
+    refused = authorise(claim("seven"), authority.is_fleet_wide, "not yours")
     assert refused is not None
     assert refused.problem == "not yours"
 
 
 def test_what_was_judged_before_needs_to_be_genuine_only():
     """Read back from disk, an expired key's document still counts; a stranger's not."""
-    assert answer(consent(claim("old", now=None), lambda _: False, "")) == ""
-    assert answer(consent(claim(now=None), lambda _: True, "")) == "not-authorised"
+    assert answer(authorise(claim("old", now=None), lambda _: False, "")) == ""
+    assert answer(authorise(claim(now=None), lambda _: True, "")) == "not-authorised"
 
 
 @given(st.sets(st.sampled_from(sorted(OPS))), st.sampled_from(sorted(OPS)))
 def test_one_more_signature_never_harms(who, more):
     """Law: what some operators may say, they may say with another's signature too."""
     for threshold in (1, 2):
-        few = consent(claim(*who, threshold=threshold), authority.is_fleet_wide, "")
+        few = authorise(claim(*who, threshold=threshold), authority.is_fleet_wide, "")
         many = claim(*who, more, threshold=threshold)
         if few is None:
-            assert consent(many, authority.is_fleet_wide, "") is None
+            assert authorise(many, authority.is_fleet_wide, "") is None
 
 
 @pytest.mark.parametrize(
@@ -183,7 +190,7 @@ def test_every_with_a_label_limits_like_require():
 
 @given(names)
 def test_the_nameless_scope_is_the_one_without_limits(name):
-    """`roots.trust` makes it true."""
+    """`root_rules.verify_trust` makes it true."""
     assert authority.is_fleet_wide(Scope(name=name)) == (name == "")
 
 
@@ -194,8 +201,10 @@ def spoken(*keys, now: float | None = a.NOW, **changes) -> bool:
     if changes:
         ledger = a.ledger_of([a.signed(a.trusted(**changes))])
     signers = frozenset(key.public for key in keys)
-    return authority.is_hub(
-        Claim(document=document, digest="", signers=signers, ledger=ledger, now=now)
+    return authority.is_signed_by_hub(
+        VerificationInput(
+            document=document, digest="", signers=signers, ledger=ledger, now=now
+        )
     )
 
 

@@ -40,14 +40,14 @@ def test_nobody_else_opens_them():
 def test_a_document_without_keys_says_so():
     """As the first release signed them."""
     assert hubkeys.unseal("PEM", a.ROOT) is None
-    assert not hubkeys.is_in("PEM")
+    assert not hubkeys.has_sealed_keys("PEM")
 
 
 @pytest.mark.parametrize("inside", ["", "AAAA\n", "%%%\n"])
 def test_damaged_keys_are_an_error(inside: str):
     """Never half of a hub."""
     with pytest.raises(TrustError, match="damaged"):
-        hubkeys.unseal(f"{hubkeys.BEGIN}{inside}{hubkeys.END}", a.ROOT)
+        hubkeys.unseal(f"{hubkeys.PEM_BEGIN}{inside}{hubkeys.PEM_END}", a.ROOT)
 
 
 def test_keys_travel_as_one_word():
@@ -71,7 +71,7 @@ def test_every_release_reads_a_trust_document_with_keys(ca_pem: str):
     assert reason(trust, a.empty_ledger()) == "accepted"
     context = tls.client_context(with_keys.encode())
     assert context.cert_store_stats()["x509_ca"] == 1
-    assert hubkeys.certificate(with_keys) == ca_pem
+    assert hubkeys.ca_certificate(with_keys) == ca_pem
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from edge import documents, envelope
 from edge.documents import Command, SecretValue, Session
 from edge.trust import Accepted, Known, Ledger, Refused, judge
-from edge.trust.judge import AHEAD_MAX, RULES
+from edge.trust.judge import CLOCK_SKEW_MAX, RULES
 from tests.support import builders as a
 from tests.support.strategies import values
 from tests.support.trials import judged, reason, settled, took
@@ -158,9 +158,9 @@ def test_a_reserved_kind_is_malformed_today(word):
 
 def test_a_document_from_the_future_stays_where_it_was_made():
     """The hub knows the time; the fleet's floor would never come down again."""
-    ahead = a.deployment(issued_at=a.NOW + AHEAD_MAX + 1)
+    ahead = a.deployment(issued_at=a.NOW + CLOCK_SKEW_MAX + 1)
     assert reason(ahead, TOLD) == "future-dated"
-    nearly = a.deployment("db", issued_at=a.NOW + AHEAD_MAX)
+    nearly = a.deployment("db", issued_at=a.NOW + CLOCK_SKEW_MAX)
     assert reason(nearly, TOLD) == "accepted"
 
 

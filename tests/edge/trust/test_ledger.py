@@ -7,7 +7,7 @@ from msgspec import structs
 
 from edge.documents import KeySet
 from edge.trust import Head, Ledger
-from edge.trust.ledger import fingerprint
+from edge.trust.ledger import root_fingerprint
 from tests.support import builders as a
 from tests.support.trials import took
 
@@ -113,10 +113,10 @@ def test_machines_do_not_move_the_floor():
 def test_a_fingerprint_is_of_the_whole_key_set(keys):
     """Keys, their order and the threshold."""
     public = tuple(each.public for each in keys)
-    print_of = fingerprint(KeySet(keys=public))
-    assert print_of == fingerprint(KeySet(keys=public, threshold=1))
-    assert print_of != fingerprint(KeySet(keys=public, threshold=2))
-    assert print_of != fingerprint(KeySet(keys=(*public, a.STRANGER.public)))
+    print_of = root_fingerprint(KeySet(keys=public))
+    assert print_of == root_fingerprint(KeySet(keys=public, threshold=1))
+    assert print_of != root_fingerprint(KeySet(keys=public, threshold=2))
+    assert print_of != root_fingerprint(KeySet(keys=(*public, a.STRANGER.public)))
 
 
 def test_a_device_remembers_the_hubs_newest_word():

@@ -10,7 +10,7 @@ from tests.support.trials import judged
 
 def test_every_reason_is_one_word_to_count():
     """Names go into counters, metrics and API answers as they are."""
-    reasons = typing.get_args(verdict.Reason)
+    reasons = typing.get_args(verdict.RejectReason)
     assert len(set(reasons)) == len(reasons)
     assert all(each.replace("-", "").isalpha() and each.islower() for each in reasons)
 

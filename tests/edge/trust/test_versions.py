@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.trust.ledger import Head
-from edge.trust.versions import JUMP_MAX, SEQ_JUMP_MAX, refusal
+from edge.trust.versions import SEQ_JUMP_MAX, VERSION_JUMP_MAX, check_version
 from tests.support import builders as a
 
 N1 = a.Device("n1")
@@ -16,7 +16,7 @@ places = st.tuples(small, small, small)
 def name(document, held: tuple[int, ...] | None, digest="sha256:x") -> str:
     """Return the name of the refusal, "" when the counter is fine."""
     head = None if held is None else Head(counter=held, digest=digest)
-    refused = refusal(document, a.digest(document), head)
+    refused = check_version(document, a.digest(document), head)
     return refused.reason if refused else ""
 
 
@@ -30,14 +30,14 @@ def machine_made(place: tuple[int, int, int]):
     ("version", "held", "expected"),
     [
         (1, None, ""),
-        (JUMP_MAX, None, ""),
-        (JUMP_MAX + 1, None, "counter-jump"),
+        (VERSION_JUMP_MAX, None, ""),
+        (VERSION_JUMP_MAX + 1, None, "counter-jump"),
         (2, (1,), ""),
         (1, (2,), "rolled-back"),
         (0, (2,), "rolled-back"),
         (2, (2,), "conflict"),
-        (5 + JUMP_MAX, (5,), ""),
-        (6 + JUMP_MAX, (5,), "counter-jump"),
+        (5 + VERSION_JUMP_MAX, (5,), ""),
+        (6 + VERSION_JUMP_MAX, (5,), "counter-jump"),
         (2**53 - 1, (2**53 - 2,), ""),
     ],
 )
@@ -62,11 +62,11 @@ def test_the_very_same_is_no_conflict():
         ((1, 99, 99), (2, 1, 1), "rolled-back"),
         ((1, 1, 1 + SEQ_JUMP_MAX), (1, 1, 1), ""),
         ((1, 1, 2 + SEQ_JUMP_MAX), (1, 1, 1), "counter-jump"),
-        ((1, 2 + JUMP_MAX, 1), (1, 1, 1), "counter-jump"),
-        ((2 + JUMP_MAX, 1, 1), (1, 1, 1), "counter-jump"),
+        ((1, 2 + VERSION_JUMP_MAX, 1), (1, 1, 1), "counter-jump"),
+        ((2 + VERSION_JUMP_MAX, 1, 1), (1, 1, 1), "counter-jump"),
         ((1, 1, SEQ_JUMP_MAX), None, ""),
         ((1, 1, SEQ_JUMP_MAX + 1), None, "counter-jump"),
-        ((JUMP_MAX + 1, 1, 1), None, "counter-jump"),
+        ((VERSION_JUMP_MAX + 1, 1, 1), None, "counter-jump"),
     ],
 )
 def test_a_generation_outranks_a_term_outranks_a_sequence(place, held, expected):
@@ -101,7 +101,7 @@ def test_what_is_taken_is_newer(place, held):
         assert place > held
 
 
-@given(st.integers(0, JUMP_MAX), st.integers(1, 2**40))
+@given(st.integers(0, VERSION_JUMP_MAX), st.integers(1, 2**40))
 def test_nobody_is_led_where_the_next_number_is_not(held, newcomer):
     """Law: what a newcomer believes, every holder of anything can step beyond."""
     if not name(a.deployment("web", newcomer), None):

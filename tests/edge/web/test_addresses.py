@@ -18,7 +18,7 @@ def test_an_address_that_hangs_holds_nobody_up() -> None:
             raise ConnectionRefusedError
         return late if address == "frozen" and thawed.wait(60) else good
 
-    with addresses.first(["frozen", "ended", "well"], connect) as found:
+    with addresses.connect_first(["frozen", "ended", "well"], connect) as found:
         assert found is good
     thawed.set()
     wait(lambda: late.fileno() < 0, "the end of the late one")
@@ -31,4 +31,4 @@ def test_a_wrong_certificate_says_more_than_a_closed_port() -> None:
         raise ssl.SSLCertVerificationError if address == "b" else ConnectionRefusedError
 
     with pytest.raises(ssl.SSLCertVerificationError):
-        addresses.first(["a", "b", "c"], connect)
+        addresses.connect_first(["a", "b", "c"], connect)

@@ -5,8 +5,8 @@ import pytest
 
 from edge.documents import Scope
 from edge.trust import Ledger
-from hub.api.routes import Api, Word
-from hub.intake.writer import Desk
+from hub.api.routes import Api, ApiInfo
+from hub.intake.writer import StateWriter
 from hub.keys import links
 from tests.support import builders, desks
 from tests.support.asgi import Answer
@@ -16,10 +16,10 @@ HERE = "https://fleet.example.org"
 WISH = b'{"name": "kitchen", "lasts": 3600}'
 
 
-async def operator(desk: Desk, at: str = HERE) -> Operator:
+async def operator(desk: StateWriter, at: str = HERE) -> Operator:
     """Log in at a hub that shows its pages at an address."""
     found = Operator(
-        desk, Api(desk, Word(url="", broker="", version="1", dashboard=at))
+        desk, Api(desk, ApiInfo(url="", broker="", version="1", dashboard=at))
     )
     await found.log_in()
     return found
@@ -44,7 +44,7 @@ async def test_a_link_is_made_listed_and_revoked(client: Operator) -> None:
     made = (await client.ask("POST", "/v1/links", WISH)).json
     head, _, secret = made["url"].rpartition("/")
     assert head == f"{HERE}/enter"
-    kept = client.desk.kept(links.KEPT)
+    kept = client.desk.get_meta(links.LINKS_KEY)
     assert secret not in kept
     assert links.find(links.parse(kept), secret)
     (row,) = (await client.ask("GET", "/v1/links")).json["links"]
@@ -61,7 +61,7 @@ async def test_links_outlive_the_hubs_process(client: Operator, tmp_path: Path) 
     """A wall hangs for years."""
     await client.ask("POST", "/v1/links", WISH)
     async with desks.open_desk(tmp_path) as again:
-        assert [each.name for each in links.parse(again.kept(links.KEPT))] == [
+        assert [each.name for each in links.parse(again.get_meta(links.LINKS_KEY))] == [
             "kitchen"
         ]
 
@@ -103,10 +103,10 @@ async def test_without_an_address_there_is_no_link(client: Operator) -> None:
 
 def test_a_fleet_without_trust_has_no_links() -> None:
     """Before a hub was adopted."""
-    assert links.good((), Ledger(fleet="", anchor=""), 0.0) == ()
+    assert links.valid_links((), Ledger(fleet="", anchor=""), 0.0) == ()
 
 
-async def set_scope(desk: Desk, version: int, scope: Scope) -> Operator:
+async def set_scope(desk: StateWriter, version: int, scope: Scope) -> Operator:
     """Have root give the operator bob a scope, and log bob in."""
     operators = (builders.operator(), builders.operator("bob", scope=scope))
     trust = desks.trust_for(desk.identity, version, operators=operators)

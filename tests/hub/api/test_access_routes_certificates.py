@@ -4,9 +4,9 @@ from pathlib import Path
 import pytest
 
 from edge.documents import CertificateRequest, Scope
-from hub.api.routes import Api, Word
+from hub.api.routes import Api, ApiInfo
 from hub.broker import access
-from hub.intake.writer import Desk
+from hub.intake.writer import StateWriter
 from hub.keys import viewers
 from tests.support import builders, desks
 from tests.support.builders import DAY, NOW, signed
@@ -16,7 +16,7 @@ OWNER, ANNA, BOB = map(builders.operator, ("operator", "anna", "bob"))
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
+async def desk(tmp_path: Path) -> AsyncIterator[StateWriter]:
     """A hub with three unscoped operators."""
     desks.make(tmp_path)
     async with desks.open_desk(tmp_path) as desk:
@@ -25,14 +25,14 @@ async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
         yield desk
 
 
-async def set_operators(desk: Desk, *operators) -> None:
+async def set_operators(desk: StateWriter, *operators) -> None:
     """Have root sign the next trust document."""
     version = desk.state.ledger.trust.version + 1
     trust = desks.trust_for(desk.identity, version, operators=operators)
     assert (await desks.post(desk, signed(trust))).status == 200
 
 
-async def request(desk: Desk, operator: str, serial: int) -> int:
+async def request(desk: StateWriter, operator: str, serial: int) -> int:
     """Request a certificate for the viewer ``wall``; return the HTTP status."""
     key = builders.signing_key(f"wall-{serial}").public
     document = CertificateRequest(
@@ -42,14 +42,14 @@ async def request(desk: Desk, operator: str, serial: int) -> int:
     return (await desks.post(desk, envelope)).status
 
 
-async def logged_in(desk: Desk) -> Operator:
+async def logged_in(desk: StateWriter) -> Operator:
     """Return the owner's API client."""
-    client = Operator(desk, Api(desk, Word(url="", broker="", version="1")))
+    client = Operator(desk, Api(desk, ApiInfo(url="", broker="", version="1")))
     await client.log_in()
     return client
 
 
-async def listed(desk: Desk) -> list[tuple[list[str], bool]]:
+async def listed(desk: StateWriter) -> list[tuple[list[str], bool]]:
     """Return the operators of each certificate, and whether it is revoked."""
     rows = (await (await logged_in(desk)).get("/v1/certificates")).json["certificates"]
     revoked = {int(row["serial"], 16) for row in rows if row["is_revoked"]}
@@ -74,14 +74,14 @@ async def test_a_certificate_ends_when_its_operator_gets_a_scope(desk):
     scoped = builders.operator("anna", scope=Scope(name="lab", sites=("lab",)))
     await set_operators(desk, OWNER, scoped)
     assert await listed(desk) == [(["anna"], True)]
-    assert access.viewers(desk.state, NOW) == ()
+    assert access.valid_viewers(desk.state, NOW) == ()
 
 
 async def test_certificates_of_an_earlier_release(desk, tmp_path):
     """The newest has a stored request; a replaced one may be any operator's."""
     await request(desk, "anna", 1)
     await request(desk, "bob", 2)
-    await desk.keep(viewers.SIGNERS, lambda _: "")
+    await desk.update_meta(viewers.SIGNERS, lambda _: "")
     async with desks.open_desk(tmp_path) as upgraded:
         assert await listed(upgraded) == [([], False), (["bob"], False)]
         await request(upgraded, "operator", 3)

@@ -8,18 +8,18 @@ import pytest
 
 from edge import documents
 from edge.documents import Session, schemas
-from edge.mqtt.events import Message
+from edge.mqtt.events import MqttMessage
 from edge.remote import frames
-from edge.remote.frames import Frame
-from hub.api.routes import Api, Word
+from edge.remote.frames import CallFrame
+from hub.api.routes import Api, ApiInfo
 from tests.support import asgi, desks
 from tests.support.builders import FLEET, OPERATOR, Device
 
 N1 = Device("n1")
 CALL = bytes(range(16))
 AT_N1 = "/v1/nodes/n1/calls"
-WORD = Word(url="https://hub:8443", broker="mqtts://hub", version="9")
-NEW = schemas.said(schemas.newest())
+WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+NEW = schemas.encode_capabilities(schemas.newest_schema())
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ async def ask(desk):
 
 def frame(kind=frames.GREETING, call=CALL):
     """Return a frame as an operator's program or a device makes it."""
-    return frames.encode(Frame(call=call, kind=kind, content=b"?"))
+    return frames.encode(CallFrame(call=call, kind=kind, content=b"?"))
 
 
 def reason(answer):
@@ -77,7 +77,7 @@ async def test_the_hub_notes_who_calls(desk, ask):
     """It cannot know what for."""
     await ask("POST", AT_N1, frame())
     await desk.flush()
-    events = await desk.archive.events(None, 5)
+    events = await desk.database.events(None, 5)
     assert ("call", "n1") in {(each.kind, each.subject) for each in events}
     assert any(each.text.startswith("operator opened a remote call") for each in events)
 
@@ -86,7 +86,9 @@ async def test_a_device_that_went_away_is_said_to_be(desk, ask):
     """At once, not after a minute."""
     await ask("POST", AT_N1, frame())
     topic = f"edge/v1/{FLEET}/nodes/n1/status"
-    desk.hear(Message(topic=topic, payload=b'{"state":"offline"}', retain=False))
+    desk.handle_message(
+        MqttMessage(topic=topic, payload=b'{"state":"offline"}', retain=False)
+    )
     for verb, path, *sent in (
         ("POST", AT_N1, frame(frames.SEALED)),
         ("GET", f"{AT_N1}/{CALL.hex()}?wait=30"),

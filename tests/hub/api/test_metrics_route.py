@@ -3,18 +3,18 @@ from pathlib import Path
 
 import pytest
 
-from hub.api.routes import Api, Word
-from hub.intake.writer import Desk
+from hub.api.routes import Api, ApiInfo
+from hub.intake.writer import StateWriter
 from tests.support import asgi, builders, desks
 from tests.support.builders import Device, signed
 from tests.support.figures import told
 
 N1 = Device("n1")
-WORD = Word(url="https://hub:8443", broker="mqtts://hub", version="9")
+WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
+async def desk(tmp_path: Path) -> AsyncIterator[StateWriter]:
     """A hub with n1 and an operator's token."""
     desks.make(tmp_path)
     async with desks.open_desk(tmp_path) as found:
@@ -24,11 +24,11 @@ async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
         yield found
 
 
-async def test_prometheus_reads_the_fleet_with_its_token(desk: Desk) -> None:
+async def test_prometheus_reads_the_fleet_with_its_token(desk: StateWriter) -> None:
     """All of it in one answer."""
     desks.report(desk, N1)
     now = desk.clock()
-    desk.history.take("n1", told({"temp_c": 41.5}, now), now)
+    desk.history.record("n1", told({"temp_c": 41.5}, now), now)
     answer = await asgi.ask(
         Api(desk, WORD).app, "GET", "/metrics", Authorization="Bearer prometheus"
     )
@@ -40,7 +40,9 @@ async def test_prometheus_reads_the_fleet_with_its_token(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("shown", ["", "Bearer", "Bearer other", "Basic prometheus"])
-async def test_without_the_token_there_is_nothing(desk: Desk, shown: str) -> None:
+async def test_without_the_token_there_is_nothing(
+    desk: StateWriter, shown: str
+) -> None:
     """An operator's session is no token either: it is good for an hour."""
     headers = {"Authorization": shown} if shown else {}
     answer = await asgi.ask(Api(desk, WORD).app, "GET", "/metrics", **headers)

@@ -5,7 +5,7 @@ import pytest
 from starlette.routing import Route
 
 from hub.api import openapi
-from hub.api.routes import Api, Word
+from hub.api.routes import Api, ApiInfo
 from tests.support import desks
 
 SECRET = {"401"}
@@ -16,7 +16,7 @@ async def routes(tmp_path: Path) -> set[tuple[str, str]]:
     """(path, verb) of every route there is."""
     desks.make(tmp_path)
     async with desks.open_desk(tmp_path) as desk:
-        api = Api(desk, Word(url="", broker="", version="1"))
+        api = Api(desk, ApiInfo(url="", broker="", version="1"))
         return {
             (route.path, verb.lower())
             for route in api.app.routes

@@ -19,15 +19,15 @@ from hypothesis import strategies as st
 
 from edge import documents, envelope
 from edge.documents import Session
-from edge.rates import Rate
+from edge.rate_limit import RateLimit
 from hub.api import openapi
-from hub.api.routes import Api, Word
+from hub.api.routes import Api, ApiInfo
 from tests.support import asgi, builders, desks
 from tests.support.asgi import Answer
 from tests.support.builders import OPERATOR, Device, signed
 from tests.support.figures import told
 
-FLOOD = Rate(burst=1e9, per_second=1e9)
+FLOOD = RateLimit(burst=1e9, per_second=1e9)
 CALLS = [(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs]
 KNOWN = ("n1", "web", "1", "0", "prometheus", "cpu_percent", "deployment/", "9" * 17)
 ODD = st.text(st.characters(exclude_characters="/?#", codec="utf-8"), min_size=1)
@@ -77,9 +77,9 @@ async def _founded(folder: Path, runner: asyncio.Runner, stack: AsyncExitStack) 
     )
     desks.report(desk, n1)
     now = desk.clock()
-    desk.history.take("n1", told({"cpu_percent": 1.0}, now), now)
-    word = Word(url="https://hub:8443", broker="mqtts://hub", version="9")
-    app = Api(desk, word, flood=FLOOD).app
+    desk.history.record("n1", told({"cpu_percent": 1.0}, now), now)
+    word = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+    app = Api(desk, word, rate_limit=FLOOD).app
     nonce = (await asgi.ask(app, "GET", "/v1/challenge")).json["nonce"]
     answer = Session(fleet=builders.FLEET, nonce=nonce, hub=desk.identity.key.public)
     body = documents.sign(answer, OPERATOR)

@@ -21,7 +21,7 @@ def test_the_owner_s_package_comes_first(folders):
     found = packages.find(NAME, folders)
     assert found is not None
     assert found.read_text() == "own"
-    assert packages.listed(folders) == (NAME,)
+    assert packages.list_packages(folders) == (NAME,)
 
 
 @pytest.mark.parametrize(
@@ -34,5 +34,5 @@ def test_nothing_else_is_handed_out(folders, name):
 
 def test_a_hub_without_packages_has_none(tmp_path):
     """One that was installed from a wheel."""
-    assert packages.listed([tmp_path / "nowhere"]) == ()
+    assert packages.list_packages([tmp_path / "nowhere"]) == ()
     assert packages.find(NAME, [tmp_path / "nowhere"]) is None

@@ -6,31 +6,33 @@ import pytest
 
 from edge.api.nodes import Nodes
 from hub.api import polling
-from hub.api.polling import Poll
-from hub.intake.wakeups import Changes
+from hub.api.polling import LongPoller
+from hub.intake.work_queue import ChangeNotifier
 
 
 def test_the_same_answer_has_the_same_tag() -> None:
     """And another one has another."""
-    assert polling.reading({"a": 1}) == polling.reading({"a": 1})
-    assert polling.reading({"a": 1}).tag != polling.reading({"a": 2}).tag
+    assert polling.encode_with_etag({"a": 1}) == polling.encode_with_etag({"a": 1})
+    assert (
+        polling.encode_with_etag({"a": 1}).tag != polling.encode_with_etag({"a": 2}).tag
+    )
 
 
 async def test_an_answer_that_is_new_does_not_wait() -> None:
     """Nothing known, or something else known."""
-    poll = Poll(changes=Changes())
+    poll = LongPoller(changes=ChangeNotifier())
     async with asyncio.timeout(1):
-        found = await poll.answer(lambda: 1, '"other"', 60.0)
+        found = await poll.wait_for_change(lambda: 1, '"other"', 60.0)
     assert found.body == b"1"
 
 
 async def test_a_change_is_answered_at_once() -> None:
     """`edgectl deploy` sees a replica when the hub does."""
-    poll = Poll(changes=Changes())
+    poll = LongPoller(changes=ChangeNotifier())
     values = [1]
-    known = polling.reading(1).tag
+    known = polling.encode_with_etag(1).tag
     async with asyncio.timeout(1), asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(poll.answer(lambda: values[0], known, 60.0))
+        asked = tasks.create_task(poll.wait_for_change(lambda: values[0], known, 60.0))
         await asyncio.sleep(0)
         values[0] = 2
         poll.changes.notify()
@@ -39,10 +41,10 @@ async def test_a_change_is_answered_at_once() -> None:
 
 async def test_a_wake_without_a_change_waits_on() -> None:
     """Another device reported."""
-    poll = Poll(changes=Changes())
-    known = polling.reading(1).tag
+    poll = LongPoller(changes=ChangeNotifier())
+    known = polling.encode_with_etag(1).tag
     async with asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(poll.answer(lambda: 1, known, 0.3))
+        asked = tasks.create_task(poll.wait_for_change(lambda: 1, known, 0.3))
         await asyncio.sleep(0)
         poll.changes.notify()
         for _ in range(5):
@@ -53,10 +55,10 @@ async def test_a_wake_without_a_change_waits_on() -> None:
 
 async def test_closing_answers_everyone() -> None:
     """The hub ends within two seconds, whoever waits."""
-    poll = Poll(changes=Changes())
-    known = polling.reading(1).tag
+    poll = LongPoller(changes=ChangeNotifier())
+    known = polling.encode_with_etag(1).tag
     async with asyncio.timeout(1), asyncio.TaskGroup() as tasks:
-        tasks.create_task(poll.answer(lambda: 1, known, 60.0))
+        tasks.create_task(poll.wait_for_change(lambda: 1, known, 60.0))
         await asyncio.sleep(0)
         poll.close()
 
@@ -68,12 +70,12 @@ async def test_what_looking_raises_is_the_answer() -> None:
         raise LookupError("gone")
 
     with pytest.raises(LookupError):
-        await Poll(changes=Changes()).answer(look, "", 0.0)
+        await LongPoller(changes=ChangeNotifier()).wait_for_change(look, "", 0.0)
 
 
 async def test_followers_of_a_slow_look_take_turns() -> None:
     """Who asks again at once would have the hub look all the time."""
-    poll = Poll(changes=Changes())
+    poll = LongPoller(changes=ChangeNotifier())
     looks: list[float] = []
 
     def look() -> int:
@@ -82,8 +84,8 @@ async def test_followers_of_a_slow_look_take_turns() -> None:
         return len(looks)
 
     for _ in range(3):
-        await poll.answer(look, '"other"', 60.0)
-    await poll.answer(look, "", 0.0)  # a first question waits for nobody
+        await poll.wait_for_change(look, '"other"', 60.0)
+    await poll.wait_for_change(look, "", 0.0)  # a first question waits for nobody
     first, second, third = (
         after - before for before, after in itertools.pairwise(looks)
     )
@@ -94,10 +96,10 @@ async def test_followers_of_a_slow_look_take_turns() -> None:
 def looks_for(*asked: tuple[str, float]) -> int:
     """Return how often the fleet is looked at for pages of a list that has three."""
     looks = itertools.count()
-    pages = polling.Pages(lambda: next(looks))
+    pages = polling.DevicePaginator(lambda: next(looks))
     for after, now in asked:
         page = Nodes(next={"": "a", "a": "b", "b": ""}[after])
-        assert pages.turn(after, now, lambda _, page=page: page) is page
+        assert pages.page(after, now, lambda _, page=page: page) is page
     return next(looks)
 
 
@@ -109,5 +111,5 @@ def test_a_list_costs_one_look_however_many_pages_it_has() -> None:
 def test_a_first_page_a_late_one_and_one_out_of_turn_look_anew() -> None:
     """Nobody is shown the fleet of an older list."""
     assert looks_for(("", 0), ("", 0)) == looks_for(("b", 0), ("", 0)) == 2
-    assert looks_for(("", 0), ("a", polling.PAGES_FOR)) == 2
+    assert looks_for(("", 0), ("a", polling.PAGE_SNAPSHOT_TTL)) == 2
     assert looks_for(("", 0), ("b", 0)) == 2

@@ -10,7 +10,9 @@ from tests.support.staged import LIMITS, N1, N2, N3, Hub, version
 
 def row(hub: Hub, name: str = "web") -> RolloutRow:
     """How the hub tells a rollout."""
-    found = rollout_rows.rollout(rollout_rows.view(hub.state, hub.now), name)
+    found = rollout_rows.rollout_row(
+        rollout_rows.take_snapshot(hub.state, hub.now), name
+    )
     assert found is not None
     return found
 
@@ -118,25 +120,25 @@ def test_a_first_version_under_limits_is_done_when_it_proved_itself() -> None:
 def test_before_the_hub_has_decided_it_is_rolling() -> None:
     """It was started a moment ago."""
     hub = staged.rolling()
-    hub.state.courses = {}
+    hub.state.rollout_states = {}
     assert row(hub).phase == "rolling"
 
 
 def test_there_is_no_rollout_of_what_is_not_there() -> None:
     """Or has ended."""
     hub = Hub()
-    shown = rollout_rows.view(hub.state, hub.now)
-    assert rollout_rows.rollout(shown, "other") is None
+    shown = rollout_rows.take_snapshot(hub.state, hub.now)
+    assert rollout_rows.rollout_row(shown, "other") is None
 
 
 def test_versions_are_told_oldest_first() -> None:
     """With what an undo wants to know."""
     hub = staged.rolling()
     hub.take(builders.tombstone(version=3))
-    lineage = hub.state.shelf.lineage
-    told = rollout_rows.revisions(lineage, "web")
+    lineage = hub.state.cache.history
+    told = rollout_rows.revision_rows(lineage, "web")
     assert [each.version for each in told] == [1, 2, 3]
     assert [each.deleted for each in told] == [False, False, True]
     assert [each.is_newest for each in told] == [False, False, True]
     assert [each.workloads for each in told] == [1, 1, 0]
-    assert rollout_rows.revisions(lineage, "other") == ()
+    assert rollout_rows.revision_rows(lineage, "other") == ()

@@ -7,12 +7,12 @@ import pytest
 from edge import documents, envelope
 from edge.documents import Scope, Session
 from edge.errors import StoreError
-from edge.rates import Rate
+from edge.rate_limit import RateLimit
 from edge.sealing import SigningKey
 from hub.api import requests, routes
-from hub.api.routes import Api, Word
-from hub.intake.writer import Desk
-from hub.store.records import Batch
+from hub.api.routes import Api, ApiInfo
+from hub.intake.writer import StateWriter
+from hub.store.records import WriteBatch
 from tests.support import asgi, builders, desks
 from tests.support.asgi import Answer
 from tests.support.builders import OPERATOR, Device, signed
@@ -20,8 +20,8 @@ from tests.support.desks import CODE
 from tests.support.figures import told
 
 N1, N2 = Device("n1"), Device("n2")
-FLOOD = Rate(burst=20, per_second=0)
-WORD = Word(url="https://hub:8443", broker="mqtts://hub", version="9")
+FLOOD = RateLimit(burst=20, per_second=0)
+WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 PRIVATE = (
     "/v1/nodes",
     "/v1/nodes/n1/telemetry",
@@ -45,9 +45,9 @@ PRIVATE = (
 class Client:
     """An operator in front of a hub."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, desk: StateWriter) -> None:
         self.desk = desk
-        self.api = Api(desk, WORD, flood=FLOOD)
+        self.api = Api(desk, WORD, rate_limit=FLOOD)
         self.token = ""
 
     async def get(self, path: str, **headers: str) -> Answer:
@@ -55,17 +55,17 @@ class Client:
             headers = {"Authorization": f"Bearer {self.token}", **headers}
         return await asgi.ask(self.api.app, "GET", path, **headers)
 
-    async def post(self, path: str, body: bytes, **headers: str) -> Answer:
+    async def submit(self, path: str, body: bytes, **headers: str) -> Answer:
         return await asgi.ask(self.api.app, "POST", path, body, **headers)
 
-    async def hand_in(self, *envelopes: bytes, **headers: str) -> Answer:
-        return await self.post("/v1/documents", envelope.bundle(envelopes), **headers)
+    async def recover_documents(self, *envelopes: bytes, **headers: str) -> Answer:
+        return await self.submit("/v1/documents", envelope.bundle(envelopes), **headers)
 
     async def open_session(self, key: SigningKey = OPERATOR) -> None:
         nonce = (await self.get("/v1/challenge")).json["nonce"]
         me = self.desk.identity.key.public
         answer = Session(fleet=builders.FLEET, nonce=nonce, hub=me)
-        found = await self.post("/v1/sessions", documents.sign(answer, key))
+        found = await self.submit("/v1/sessions", documents.sign(answer, key))
         self.token = found.json["token"]
 
 
@@ -105,8 +105,8 @@ async def test_a_hub_says_who_it_is_to_anybody(fresh: Client) -> None:
 async def test_the_code_adopts_over_https(fresh: Client) -> None:
     """In a header of its own."""
     trust = signed(desks.trust_for(fresh.desk.identity))
-    assert (await fresh.hand_in(trust)).status == 403
-    assert (await fresh.hand_in(trust, Tutti_Adoption=CODE)).status == 200
+    assert (await fresh.recover_documents(trust)).status == 403
+    assert (await fresh.recover_documents(trust, Tutti_Adoption=CODE)).status == 200
 
 
 async def test_trust_is_everybodys(client: Client) -> None:
@@ -145,14 +145,17 @@ async def test_a_session_is_an_operators(client: Client) -> None:
     me = client.desk.identity.key.public
     answer = Session(fleet=builders.FLEET, nonce=nonce, hub=me)
     forged = documents.sign(answer, builders.STRANGER)
-    assert problem(await client.post("/v1/sessions", forged)) == (403, "not-authorised")
+    assert problem(await client.submit("/v1/sessions", forged)) == (
+        403,
+        "not-authorised",
+    )
     assert client.desk.backlog.counters["message: not-authorised"] == 1
 
 
 async def test_a_bundle_is_answered_document_by_document(client: Client) -> None:
     """Up to the first refusal, whose status is the answer's."""
     forged = signed(builders.deployment("x"), builders.STRANGER)
-    answer = await client.hand_in(signed(builders.deployment()), forged)
+    answer = await client.recover_documents(signed(builders.deployment()), forged)
     assert answer.status == 403
     assert [each["result"] for each in answer.json["results"]] == [
         "accepted",
@@ -162,8 +165,8 @@ async def test_a_bundle_is_answered_document_by_document(client: Client) -> None
 
 async def test_a_member_is_answered_with_its_certificate(client: Client) -> None:
     """Again, if it asks again."""
-    first = await client.hand_in(signed(builders.member(Device("n3"))))
-    again = await client.hand_in(signed(builders.member(Device("n3"))))
+    first = await client.recover_documents(signed(builders.member(Device("n3"))))
+    again = await client.recover_documents(signed(builders.member(Device("n3"))))
     (accepted,), (known,) = first.json["results"], again.json["results"]
     assert (accepted["result"], known["result"]) == ("accepted", "known")
     assert accepted["certificate"] == known["certificate"] != ""
@@ -182,7 +185,9 @@ async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(
 ) -> None:
     """Also of one that told nothing; `edgectl top` asks once for a thousand."""
     now = client.desk.clock()
-    client.desk.history.take("n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now)
+    client.desk.history.record(
+        "n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now
+    )
     first = (await client.get("/v1/telemetry?limit=1&keys=temp_c,none")).json
     assert [(each["node"], each["latest"]) for each in first["nodes"]] == [
         ("n1", {"temp_c": 40.0})
@@ -195,7 +200,7 @@ async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(
 async def deploy(client: Client) -> None:
     """Web, on n1."""
     desks.report(client.desk, N1)
-    assert (await client.hand_in(signed(builders.deployment()))).status == 200
+    assert (await client.recover_documents(signed(builders.deployment()))).status == 200
 
 
 async def test_replicas_and_deployments_are_shown(client: Client) -> None:
@@ -259,11 +264,11 @@ async def test_documents_are_served_by_prefix(client: Client) -> None:
 
 async def test_an_operator_of_one_site_sees_what_runs_on_all(client: Client) -> None:
     """Its plan has to know whose ports are taken, and what is left of memory."""
-    await client.hand_in(signed(builders.deployment()))
+    await client.recover_documents(signed(builders.deployment()))
     narrow = Scope(name="seven", sites=("store-7",))
     everybody = (builders.operator(), builders.operator("seven", scope=narrow))
     trust = desks.trust_for(client.desk.identity, version=2, operators=everybody)
-    assert (await client.hand_in(signed(trust))).status == 200
+    assert (await client.recover_documents(signed(trust))).status == 200
     await client.open_session(builders.signing_key("seven"))
     assert names(await client.get("/v1/documents?prefix=deployment/")) == ["web"]
 
@@ -274,7 +279,9 @@ async def test_a_long_list_of_documents_has_pages(client: Client) -> None:
     for number in range(6):
         name = f"d{number}"
         work = builders.workload(name, **big)
-        await client.hand_in(signed(builders.deployment(name, workloads=(work,))))
+        await client.recover_documents(
+            signed(builders.deployment(name, workloads=(work,)))
+        )
     seen: list[str] = []
     after = ""
     while True:
@@ -295,7 +302,7 @@ async def test_events_are_followed_by_number(client: Client) -> None:
     async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
         asked = tasks.create_task(client.get(f"/v1/events?after={last}&wait=30"))
         await asyncio.sleep(0.01)
-        client.desk.tell("kind", "subject", "text")
+        client.desk.emit_event("kind", "subject", "text")
         await client.desk.flush()
     assert [each["text"] for each in asked.result().json["events"]] == ["text"]
 
@@ -316,7 +323,7 @@ async def test_events_can_be_read_from_the_first(client: Client) -> None:
 async def test_vouchers_and_counters_are_shown(client: Client) -> None:
     """For `edgectl doctor`."""
     assert (await client.get("/v1/vouchers")).json["vouchers"][0]["used"] == 2
-    await client.hand_in(signed(builders.deployment(), builders.STRANGER))
+    await client.recover_documents(signed(builders.deployment(), builders.STRANGER))
     counters = (await client.get("/v1/counters")).json["counters"]
     assert counters == {"deployment: not-authorised": 1}
 
@@ -337,9 +344,9 @@ async def test_a_question_that_makes_no_sense_is_refused(client: Client) -> None
 
 async def test_too_large_a_body_is_not_read(client: Client) -> None:
     """Not to its end."""
-    answer = await client.post("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
+    answer = await client.submit("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
     assert problem(answer) == (413, "too-large")
-    answer = await client.post("/v1/sessions", b" " * (routes.SESSION_MAX + 1))
+    answer = await client.submit("/v1/sessions", b" " * (routes.SESSION_MAX + 1))
     assert problem(answer) == (413, "too-large")
 
 
@@ -347,7 +354,7 @@ async def test_a_flood_of_forgeries_is_stopped_at_its_address(client: Client) ->
     """Others, and what is accepted, go on."""
     forged = signed(builders.member(N1), builders.STRANGER)
     statuses = set()
-    while (answer := await client.hand_in(forged)).status != 429:
+    while (answer := await client.recover_documents(forged)).status != 429:
         statuses.add(answer.status)
     assert statuses == {403}
     assert problem(answer) == (429, "too-many")
@@ -360,9 +367,11 @@ async def test_a_flood_of_forgeries_is_stopped_at_its_address(client: Client) ->
 
 async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> None:
     """Those of one address; what a device joins with passes all the same."""
-    client.api = Api(client.desk, WORD, flood=Rate(burst=99, per_second=0))
+    client.api = Api(client.desk, WORD, rate_limit=RateLimit(burst=99, per_second=0))
     app, large, rest = client.api.app, b" " * envelope.BUNDLE_MAX, asyncio.Event()
-    most = routes.BODIES_EACH_MAX // (envelope.BUNDLE_MAX - 2 * requests.SMALL)
+    most = routes.BODIES_PER_CLIENT_MAX // (
+        envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES
+    )
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         slow = [
             tasks.create_task(asgi.ask(app, "POST", "/v1/documents", large, rest=rest))
@@ -373,11 +382,13 @@ async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> Non
         assert {problem(each.result()) for each in slow if each.done()} == {
             (503, "busy")
         }
-        assert (await client.hand_in(signed(builders.member(N1)))).status == 200
+        assert (
+            await client.recover_documents(signed(builders.member(N1)))
+        ).status == 200
         other = await asgi.ask(app, "POST", "/v1/documents", large, address="10.0.0.2")
         assert other.status == 400
         rest.set()
-    again = await client.post("/v1/documents", large)
+    again = await client.submit("/v1/documents", large)
     assert again.status == 400
 
 
@@ -401,13 +412,13 @@ async def test_reads_without_a_session_are_limited(client: Client) -> None:
 
 async def test_a_full_disk_is_told(client: Client) -> None:
     """Nothing was changed; trying again may help."""
-    store = client.desk.archive._store  # noqa: SLF001 - the disk is what fails
+    store = client.desk.database._store  # noqa: SLF001 - the disk is what fails
 
-    def full(batch: Batch) -> None:
+    def full(batch: WriteBatch) -> None:
         raise StoreError(f"cannot write {len(batch.documents)}: the disk is full")
 
     store.commit = full
-    answer = await client.hand_in(signed(builders.deployment()))
+    answer = await client.recover_documents(signed(builders.deployment()))
     assert problem(answer) == (503, "not-stored")
 
 
@@ -418,7 +429,7 @@ async def test_the_description_is_served(fresh: Client) -> None:
 
 async def test_a_rollout_is_followed_like_a_deployment(client: Client) -> None:
     """404 for what is not there."""
-    await client.hand_in(signed(builders.deployment()))
+    await client.recover_documents(signed(builders.deployment()))
     answer = await client.get("/v1/rollouts/web")
     assert (answer.status, answer.json["phase"]) == (200, "idle")
     again = await client.get("/v1/rollouts/web", If_None_Match=answer.headers["etag"])
@@ -432,7 +443,7 @@ async def test_versions_are_listed_and_served_as_they_were_signed(
 ) -> None:
     """For whoever undoes a change."""
     first = signed(builders.deployment())
-    await client.hand_in(first, signed(builders.deployment(version=2)))
+    await client.recover_documents(first, signed(builders.deployment(version=2)))
     listed = await client.get("/v1/deployments/web/revisions")
     assert [each["version"] for each in listed.json] == [1, 2]
     assert (await client.get("/v1/deployments/web/revisions/1")).body == first
@@ -445,7 +456,7 @@ async def test_versions_are_listed_and_served_as_they_were_signed(
 async def test_what_a_device_measured(client: Client) -> None:
     """A day of what was asked for, and 404 for what is no device."""
     now = client.desk.clock()
-    client.desk.history.take("n1", told({"temp_c": 41.5}, now), now)
+    client.desk.history.record("n1", told({"temp_c": 41.5}, now), now)
     found = (await client.get("/v1/nodes/n1/telemetry?keys=temp_c")).json
     assert found["latest"] == {"temp_c": 41.5}
     assert [each["last"] for each in found["series"]["temp_c"]] == [41.5]

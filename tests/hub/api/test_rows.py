@@ -24,11 +24,11 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
     ledger: Ledger = ledger_of(base)
     fields: dict[str, object] = {
         "ledger": ledger,
-        "shelf": shelf_of(*base),
-        "standings": standings(ledger, N1),
+        "cache": shelf_of(*base),
+        "statuses": standings(ledger, N1),
         "assignments": {},
         "placement": Placement(places={}),
-        "sealed": devices.sealed(ledger),
+        "sealed": devices.sealed_secrets(ledger),
         "alarms": {},
     }
     return FleetView(**{**fields, **changes})
@@ -39,7 +39,11 @@ def reporting(*slots: str, **changes: object) -> dict[str, object]:
     ledger = ledger_of(enrolled(N1, N2))
     replicas = tuple(builders.status(slot, **changes) for slot in slots)
     said = {N1.id: heard(N1, replicas=replicas, address="10.0.0.1")}
-    return {"standings": devices.fold(ledger, devices.Signals(heard=said), NOW)}
+    return {
+        "statuses": devices.device_statuses(
+            ledger, devices.DeviceSignals(reports=said), NOW
+        )
+    }
 
 
 def assigned(*slots: str) -> dict[str, object]:
@@ -58,9 +62,11 @@ def test_the_first_releases_edgectl_reads_what_a_new_device_says() -> None:
     new = {"device_marks": "x", "unlimited": ("memory",), "trouble": "no podman"}
     new |= {"firewall": "ufw"}
     said = {N1.id: heard(N1, facts=builders.facts(**new))}
-    known = devices.fold(ledger_of(enrolled(N1, N2)), devices.Signals(heard=said), NOW)
-    row = msgspec.to_builtins(rows.node(view(standings=known), known["n1"]))
-    later = {e.field for e in schemas.SINCE if e.shape is Facts}
+    known = devices.device_statuses(
+        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=said), NOW
+    )
+    row = msgspec.to_builtins(rows.node_row(view(statuses=known), known["n1"]))
+    later = {e.field for e in schemas.FEATURE_SCHEMAS if e.shape is Facts}
     assert not later & row["facts"].keys()
     assert later <= new.keys()
     assert {name: row[name] for name in new} == new
@@ -69,7 +75,7 @@ def test_the_first_releases_edgectl_reads_what_a_new_device_says() -> None:
 def test_a_node_row_begins_with_what_people_see() -> None:
     """`edgectl get nodes -o json` is stable from now on."""
     here = view(**reporting("web/web.1", version=3))
-    row = rows.node(here, here.standings["n1"])
+    row = rows.node_row(here, here.statuses["n1"])
     assert list(msgspec.to_builtins(row))[:8] == NODES.split()
     assert (row.name, row.id, row.state) == ("n1", N1.id, "ready")
     assert (row.address, row.revisions) == ("10.0.0.1", {"web": 3})
@@ -78,16 +84,16 @@ def test_a_node_row_begins_with_what_people_see() -> None:
 def test_a_node_row_goes_on_with_what_placement_needs() -> None:
     """`edgectl plan` decides by it."""
     here = view(signed(builders.secret("web/token", N1)), alarms={N1.id: "two"})
-    row = rows.node(here, here.standings["n1"])
+    row = rows.node_row(here, here.statuses["n1"])
     assert row.facts.architecture == "amd64"
     assert (row.sealed, row.approved) == (("web/token",), True)
     assert (row.voucher, row.alarm) == ("v1", "two")
-    assert rows.node(here, here.standings["n2"]).facts is None
+    assert rows.node_row(here, here.statuses["n2"]).facts is None
 
 
 def test_a_replica_row_begins_with_what_people_see() -> None:
     """`edgectl ps -o json` is stable from now on."""
-    (row,) = rows.replicas(view(**reporting("web/web.1"), **assigned("web/web.1")))
+    (row,) = rows.replica_rows(view(**reporting("web/web.1"), **assigned("web/web.1")))
     assert list(msgspec.to_builtins(row))[:10] == PS.split()
     assert row.replica == "web.1"
     assert (row.node, row.site, row.address) == ("n1", "home", "10.0.0.1")
@@ -96,27 +102,27 @@ def test_a_replica_row_begins_with_what_people_see() -> None:
 
 def test_what_is_wanted_and_not_reported_waits() -> None:
     """Right after a deploy nothing has been said yet."""
-    (row,) = rows.replicas(view(**assigned("web/web.1")))
+    (row,) = rows.replica_rows(view(**assigned("web/web.1")))
     assert (row.state, row.healthy, row.revision) == ("waiting", False, 1)
 
 
 def test_what_a_copied_device_should_run_waits_for_people() -> None:
     """Its reports are not believed: the deploy says why, and so does the device."""
     here = view(**assigned("web/web.1"), alarms={N1.id: "two machines"})
-    (row,) = rows.replicas(here)
+    (row,) = rows.replica_rows(here)
     assert (row.state, row.reason) == ("waiting", "two machines")
-    assert rows.node(here, here.standings["n1"]).reason == "two machines"
+    assert rows.node_row(here, here.statuses["n1"]).reason == "two machines"
 
 
 def test_what_is_reported_and_not_wanted_is_listed() -> None:
     """It is still there until it is gone."""
-    (row,) = rows.replicas(view(**reporting("old/old.1")))
+    (row,) = rows.replica_rows(view(**reporting("old/old.1")))
     assert (row.deployment, row.wanted) == ("old", 0)
 
 
 def test_what_found_no_place_says_why() -> None:
     """It has no node."""
-    (row,) = rows.replicas(view(**unplaced(builders.deployment())))
+    (row,) = rows.replica_rows(view(**unplaced(builders.deployment())))
     assert (row.node, row.state) == ("", "waiting")
     assert row.reason.startswith("cannot place web/web.1")
 
@@ -125,11 +131,13 @@ def test_what_a_silent_device_said_is_not_what_is() -> None:
     """Nobody knows whether it still answers."""
     told = reporting("web/web.1")
     ledger = ledger_of(enrolled(N1, N2))
-    silent = devices.Signals(
-        heard={N1.id: told["standings"]["n1"].heard},
+    silent = devices.DeviceSignals(
+        reports={N1.id: told["standings"]["n1"].latest},
         presence={N1.id: devices.Presence(is_online=False, at=NOW)},
     )
-    (row,) = rows.replicas(view(standings=devices.fold(ledger, silent, NOW)))
+    (row,) = rows.replica_rows(
+        view(statuses=devices.device_statuses(ledger, silent, NOW))
+    )
     assert (row.state, row.healthy) == ("unknown", False)
     assert "running when last heard from" in row.reason
 
@@ -137,26 +145,26 @@ def test_what_a_silent_device_said_is_not_what_is() -> None:
 def test_a_revoked_devices_replicas_are_not_listed() -> None:
     """They are no part of the fleet."""
     gone = signed(builders.revocation(devices=(N1.id,)))
-    assert rows.replicas(view(gone, **assigned("web/web.1"))) == ()
+    assert rows.replica_rows(view(gone, **assigned("web/web.1"))) == ()
 
 
 def test_replicas_are_listed_by_number_and_by_deployment() -> None:
     """web.10 comes after web.2."""
     slots = ("web/web.10", "web/web.2", "db/db.1")
     here = view(**assigned(*slots))
-    assert [row.replica for row in rows.replicas(here)] == [
+    assert [row.replica for row in rows.replica_rows(here)] == [
         "db.1",
         "web.2",
         "web.10",
     ]
-    assert [row.replica for row in rows.replicas(here, "db")] == ["db.1"]
+    assert [row.replica for row in rows.replica_rows(here, "db")] == ["db.1"]
 
 
 def test_a_deployment_says_where_it_should_run_and_does() -> None:
     """What `edgectl deploy` follows."""
     document = builders.deployment()
     here = view(signed(document), **assigned("web/web.1"), **unplaced(document))
-    status = rows.deployment(here, "web")
+    status = rows.deployment_status(here, "web")
     assert (status.version, status.digest) == (1, builders.digest(document))
     assert status.expected == (Expected(slot="web/web.1", node="n1", term=1),)
     assert status.unplaced[0].slot == "web/web.1"
@@ -174,8 +182,8 @@ def test_a_deployment_says_where_its_newest_version_fails() -> None:
     )
     said = {N1.id: heard(N1, failures=failures)}
     ledger = ledger_of((*enrolled(N1, N2), deployment))
-    told = devices.fold(ledger, devices.Signals(heard=said), NOW)
-    found = rows.deployment(view(deployment, standings=told), "web")
+    told = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
+    found = rows.deployment_status(view(deployment, statuses=told), "web")
     assert found.failures == (FailureRow(slot="web/web.1", node="n1", reason="exit 2"),)
 
 
@@ -183,7 +191,9 @@ def test_a_workload_that_no_device_carries_the_label_for_is_told() -> None:
     """It has no slots, and would otherwise look finished."""
     sensor = builders.workload("sensor", every="role=sensor")
     document = builders.deployment("sensor", workloads=(sensor,))
-    status = rows.deployment(view(signed(document), **unplaced(document)), "sensor")
+    status = rows.deployment_status(
+        view(signed(document), **unplaced(document)), "sensor"
+    )
     (why,) = status.unplaced
     assert (why.slot, why.workload) == ("", "sensor")
     assert why.problem.startswith("cannot place sensor/sensor")
@@ -192,10 +202,10 @@ def test_a_workload_that_no_device_carries_the_label_for_is_told() -> None:
 def test_a_deployment_that_ended_is_shown_until_nothing_runs() -> None:
     """`edgectl delete` follows it down; what never was is not found."""
     envelopes = (signed(builders.deployment()), signed(builders.tombstone()))
-    status = rows.deployment(view(*envelopes, **reporting("web/web.1")), "web")
+    status = rows.deployment_status(view(*envelopes, **reporting("web/web.1")), "web")
     assert (status.deleted, status.version) == (True, 2)
     assert len(status.replicas) == 1
-    assert rows.deployment(view(), "web") is None
+    assert rows.deployment_status(view(), "web") is None
 
 
 def test_deployments_are_told_in_a_line_each() -> None:
@@ -205,39 +215,39 @@ def test_deployments_are_told_in_a_line_each() -> None:
         **assigned("web/web.1", "web/web.2"),
         **reporting("web/web.1"),
     )
-    (line,) = rows.deployments(here)
+    (line,) = rows.deployment_rows(here)
     assert (line.name, line.expected, line.healthy) == ("web", 2, 1)
 
 
 def linked(word: str, reason: str = "n2 says so") -> dict[str, object]:
     """How n1 is connected."""
-    return {"links": {"n1": neighbours.Contact(word=word, reason=reason)}}
+    return {"connectivity": {"n1": neighbours.Connectivity(state=word, reason=reason)}}
 
 
 def test_how_a_device_is_connected_is_its_state() -> None:
     """With who says so."""
     for word in ("leaving", "partitioned", "relayed", "dead", "cut from hub"):
         here = view(**linked(word))
-        row = rows.node(here, here.standings["n1"])
+        row = rows.node_row(here, here.statuses["n1"])
         assert (row.state, row.reason) == (word, "n2 says so")
     here = view(**linked("heard", ""))
-    row = rows.node(here, here.standings["n1"])
+    row = rows.node_row(here, here.statuses["n1"])
     assert (row.state, row.reason) == ("ready", "")
 
 
 def test_a_revoked_device_is_revoked_however_it_is_connected() -> None:
     """What counts comes first."""
     here = view(signed(builders.revocation(devices=(N1.id,))), **linked("dead"))
-    assert rows.node(here, here.standings["n1"]).state == "revoked"
+    assert rows.node_row(here, here.statuses["n1"]).state == "revoked"
 
 
 def test_a_replica_of_a_device_that_is_not_heard_says_how_it_is_connected() -> None:
     """Dead and cut off are not the same to whoever waits for it."""
     silent = {N1.id: devices.Presence(is_online=False, at=NOW)}
     said = {N1.id: heard(N1, replicas=(builders.status("web/web.1"),))}
-    signals = devices.Signals(heard=said, presence=silent)
-    standings_now = devices.fold(ledger_of(enrolled(N1, N2)), signals, NOW)
-    (row,) = rows.replicas(view(standings=standings_now, **linked("relayed")))
+    signals = devices.DeviceSignals(reports=said, presence=silent)
+    standings_now = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW)
+    (row,) = rows.replica_rows(view(statuses=standings_now, **linked("relayed")))
     assert row.state == "unknown"
     assert row.reason == "n1 is relayed; it was running when last heard from"
 
@@ -255,15 +265,15 @@ def both(*envelopes: bytes, **changes: object) -> FleetView:
         each.id: heard(each, replicas=(builders.status(slot),))
         for each, slot in slots.items()
     }
-    now = devices.fold(ledger, devices.Signals(heard=said), NOW)
-    return view(*envelopes, standings=now, **changes)
+    now = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
+    return view(*envelopes, statuses=now, **changes)
 
 
 def test_a_replica_of_a_dead_device_is_not_healthy_while_its_connection_stands() -> (
     None
 ):
     """What a device without power said last is not what is."""
-    first, second = rows.replicas(lost(signed(builders.deployment())))
+    first, second = rows.replica_rows(lost(signed(builders.deployment())))
     assert (first.state, first.healthy) == ("unknown", False)
     assert first.reason == "n1 is dead; it was running when last heard from"
     assert (second.state, second.healthy) == ("running", True)
@@ -273,7 +283,7 @@ def test_a_replica_that_nobody_can_take_over_says_why() -> None:
     """Each neighbour that is left has its reason."""
     ports = (Port(container=80, host=8080),)
     web = builders.workload(replicas=2, ports=ports, failover="available")
-    first, _ = rows.replicas(lost(signed(builders.deployment(workloads=(web,)))))
+    first, _ = rows.replica_rows(lost(signed(builders.deployment(workloads=(web,)))))
     assert first.reason.endswith(
         "; no device can take it over: n2: port 8080/tcp is taken by web/web.2"
     )
@@ -285,7 +295,7 @@ def test_a_replica_that_cannot_leave_a_drained_device_says_why() -> None:
     web = builders.workload(replicas=2, ports=ports, failover="available")
     deployment = signed(builders.deployment(workloads=(web,)))
     drained = signed(builders.node(N1, scheduling="drained"))
-    first, _ = rows.replicas(both(deployment, drained, **assigned("web/web.1")))
+    first, _ = rows.replica_rows(both(deployment, drained, **assigned("web/web.1")))
     why = "n2: port 8080/tcp is taken by web/web.2"
     assert first.reason == f"no device can take it over: {why}"
 
@@ -301,8 +311,8 @@ def test_a_large_site_names_a_few_that_cannot_take_a_replica_over() -> None:
         each.id: heard(each, replicas=(builders.status(f"web/web.{number}"),))
         for number, each in enumerate(members, 1)
     }
-    now = devices.fold(ledger, devices.Signals(heard=said), NOW)
-    first, *_ = rows.replicas(view(ledger=ledger, standings=now, **linked("dead")))
+    now = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
+    first, *_ = rows.replica_rows(view(ledger=ledger, statuses=now, **linked("dead")))
     assert first.reason.endswith("n4: needs label role=web; and 2 more")
 
 
@@ -310,11 +320,13 @@ def test_who_hears_whom_is_listed_by_site_with_the_way_it_takes() -> None:
     """As each device said it last: two may see each other differently."""
     said = Neighbour(device=N2.id, name="n2", state="alive", path="peer")
     known = {N1.id: heard(N1, neighbours=(said,))}
-    fleet = devices.fold(ledger_of(enrolled(N1, N2)), devices.Signals(heard=known), NOW)
-    (row,) = rows.neighbours(view(standings=fleet))
+    fleet = devices.device_statuses(
+        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=known), NOW
+    )
+    (row,) = rows.neighbour_rows(view(statuses=fleet))
     assert (row.node, row.peer, row.state, row.path) == ("n1", "n2", "alive", "peer")
-    assert rows.neighbours(view(standings=fleet), row.site) == (row,)
-    assert rows.neighbours(view(standings=fleet), "elsewhere") == ()
+    assert rows.neighbour_rows(view(statuses=fleet), row.site) == (row,)
+    assert rows.neighbour_rows(view(statuses=fleet), "elsewhere") == ()
 
 
 def test_a_deployment_more_is_no_further_look_at_the_fleet() -> None:
@@ -322,8 +334,8 @@ def test_a_deployment_more_is_no_further_look_at_the_fleet() -> None:
 
     def work(deployments: int, size: int) -> int:
         made = (signed(builders.deployment(f"d{e}")) for e in range(deployments))
-        one = view().standings["n1"]
-        here = view(*made, standings={f"n{each}": one for each in range(size)})
-        return steps.taken(lambda: rows.deployments(here))
+        one = view().statuses["n1"]
+        here = view(*made, statuses={f"n{each}": one for each in range(size)})
+        return steps.taken(lambda: rows.deployment_rows(here))
 
     assert work(3, 50) - work(1, 50) == work(3, 5) - work(1, 5)

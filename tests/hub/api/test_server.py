@@ -12,7 +12,7 @@ import pytest
 
 from edge import tls
 from hub.api import server
-from hub.fleet.rates import Crowd
+from hub.fleet.rate_limits import ConnectionLimits
 from hub.keys import identity
 from tests.support import desks
 
@@ -71,7 +71,7 @@ async def serving(folder: Path, **crowd: Any) -> AsyncIterator[Hub]:
     context = identity.server_context(desks.make(folder))
     hub, listening = Hub(), server.bind("127.0.0.1", 0)
     hub.port = listening.getsockname()[1]
-    limits = Crowd(**crowd)
+    limits = ConnectionLimits(**crowd)
     async with server.serving(
         hub.application,
         listening,
@@ -103,7 +103,7 @@ async def answer(stream: Stream, path: bytes = b"") -> bytes:
 
 async def test_who_asks_nothing_is_not_kept(tmp_path: Path) -> None:
     """Neither before TLS nor behind it; a few thousand would keep operators out."""
-    async with serving(tmp_path, silent_for=SILENT_FOR) as hub:
+    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
         streams = []
         for is_plain in (True, False):
             for said in (b"", b"GET / HTTP/1.1\r\nHost: x\r\n"):
@@ -115,7 +115,7 @@ async def test_who_asks_nothing_is_not_kept(tmp_path: Path) -> None:
 
 async def test_a_request_that_drips_is_not_waited_for(tmp_path: Path) -> None:
     """A byte now and then is no request, on a new connection or a used one."""
-    async with serving(tmp_path, silent_for=SILENT_FOR) as hub:
+    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
         fresh, used = await hub.connect(), await hub.connect()
         assert await answer(used) == ANSWER
 
@@ -134,7 +134,7 @@ async def test_a_request_that_drips_is_not_waited_for(tmp_path: Path) -> None:
 
 async def test_who_waits_for_an_answer_or_rests_is_kept(tmp_path: Path) -> None:
     """Long polls, and edgectl between two commands: both outlast a silent one."""
-    async with serving(tmp_path, silent_for=SILENT_FOR) as hub:
+    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
         resting, polling = await hub.connect(), await hub.connect()
         assert await answer(resting) == ANSWER
         async with asyncio.TaskGroup() as tasks:
@@ -148,7 +148,7 @@ async def test_who_waits_for_an_answer_or_rests_is_kept(tmp_path: Path) -> None:
 
 async def test_one_address_leaves_room_for_others(tmp_path: Path) -> None:
     """Whatever it does with its connections; a closed one makes room."""
-    async with serving(tmp_path, address_max=3, served_max=5) as hub:
+    async with serving(tmp_path, address_max=3, requests_max=5) as hub:
         mine = [await hub.connect() for _ in range(3)]
         with pytest.raises(OSError):  # noqa: PT011 - reset or ended, as it comes
             await hub.connect()

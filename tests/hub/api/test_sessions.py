@@ -4,7 +4,7 @@ from edge import documents
 from edge.documents import Session
 from edge.sealing import SigningKey
 from edge.trust import Ledger
-from hub.api.sessions import NONCE_FOR, TOKEN_FOR, TOKENS_MAX, Sessions
+from hub.api.sessions import NONCE_TTL, TOKEN_TTL, TOKENS_MAX, Sessions
 from tests.support import builders
 from tests.support.builders import HUB, NOW, OPERATOR, STRANGER, ledger_of, signed
 
@@ -35,11 +35,11 @@ def test_an_answered_challenge_lets_the_token_read(
     """For a quarter of an hour."""
     nonce = sessions.challenge(RANDOM, NOW)
     assert sessions.open(answer(nonce), "token", ledger, NOW + 1) is None
-    reader = sessions.reader("token", ledger, NOW + TOKEN_FOR)
+    reader = sessions.find_session("token", ledger, NOW + TOKEN_TTL)
     assert reader is not None
     assert reader.key == OPERATOR.public
-    assert sessions.reader("token", ledger, NOW + 1 + TOKEN_FOR) is None
-    assert sessions.reader("other", ledger, NOW + 1) is None
+    assert sessions.find_session("token", ledger, NOW + 1 + TOKEN_TTL) is None
+    assert sessions.find_session("other", ledger, NOW + 1) is None
 
 
 def test_a_challenge_is_good_once(sessions: Sessions, ledger: Ledger) -> None:
@@ -49,13 +49,13 @@ def test_a_challenge_is_good_once(sessions: Sessions, ledger: Ledger) -> None:
     again = sessions.open(data, "stolen", ledger, NOW)
     assert again is not None
     assert again.reason == "expired"
-    assert sessions.reader("stolen", ledger, NOW) is None
+    assert sessions.find_session("stolen", ledger, NOW) is None
 
 
 def test_a_challenge_is_good_for_a_minute(sessions: Sessions, ledger: Ledger) -> None:
     """And not from the future either."""
     nonce = sessions.challenge(RANDOM, NOW)
-    late = sessions.open(answer(nonce), "token", ledger, NOW + NONCE_FOR + 1)
+    late = sessions.open(answer(nonce), "token", ledger, NOW + NONCE_TTL + 1)
     assert late is not None
     ahead = sessions.challenge(RANDOM, NOW + 600)
     assert sessions.open(answer(ahead), "token", ledger, NOW) is not None
@@ -107,7 +107,7 @@ def test_a_token_ends_with_its_operator(sessions: Sessions, ledger: Ledger) -> N
     other = builders.operator("other")
     trust = builders.trusted(2, operators=(other,))
     after = ledger_of([signed(builders.trusted()), signed(trust)])
-    assert sessions.reader("token", after, NOW) is None
+    assert sessions.find_session("token", after, NOW) is None
 
 
 def test_tokens_are_bounded(sessions: Sessions, ledger: Ledger) -> None:
@@ -115,5 +115,5 @@ def test_tokens_are_bounded(sessions: Sessions, ledger: Ledger) -> None:
     for number in range(TOKENS_MAX + 1):
         nonce = sessions.challenge(number.to_bytes(16), NOW)
         assert sessions.open(answer(nonce), f"t{number}", ledger, NOW) is None
-    assert len(sessions.readers) == TOKENS_MAX
-    assert sessions.reader("t0", ledger, NOW) is None
+    assert len(sessions.sessions) == TOKENS_MAX
+    assert sessions.find_session("t0", ledger, NOW) is None

@@ -3,14 +3,14 @@ from msgspec.structs import replace
 
 from edge import envelope
 from edge.documents import schemas
-from edge.documents.schemas import SINCE, Feature
+from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 from edge.model import Held, Workload
 from edge.names import FleetName
 from hub.broker import messages
-from hub.fleet.devices import Standing
-from hub.fleet.envelopes import BUNDLE_BUDGET, Shelf
-from hub.fleet.retained import Wanted
-from hub.rollouts.health_reports import Brought
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.document_cache import BUNDLE_BUDGET, DocumentCache
+from hub.fleet.retained import RetainedMessage
+from hub.rollouts.health_reports import DeviceEvidence
 from hub.store import recovery
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
@@ -29,7 +29,7 @@ SHELF = shelf_of(
 )
 
 
-def n1(*held: str, **changes: object) -> Standing:
+def n1(*held: str, **changes: object) -> DeviceStatus:
     """Device n1, whose report says it holds the newest of some streams."""
     standing = standings(ledger_of(enrolled(N1)))["n1"]
     listed = tuple(
@@ -37,16 +37,18 @@ def n1(*held: str, **changes: object) -> Standing:
         for each in held
         if (kept := SHELF.get(each))
     )
-    return replace(standing, heard=heard(N1, **{"held": listed, **changes}))
+    return replace(standing, latest=heard(N1, **{"held": listed, **changes}))
 
 
-def wanted(standing: Standing, shelf: Shelf = SHELF) -> tuple[list[str], list[str]]:
+def wanted(
+    standing: DeviceStatus, shelf: DocumentCache = SHELF
+) -> tuple[list[str], list[str]]:
     """Streams in n1's desired and secrets messages."""
     secrets, desired = messages.for_node(FLEET, shelf, standing, ASSIGNED)
     return streams(desired), streams(secrets)
 
 
-def streams(wish: Wanted) -> list[str]:
+def streams(wish: RetainedMessage) -> list[str]:
     """What a message holds, without device ids."""
     return [each.stream.removesuffix(f"/{N1.id}") for each in wish.documents]
 
@@ -81,15 +83,15 @@ def test_what_a_device_holds_newer_than_the_hub_is_not_sent() -> None:
     newer = Held(stream="deployment/web", version=9, digest=builders.INDEX)
     standing = n1(held=(newer,))
     assert "deployment/web" not in wanted(standing)[0]
-    assert recovery.behind(SHELF, standing.heard.report) == ("deployment/web",)
+    assert recovery.lost_streams(SHELF, standing.latest.report) == ("deployment/web",)
 
 
 def test_the_hub_notices_documents_it_does_not_know() -> None:
     """A restored database shows."""
     lost = Held(stream="deployment/gone", version=1, digest=builders.INDEX)
     report = builders.report(N1, held=(lost,))
-    assert recovery.behind(SHELF, report) == ("deployment/gone",)
-    assert recovery.behind(SHELF, n1("deployment/web").heard.report) == ()
+    assert recovery.lost_streams(SHELF, report) == ("deployment/gone",)
+    assert recovery.lost_streams(SHELF, n1("deployment/web").latest.report) == ()
 
 
 def test_secrets_of_assigned_deployments_come_first() -> None:
@@ -120,7 +122,7 @@ def test_who_holds_secrets_of_an_ended_deployment_hears_of_the_end() -> None:
     holder = n1(f"secret/web/token/{N1.id}")
     secrets, desired = messages.for_node(FLEET, shelf, holder, None)
     assert streams(desired) == ["deployment/web"]
-    assert (secrets.documents, secrets.spare) == ((), frozenset())
+    assert (secrets.documents, secrets.surplus) == ((), frozenset())
 
 
 def test_too_much_for_one_message_is_sent_in_parts() -> None:
@@ -160,7 +162,7 @@ def test_everyone_reads_what_the_hub_reads_and_whom_to_trust() -> None:
     chain = [signed(builders.trusted(n)) for n in range(1, 12)]
     shelf = shelf_of(*chain, signed(builders.revocation()))
     reads, trust, revocation, beacon = messages.for_fleet(FLEET, shelf, 2)
-    assert schemas.noticed(reads.text).schema == 2
+    assert schemas.decode_notice(reads.text).schema == 2
     assert [each.counter for each in trust.documents] == [(n,) for n in range(4, 12)]
     assert [each.stream for each in revocation.documents] == ["revocation"]
     assert beacon.documents == ()
@@ -174,7 +176,7 @@ def test_the_version_to_go_back_to_comes_before_the_newest() -> None:
     _, desired = messages.for_node(FLEET, shelf, n1(), ASSIGNED)
     assert [each.counter for each in desired.documents] == [(1,), (3,), (1, 1, 1)]
     held = (Held(stream="deployment/web", version=1, digest="sha256:" + "0" * 64),)
-    holder = replace(n1(), heard=heard(N1, held=held))
+    holder = replace(n1(), latest=heard(N1, held=held))
     _, desired = messages.for_node(FLEET, shelf, holder, ASSIGNED)
     assert [each.counter for each in desired.documents] == [(3,), (1, 1, 1)]
 
@@ -183,17 +185,17 @@ def test_what_a_rollout_brings_comes_right_before_the_assignment() -> None:
     """Where it is evidence for it; what was brought before may stay."""
     report = SHELF.get("secret/web/token/" + N1.id)
     assert report is not None
-    brought = Brought(documents=(report,), spare=frozenset({"before"}))
+    brought = DeviceEvidence(documents=(report,), surplus=frozenset({"before"}))
     _, desired = messages.for_node(FLEET, SHELF, n1(), ASSIGNED, brought)
     assert desired.documents[-2] == report
-    assert "before" in desired.spare
+    assert "before" in desired.surplus
 
 
 def test_a_device_is_given_no_order_that_it_cannot_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It would refuse it; the version it can read goes on."""
-    monkeypatch.setitem(SINCE, Feature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     newer = builders.deployment("web", workloads=(builders.workload(stop_after=3.0),))
     shelf = shelf_of(signed(newer), signed(ASSIGNED))
     assert wanted(n1(), shelf)[0] == ["assignment"]

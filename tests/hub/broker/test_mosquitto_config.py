@@ -8,7 +8,7 @@ from edge import names, topics
 from edge.errors import ConfigError
 from edge.names import FleetName, NodeName
 from hub.broker import mosquitto_config
-from hub.broker.mosquitto_config import BrokerSettings, Limits
+from hub.broker.mosquitto_config import BrokerLimits, BrokerSettings
 
 SETTINGS = BrokerSettings(folder="/var/lib/tutti-hub/broker")
 SHOP, N1 = FleetName("shop"), NodeName("n1")
@@ -16,7 +16,7 @@ SHOP, N1 = FleetName("shop"), NodeName("n1")
 
 def options(settings: BrokerSettings = SETTINGS) -> dict[str, str]:
     """The configuration as option → value."""
-    lines = mosquitto_config.config(settings).splitlines()
+    lines = mosquitto_config.render_config(settings).splitlines()
     pairs = (line.partition(" ") for line in lines if line and line[0] != "#")
     return {name: value for name, _, value in pairs}
 
@@ -34,7 +34,7 @@ def matches(pattern: str, topic: str, name: str) -> bool:
 
 def granted(access: str, topic: str, name: str = "n1") -> bool:
     """Whether a device of this name may read or write a topic."""
-    rules = mosquitto_config.acl(SHOP).splitlines()
+    rules = mosquitto_config.render_acl(SHOP).splitlines()
     start = f"pattern {access} "
     patterns = [line.removeprefix(start) for line in rules if line.startswith(start)]
     return any(matches(pattern, topic, name) for pattern in patterns)
@@ -68,7 +68,7 @@ def test_every_limit_and_every_check_is_set(option):
 def test_limits_are_settings():
     """A bigger machine may serve more."""
     changed = BrokerSettings(
-        folder="/x", limits=Limits(connections_max=7, save_every=9)
+        folder="/x", limits=BrokerLimits(connections_max=7, save_interval=9)
     )
     found = options(changed)
     assert (found["max_connections"], found["autosave_interval"]) == ("7", "9")
@@ -92,15 +92,15 @@ def test_it_stays_root_only_when_told(keeps_root, account):
 def test_a_value_cannot_become_another_line(bad, part):
     """A folder with a line break in its name would set an option."""
     with pytest.raises(ConfigError, match=f"cannot give the broker {part}"):
-        mosquitto_config.config(BrokerSettings(**{"folder": "/x", part: bad}))
+        mosquitto_config.render_config(BrokerSettings(**{"folder": "/x", part: bad}))
 
 
 @given(st.text(max_size=20))
 def test_no_fleet_name_writes_a_rule_of_its_own(name):
     """Whatever the name, the list has the lines it should, or there is none."""
-    expected = mosquitto_config.acl(SHOP).count("\n")
+    expected = mosquitto_config.render_acl(SHOP).count("\n")
     try:
-        found = mosquitto_config.acl(FleetName(name))
+        found = mosquitto_config.render_acl(FleetName(name))
     except ConfigError:
         assert not names.is_name(name)
     else:
@@ -111,7 +111,7 @@ def test_no_fleet_name_writes_a_rule_of_its_own(name):
 def test_no_dashboard_name_writes_a_rule_of_its_own(name):
     """Names arrive without their prefix, in the alphabet of names."""
     with pytest.raises(ConfigError, match="cannot write rules for dashboard"):
-        mosquitto_config.acl(SHOP, [name])
+        mosquitto_config.render_acl(SHOP, [name])
 
 
 def test_a_device_may_read_all_it_subscribes_to():
@@ -139,7 +139,7 @@ def test_a_device_tells_the_figures_of_its_own_workloads_only():
 
 def test_only_workloads_give_a_device_topics_without_end_under_its_name():
     """Each topic may hold a retained message in the broker's memory."""
-    rules = mosquitto_config.acl(SHOP).splitlines()
+    rules = mosquitto_config.render_acl(SHOP).splitlines()
     own = [r for r in rules if r.startswith("pattern write") and "/nodes/%u/" in r]
     assert own
     endless = [rule for rule in own if "#" in rule or "+" in rule]
@@ -168,13 +168,15 @@ def test_another_fleet_is_another_world():
 
 def test_the_hub_writes_everything_under_its_root():
     """And nothing above it."""
-    assert "user Hub\ntopic readwrite edge/v1/shop/#\n" in mosquitto_config.acl(SHOP)
+    assert "user Hub\ntopic readwrite edge/v1/shop/#\n" in mosquitto_config.render_acl(
+        SHOP
+    )
 
 
 def test_a_dashboard_is_a_user_of_its_own():
     """Sorted and once each, so that an equal list is an equal file."""
-    found = mosquitto_config.acl(SHOP, ["wall", "b", "wall"])
-    assert found == mosquitto_config.acl(SHOP, ["b", "wall"])
+    found = mosquitto_config.render_acl(SHOP, ["wall", "b", "wall"])
+    assert found == mosquitto_config.render_acl(SHOP, ["b", "wall"])
     assert (
         "user view.b\n"
         "topic read edge/v1/shop/nodes/+/status\n"
@@ -186,6 +188,6 @@ def test_a_dashboard_is_a_user_of_its_own():
 
 def test_the_hubs_queue_has_room_for_a_whole_fleet_that_comes_back() -> None:
     """Else what was kept fills it, and the first who return count as offline."""
-    limits = mosquitto_config.Limits()
+    limits = mosquitto_config.BrokerLimits()
     kept, will, anew = 2, 1, 3
     assert limits.queued_max >= (kept + will + anew) * limits.connections_max

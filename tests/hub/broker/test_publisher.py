@@ -4,7 +4,7 @@ import pytest
 
 from edge import envelope
 from edge.documents import schemas
-from edge.mqtt.events import Delivery
+from edge.mqtt.events import PublishResult
 from hub.broker import site_messages
 from hub.broker.publisher import Publisher
 from node.uplink import recovery
@@ -52,8 +52,8 @@ async def test_what_is_published_is_not_published_again(folder: Path) -> None:
         await desks.post(desk, signed(builders.deployment()))
         await publisher.publish_due()
         outlet.sent.clear()
-        desk.agenda.publish("n1", "n2")
-        desk.agenda.publish_fleet()
+        desk.queue.publish("n1", "n2")
+        desk.queue.publish_fleet()
         await publisher.publish_due()
         assert outlet.sent == []
 
@@ -67,7 +67,7 @@ async def test_a_broker_that_lost_everything_is_whole_again(folder: Path) -> Non
         before, after = Outlet(), Outlet()
         await Publisher(desk, before).publish_due()
         wiped = Publisher(desk, after)
-        wiped.start_over()
+        wiped.republish_all()
         await wiped.publish_due()
         held = {topic for topic, payload in before.retained.items() if payload}
         assert {topic: after.retained[topic] for topic in held} == {
@@ -80,13 +80,13 @@ async def test_what_could_not_be_sent_is_unknown(folder: Path) -> None:
     async with desks.open_desk(folder) as desk:
         await desks.founded(desk, N1)
         outlet = Outlet()
-        outlet.verdict = Delivery.OFFLINE
+        outlet.verdict = PublishResult.OFFLINE
         publisher = Publisher(desk, outlet)
-        publisher.start_over()
+        publisher.republish_all()
         await publisher.publish_due()
         assert publisher.published == {}
-        outlet.verdict = Delivery.ACCEPTED
-        publisher.start_over()
+        outlet.verdict = PublishResult.ACCEPTED
+        publisher.republish_all()
         await publisher.publish_due()
         assert kinds(outlet, "fleet/trust") == ["Trust"]
 
@@ -98,15 +98,15 @@ async def test_what_the_broker_refuses_is_told_and_not_tried_in_a_loop(
     async with desks.open_desk(folder) as desk:
         await desks.founded(desk, N1)
         outlet = Outlet()
-        outlet.verdict = Delivery.REFUSED
+        outlet.verdict = PublishResult.REFUSED
         publisher = Publisher(desk, outlet)
         await publisher.publish_due()
-        told = desk.backlog.take().events
+        told = desk.backlog.take_batch().events
         assert f"{ROOT}/fleet/trust" in {
             e.subject for e in told if e.kind == "unpublished"
         }
         outlet.sent.clear()
-        desk.agenda.publish_fleet()
+        desk.queue.publish_fleet()
         await publisher.publish_due()
         assert outlet.sent == []
 
@@ -127,7 +127,7 @@ async def test_a_revoked_devices_topics_are_cleared(folder: Path) -> None:
         assert [outlet.retained[topic] for topic in topics] == [b""] * len(topics)
         assert kinds(outlet, "fleet/revocation") == ["Revocation"]
         outlet.sent.clear()
-        desk.agenda.publish_again("n1")
+        desk.queue.republish("n1")
         await publisher.publish_due()
         assert set(outlet.sent) == set(topics)
 
@@ -149,11 +149,11 @@ async def test_what_the_broker_did_not_keep_is_sent_to_who_connects_again(
         assert [each for each, _ in outlet.passed] == [topic]
         assert kinds(outlet, "nodes/n1/plan") == ["Plan"]
         outlet.sent.clear()
-        desk.agenda.publish("n1")
+        desk.queue.publish("n1")
         await publisher.publish_due()
         assert outlet.sent == []
-        desk.agenda.publish_to_connected("n1")
-        desk.agenda.publish_to_connected("n2")
+        desk.queue.publish_to_connected("n1")
+        desk.queue.publish_to_connected("n2")
         await publisher.publish_due()
         assert outlet.sent == [topic, topic]
 
@@ -168,10 +168,10 @@ async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(
         await desks.post(desk, signed(builders.deployment()))
         await desks.post(desk, signed(builders.revocation(devices=(N2.id,))))
         outlet = Outlet()
-        publisher = Publisher(desk, outlet, is_own=False)
+        publisher = Publisher(desk, outlet, is_builtin=False)
         await publisher.publish_due()
         outlet.sent, outlet.passed, outlet.retained = [], [], {}
-        desk.agenda.publish_to_connected("n1")
+        desk.queue.publish_to_connected("n1")
         await publisher.publish_due()
         assert all(each.startswith(f"{ROOT}/nodes/n1/") for each in outlet.sent)
         assert kinds(outlet, "nodes/n1/desired") == ["Deployment", "Assignment"]
@@ -179,4 +179,4 @@ async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(
         first = [builders.opened(envelope.unbundle(each)[0])[0] for each in bundles]
         assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
         assert recovery.has_notice(notice)
-        assert schemas.noticed(notice).hub == schemas.newest()
+        assert schemas.decode_notice(notice).hub == schemas.newest_schema()

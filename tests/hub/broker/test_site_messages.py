@@ -6,9 +6,9 @@ from edge.model import Held
 from edge.names import FleetName
 from edge.trust import Ledger
 from hub.broker import site_messages
-from hub.broker.site_messages import Library
-from hub.fleet.envelopes import Kept, Shelf, basis
-from hub.fleet.retained import Wanted
+from hub.broker.site_messages import PlanDocuments
+from hub.fleet.document_cache import CachedDocument, DocumentCache, plan_dependencies
+from hub.fleet.retained import RetainedMessage
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, opened, signed
 from tests.support.fleets import heard, standings
@@ -25,9 +25,9 @@ PLAN = signed(
 LEDGER: Ledger = ledger_of((*CHAIN, WEB, PLAN))
 
 
-def shelf() -> Shelf:
+def shelf() -> DocumentCache:
     """Everything, as the hub keeps it."""
-    made = Shelf()
+    made = DocumentCache()
     for each in (*CHAIN, WEB, PLAN):
         document, digest = opened(each)
         made.put(document, digest, each)
@@ -42,7 +42,7 @@ def the_plan() -> Plan:
     return LEDGER.plans["home"]
 
 
-def kept(stream: str) -> Kept:
+def kept(stream: str) -> CachedDocument:
     """What the shelf has of a stream."""
     found = SHELF.get(stream)
     assert found is not None
@@ -51,20 +51,25 @@ def kept(stream: str) -> Kept:
 
 def wanted(
     device: Device, *held: str, bases: dict[str, frozenset[str]] | None = None
-) -> Wanted:
+) -> RetainedMessage:
     """What a device should find that lists these streams in its report."""
     listed = tuple(
         Held(stream=each, version=kept(each).counter[0], digest=kept(each).digest)
         for each in held
     )
-    standing = replace(standings(LEDGER)[device.name], heard=heard(device, held=listed))
-    library = Library(
-        fleet=FleetName(builders.FLEET), ledger=LEDGER, shelf=SHELF, bases=bases or {}
+    standing = replace(
+        standings(LEDGER)[device.name], latest=heard(device, held=listed)
     )
-    return site_messages.wanted(library, standing, LEDGER.plans.get("home"))
+    library = PlanDocuments(
+        fleet=FleetName(builders.FLEET),
+        ledger=LEDGER,
+        cache=SHELF,
+        dependencies=bases or {},
+    )
+    return site_messages.plan_message(library, standing, LEDGER.plans.get("home"))
 
 
-def kinds(wish: Wanted) -> list[str]:
+def kinds(wish: RetainedMessage) -> list[str]:
     """The first words of the streams in a message."""
     return [each.stream.partition("/")[0] for each in wish.documents]
 
@@ -91,11 +96,11 @@ def test_what_a_device_lists_is_not_sent_again() -> None:
 def test_whoever_lists_the_plan_holds_what_it_rests_on() -> None:
     """Neighbours' documents are in no report: the plan stands for them."""
     digest = kept("plan/home").digest
-    rests_on = basis(LEDGER, SHELF, the_plan())
+    rests_on = plan_dependencies(LEDGER, SHELF, the_plan())
     assert kept(f"member/{N2.id}").digest in rests_on
     found = wanted(N1, "plan/home", "deployment/web", bases={digest: rests_on})
     assert kinds(found) == ["plan"]
-    assert rests_on <= found.spare
+    assert rests_on <= found.surplus
 
 
 def test_an_unknown_plan_stands_for_nothing() -> None:
@@ -106,8 +111,8 @@ def test_an_unknown_plan_stands_for_nothing() -> None:
 def test_a_newer_document_of_a_member_is_no_part_of_an_older_basis() -> None:
     """Whoever holds that plan may hold the older one."""
     newer = replace(kept(f"node/{N2.id}"), counter=(9,))
-    other = Shelf(newest={**SHELF.newest, f"node/{N2.id}": newer})
-    assert newer.digest not in basis(LEDGER, other, the_plan())
+    other = DocumentCache(newest={**SHELF.newest, f"node/{N2.id}": newer})
+    assert newer.digest not in plan_dependencies(LEDGER, other, the_plan())
 
 
 def test_a_takers_way_back_comes_before_the_newest_version() -> None:
@@ -118,11 +123,11 @@ def test_a_takers_way_back_comes_before_the_newest_version() -> None:
     stocked = shelf()
     document, digest = opened(newest)
     stocked.put(document, digest, newest)
-    library = Library(
-        fleet=FleetName(builders.FLEET), ledger=ledger, shelf=stocked, bases={}
+    library = PlanDocuments(
+        fleet=FleetName(builders.FLEET), ledger=ledger, cache=stocked, dependencies={}
     )
     standing = standings(ledger, N2)["n2"]
-    wish = site_messages.wanted(library, standing, ledger.plans["home"])
+    wish = site_messages.plan_message(library, standing, ledger.plans["home"])
     found = [each for each in wish.documents if each.stream == "deployment/web"]
     assert [each.counter for each in found] == [(1,), (2,)]
 
@@ -132,7 +137,7 @@ def test_much_is_sent_ahead_and_kept_nowhere(monkeypatch: pytest.MonkeyPatch) ->
     little = wanted(N1)
     monkeypatch.setattr(site_messages, "LARGE", 1)
     much = wanted(N1)
-    assert little.ahead == ()
+    assert little.unretained == ()
     assert kinds(much) == ["plan"]
     assert much.digests == little.digests
 

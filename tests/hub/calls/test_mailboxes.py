@@ -4,7 +4,7 @@ import pytest
 
 from edge.errors import RequestError
 from hub.calls import mailboxes
-from hub.calls.mailboxes import BOX_MAX, CALLS_MAX, FORGOTTEN_AFTER, Mailboxes
+from hub.calls.mailboxes import CALLS_MAX, IDLE_TIMEOUT, MAILBOX_MAX, Mailboxes
 
 CALL = bytes(16)
 FRAME = CALL + b"\x03..."
@@ -37,7 +37,7 @@ def test_only_the_device_that_was_called_answers(boxes):
 
 def test_a_full_box_ends_its_call(boxes):
     """Or a device that breaks the rules fills the hub."""
-    while boxes.put("n1", CALL + bytes(BOX_MAX // 4)):
+    while boxes.put("n1", CALL + bytes(MAILBOX_MAX // 4)):
         pass
     with pytest.raises(RequestError, match="has ended"):
         boxes.find(CALL, "n1")
@@ -50,7 +50,7 @@ def test_calls_that_nobody_asks_for_make_room(boxes):
     with pytest.raises(RequestError) as busy:
         boxes.open(b"?" * 16, "n1", 1.0)
     assert busy.value.status == mailboxes.BUSY
-    boxes.open(b"?" * 16, "n1", FORGOTTEN_AFTER + 1.0)
+    boxes.open(b"?" * 16, "n1", IDLE_TIMEOUT + 1.0)
     assert len(boxes.boxes) == 1
 
 
@@ -64,5 +64,5 @@ def test_a_greeting_that_comes_again_opens_no_second_box(boxes):
 def test_calls_end_with_the_connection_of_their_device(boxes):
     """What it said in between is lost; a call that has just begun may go on."""
     boxes.open(b"?" * 16, "n1", 9.0)
-    boxes.leave("n1", 10.0)
+    boxes.close_device_calls("n1", 10.0)
     assert list(boxes.boxes) == [b"?" * 16]

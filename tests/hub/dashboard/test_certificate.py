@@ -37,7 +37,7 @@ def test_a_certificate_that_fits_is_taken(tmp_path: Path) -> None:
     """With its key, and readable by nobody else."""
     chain, key = made(tmp_path, "fleet")
     now = tls.validity(chain.read_bytes()).not_after - 30 * DAY
-    ends_at = certificate.take(tmp_path, chain, key, now)
+    ends_at = certificate.install(tmp_path, chain, key, now)
     assert ends_at == tls.validity(chain.read_bytes()).not_after
     assert (tmp_path / CERTIFICATE).read_bytes() == chain.read_bytes()
     assert (tmp_path / KEY).stat().st_mode & 0o077 == 0
@@ -52,16 +52,16 @@ def test_one_that_does_not_is_refused(tmp_path: Path) -> None:
     torn.write_bytes(chain.read_bytes()[:200])
     for pair in ((chain, another), (torn, key), (chain, missing), (missing, key)):
         with pytest.raises(ConfigError, match="cannot"):
-            certificate.take(tmp_path, *pair, 0.0)
+            certificate.install(tmp_path, *pair, 0.0)
     with pytest.raises(ConfigError, match="has expired"):
-        certificate.take(tmp_path, chain, key, FAR)
+        certificate.install(tmp_path, chain, key, FAR)
     assert not (tmp_path / CERTIFICATE).exists()
 
 
 async def test_browsers_are_shown_it(tmp_path: Path) -> None:
     """At the port of the address that was made for them."""
     chain, key = made(tmp_path, "localhost")
-    certificate.take(tmp_path, chain, key, 0.0)
+    certificate.install(tmp_path, chain, key, 0.0)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     settings = Settings(

@@ -1,17 +1,17 @@
 import asyncio
 from collections.abc import AsyncIterator
 
-from hub.api.polling import Poll
+from hub.api.polling import LongPoller
 from hub.dashboard import live
-from hub.dashboard.live import Live, LivePage
-from hub.intake.wakeups import Changes
+from hub.dashboard.live import LivePage, LiveUpdates
+from hub.intake.work_queue import ChangeNotifier
 
 
 class Fleet:
     """Counts how often a page of it was made."""
 
     def __init__(self) -> None:
-        self.poll = Poll(changes=Changes())
+        self.poll = LongPoller(changes=ChangeNotifier())
         self.parts = {"needs": '<p id="needs">1</p>', "map": '<p id="map">a</p>'}
         self.looks = 0
 
@@ -27,7 +27,7 @@ class Fleet:
 async def news(told: AsyncIterator[bytes]) -> bytes:
     """The next thing that is told and no sign of life."""
     async for each in told:
-        if each != live.QUIET:
+        if each != live.KEEPALIVE_EVENT:
             return each
     return b""
 
@@ -35,8 +35,8 @@ async def news(told: AsyncIterator[bytes]) -> bytes:
 async def test_fifty_walls_cost_one_look() -> None:
     """However many look at a page, it is made once for all."""
     fleet = Fleet()
-    pages = Live(fleet.poll, fleet.look)
-    walls = [pages.follow("/wall", "") for _ in range(50)]
+    pages = LiveUpdates(fleet.poll, fleet.look)
+    walls = [pages.subscribe("/wall", "") for _ in range(50)]
     first = await asyncio.gather(*(news(each) for each in walls))
     assert fleet.looks == 1
     assert set(first) == {first[0]}
@@ -52,12 +52,12 @@ async def test_fifty_walls_cost_one_look() -> None:
 async def test_pages_are_parted_by_address_and_filters() -> None:
     """And forgotten when nobody looks."""
     fleet = Fleet()
-    pages = Live(fleet.poll, fleet.look)
-    here, there = pages.follow("/", ""), pages.follow("/", "q=till")
+    pages = LiveUpdates(fleet.poll, fleet.look)
+    here, there = pages.subscribe("/", ""), pages.subscribe("/", "q=till")
     await asyncio.gather(news(here), news(there))
     assert fleet.looks == 2
     await here.aclose()
-    again = pages.follow("/", "")
+    again = pages.subscribe("/", "")
     await news(again)
     assert fleet.looks == 3
     await again.aclose()
@@ -67,16 +67,16 @@ async def test_pages_are_parted_by_address_and_filters() -> None:
 async def test_a_hub_that_ends_lets_everybody_go() -> None:
     """Or its end would wait for browsers."""
     fleet = Fleet()
-    told = Live(fleet.poll, fleet.look).follow("/", "")
+    told = LiveUpdates(fleet.poll, fleet.look).subscribe("/", "")
     await news(told)
     fleet.poll.close()
-    assert [each async for each in told if each != live.QUIET] == []
+    assert [each async for each in told if each != live.KEEPALIVE_EVENT] == []
 
 
 async def test_who_may_look_no_more_hears_no_more() -> None:
     """A wall's link was revoked while it looked."""
     fleet, welcome = Fleet(), [True]
-    told = Live(fleet.poll, fleet.look).follow("/", "", lambda: welcome[0])
+    told = LiveUpdates(fleet.poll, fleet.look).subscribe("/", "", lambda: welcome[0])
     await news(told)
     welcome[0] = False
     fleet.change("2")
@@ -86,8 +86,8 @@ async def test_who_may_look_no_more_hears_no_more() -> None:
 async def test_only_so_many_browsers_are_told() -> None:
     """Each holds a connection."""
     fleet = Fleet()
-    pages = Live(fleet.poll, fleet.look)
-    walls = [pages.follow("/", "") for _ in range(live.FOLLOWERS_MAX)]
+    pages = LiveUpdates(fleet.poll, fleet.look)
+    walls = [pages.subscribe("/", "") for _ in range(live.SUBSCRIBERS_MAX)]
     assert not pages.is_full
     await asyncio.gather(*(news(each) for each in walls))
     assert pages.is_full
@@ -100,26 +100,30 @@ async def test_only_so_many_browsers_are_told() -> None:
 async def test_who_looks_at_a_page_that_is_gone_is_told() -> None:
     """Its deployment was ended; what it said would stay there for ever."""
     fleet = Fleet()
-    told = Live(fleet.poll, fleet.look).follow("/deployments/web", "")
+    told = LiveUpdates(fleet.poll, fleet.look).subscribe("/deployments/web", "")
     await news(told)
     fleet.parts.clear()
     fleet.poll.changes.notify()
-    assert [each async for each in told if each != live.QUIET] == [live.GONE]
+    assert [each async for each in told if each != live.KEEPALIVE_EVENT] == [
+        live.GONE_EVENT
+    ]
 
 
 def test_only_what_changed_is_told() -> None:
     """To each by what it was told before."""
     view = LivePage()
-    view.take({"a": "<i>1</i>", "b": "<i>2</i>"})
-    view.take({"a": "<i>1</i>", "b": "<i>3</i>"})
-    assert view.since(0) == live.event("<i>1</i>") + live.event("<i>3</i>")
-    assert view.since(1) == live.event("<i>3</i>")
-    assert view.since(2) == live.QUIET
+    view.update({"a": "<i>1</i>", "b": "<i>2</i>"})
+    view.update({"a": "<i>1</i>", "b": "<i>3</i>"})
+    assert view.events_since(0) == live.format_sse("<i>1</i>") + live.format_sse(
+        "<i>3</i>"
+    )
+    assert view.events_since(1) == live.format_sse("<i>3</i>")
+    assert view.events_since(2) == live.KEEPALIVE_EVENT
 
 
 def test_an_element_of_many_lines_is_one_event() -> None:
     """An empty line or a carriage return of a stranger's text ends none early."""
-    said = live.event("<p>\na\n\nevent: x\rb\r\nc</p>")
+    said = live.format_sse("<p>\na\n\nevent: x\rb\r\nc</p>")
     assert said.startswith(b"event: part\n")
     lines = said.decode().split("\n")
     assert all(each.startswith("data: ") for each in lines[1:-2])

@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 
 from edge.web import pages
-from hub.api.routes import Api, Word
-from hub.api.sessions import TOKEN_FOR
-from hub.dashboard.pages import Shown
-from hub.dashboard.routes import Dashboard, Latest
-from hub.intake.wakeups import Changes
+from hub.api.routes import Api, ApiInfo
+from hub.api.sessions import TOKEN_TTL
+from hub.dashboard.pages import RenderedPage
+from hub.dashboard.routes import Dashboard, SnapshotCache
+from hub.intake.work_queue import ChangeNotifier
 from tests.support import builders, desks
 from tests.support.desks import open_desk
 from tests.support.operators import Operator
 
-WORD = Word(url="https://hub:8443", broker="mqtts://hub", version="9")
+WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 LINE = '<p id="said">{} {} {}</p>'
 
 
@@ -27,12 +27,12 @@ class Known:
         return "known"
 
 
-def show(path: str, query: str, known: object, now: float) -> Shown | None:
+def show(path: str, query: str, known: object, now: float) -> RenderedPage | None:
     """Show what was asked for; there is no device but n1."""
     if path not in {"/", "/nodes/n1"}:
         return None
     line = LINE.format(path, query, known)
-    return Shown(page=f"<!doctype html>{now}{line}", parts={"said": line})
+    return RenderedPage(page=f"<!doctype html>{now}{line}", parts={"said": line})
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ async def client(tmp_path: Path) -> AsyncIterator[Operator]:
             return Known()
 
         made = Dashboard(show, fold, api.poll, desk.clock)
-        api.app.router.routes += made.routes(api.guarded)
+        api.app.router.routes += made.routes(api.require_session)
         found = Operator(desk, api)
         await found.log_in()
         yield found
@@ -60,7 +60,7 @@ async def test_an_operator_sees_pages(client: Operator) -> None:
     assert LINE.format("/nodes/n1", "q=a", "known") in answer.body.decode()
     assert answer.headers["content-type"].startswith("text/html")
     assert answer.headers["cache-control"] == "no-store"
-    for name, value in pages.HEADERS.items():
+    for name, value in pages.SECURITY_HEADERS.items():
         assert answer.headers[name.lower()] == value
 
 
@@ -86,7 +86,7 @@ async def test_nobody_else_sees_any(client: Operator) -> None:
 async def test_an_old_session_shows_nothing(client: Operator) -> None:
     """Whoever found it."""
     assert (await client.get("/")).status == 200
-    client.desk.clock.now += TOKEN_FOR
+    client.desk.clock.now += TOKEN_TTL
     assert (await client.get("/")).status == 401
 
 
@@ -94,7 +94,7 @@ async def test_who_is_no_operator_any_more_sees_and_hears_nothing(client) -> Non
     """A stolen session ends with its key."""
     heard = asyncio.Event()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        told = group.create_task(client.get("/live/", heard=heard))
+        told = group.create_task(client.get("/live/", reports=heard))
         await heard.wait()
         other = (builders.operator("other"),)
         trust = desks.trust_for(client.desk.identity, 2, operators=other)
@@ -148,22 +148,22 @@ async def test_everybody_who_looks_at_once_shares_a_look() -> None:
         looks.append(1)
         return len(looks)
 
-    folded = Latest(Changes(), fold)
-    assert await asyncio.gather(*(folded.now() for _ in range(20))) == [1] * 20
+    folded = SnapshotCache(ChangeNotifier(), fold)
+    assert await asyncio.gather(*(folded.get() for _ in range(20))) == [1] * 20
 
 
 async def test_what_changed_is_seen() -> None:
     """Whoever approves a device and loads the page again sees it there."""
-    changes, fleet = Changes(), ["before"]
+    changes, fleet = ChangeNotifier(), ["before"]
 
     async def fold() -> str:
         return fleet[0]
 
-    folded = Latest(changes, fold)
-    assert await folded.now() == "before"
+    folded = SnapshotCache(changes, fold)
+    assert await folded.get() == "before"
     fleet[0] = "after"
-    assert await folded.now() == "before"
+    assert await folded.get() == "before"
     changes.notify()
     async with asyncio.timeout(60):
-        while await folded.now() != "after":  # noqa: ASYNC110 - asking is what it does
+        while await folded.get() != "after":  # noqa: ASYNC110 - asking is what it does
             await asyncio.sleep(0.01)

@@ -4,7 +4,12 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import Facts, Neighbour
 from hub.fleet import devices
-from hub.fleet.devices import RETURN_WITHIN, SILENT_FOR_MAX, Presence, Signals
+from hub.fleet.devices import (
+    OFFLINE_TIMEOUT,
+    RECONNECT_TIMEOUT,
+    DeviceSignals,
+    Presence,
+)
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import heard, signals, standings
@@ -15,8 +20,8 @@ N1 = Device("n1")
 def state(*envelopes: bytes, **changes: object) -> str:
     """The word for n1, which reported just now."""
     ledger = ledger_of((*enrolled(N1), *envelopes))
-    told = Signals(**{"heard": {N1.id: heard(N1)}, **changes})
-    return devices.fold(ledger, told, NOW)["n1"].state
+    told = DeviceSignals(**{"reports": {N1.id: heard(N1)}, **changes})
+    return devices.device_statuses(ledger, told, NOW)["n1"].state
 
 
 def test_a_member_that_reports_is_ready() -> None:
@@ -55,26 +60,28 @@ def test_a_device_waits_for_approval_where_its_voucher_says_so() -> None:
 
 def test_a_device_that_never_reported_is_offline() -> None:
     """A member document alone says nothing of now."""
-    assert state(heard={}) == "offline"
+    assert state(reports={}) == "offline"
 
 
 def test_who_is_there_is_known_when_all_were_heard_or_had_time_to_return() -> None:
     """A hub that started anew takes an old report for a sign of life."""
     ledger = ledger_of(enrolled(N1))
-    told = {"heard": {N1.id: heard(N1)}}
+    told = {"reports": {N1.id: heard(N1)}}
     online, gone = (Presence(is_online=each, at=NOW) for each in (True, False))
-    assert devices.known_at(ledger, Signals(**told)) == 0.0
-    listening = Signals(**told, listens_since=NOW)
-    assert devices.known_at(ledger, listening) == NOW + RETURN_WITHIN
+    assert devices.presence_known_at(ledger, DeviceSignals(**told)) == 0.0
+    listening = DeviceSignals(**told, subscribed_since=NOW)
+    assert devices.presence_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
-            devices.known_at(ledger, replace(listening, presence={N1.id: presence}))
+            devices.presence_known_at(
+                ledger, replace(listening, presence={N1.id: presence})
+            )
             == 0
         )
     before = replace(listening, presence={N1.id: replace(online, at=NOW - 1)})
-    assert devices.known_at(ledger, before) == NOW + RETURN_WITHIN
+    assert devices.presence_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
     ended = ledger_of((*enrolled(N1), signed(builders.revocation(devices=(N1.id,)))))
-    assert devices.known_at(ended, listening) == 0.0
+    assert devices.presence_known_at(ended, listening) == 0.0
 
 
 def test_a_last_will_makes_it_offline_at_once() -> None:
@@ -84,18 +91,18 @@ def test_a_last_will_makes_it_offline_at_once() -> None:
 
 def test_silence_beyond_the_slowest_uplink_is_offline() -> None:
     """A metered device reports daily: a day of silence is no alarm."""
-    assert state(heard={N1.id: heard(N1, NOW - SILENT_FOR_MAX)}) == "ready"
-    assert state(heard={N1.id: heard(N1, NOW - SILENT_FOR_MAX - 1)}) == "offline"
+    assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT)}) == "ready"
+    assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT - 1)}) == "offline"
 
 
 def test_who_does_not_return_to_a_new_broker_is_offline() -> None:
     """A broker that was killed sends no last wills."""
-    since = NOW - RETURN_WITHIN - 1
+    since = NOW - RECONNECT_TIMEOUT - 1
     silent = {N1.id: heard(N1, since - 5)}
-    assert state(heard=silent, broker_since=since) == "offline"
-    assert state(heard=silent, broker_since=NOW - 1) == "ready"
+    assert state(reports=silent, broker_since=since) == "offline"
+    assert state(reports=silent, broker_since=NOW - 1) == "ready"
     returned = {N1.id: Presence(is_online=True, at=since + 2)}
-    assert state(heard=silent, presence=returned, broker_since=since) == "ready"
+    assert state(reports=silent, presence=returned, broker_since=since) == "ready"
 
 
 def test_labels_are_the_vouchers_until_a_node_document_speaks() -> None:
@@ -114,7 +121,7 @@ def test_placement_sees_facts_as_labels_and_the_secrets_sealed_to_it() -> None:
     envelopes = (*enrolled(N1), signed(builders.secret("web/token", N1)))
     ledger = ledger_of(envelopes)
     standing = standings(ledger, N1)["n1"]
-    view = devices.view(standing, devices.sealed(ledger)[N1.id])
+    view = devices.node_view(standing, devices.sealed_secrets(ledger)[N1.id])
     assert view.labels["fact.arch"] == view.architecture == "amd64"
     assert view.sealed == {"web/token"}
 
@@ -122,15 +129,15 @@ def test_placement_sees_facts_as_labels_and_the_secrets_sealed_to_it() -> None:
 def test_facts_are_unknown_before_the_first_report() -> None:
     """Placement then filters by nothing the device would have to say."""
     standing = standings(ledger_of(enrolled(N1)))["n1"]
-    assert not devices.view(standing, frozenset()).is_known
+    assert not devices.node_view(standing, frozenset()).is_known
 
 
 def test_one_member_is_found_by_name() -> None:
     """The API asks for one without folding a whole fleet."""
     ledger = ledger_of(enrolled(N1))
-    found = devices.standing_of(ledger, signals(N1), "n1", NOW)
+    found = devices.device_status(ledger, signals(N1), "n1", NOW)
     assert found == standings(ledger, N1)["n1"]
-    assert devices.standing_of(ledger, signals(N1), "n2", NOW) is None
+    assert devices.device_status(ledger, signals(N1), "n2", NOW) is None
 
 
 def test_a_replaced_device_is_listed_no_more() -> None:
@@ -142,7 +149,7 @@ def test_a_replaced_device_is_listed_no_more() -> None:
         builders.successor(spare, "n1", "v2"),
     )
     ledger = ledger_of((*enrolled(N1), *told))
-    found = devices.fold(ledger, devices.Signals(), NOW)
+    found = devices.device_statuses(ledger, devices.DeviceSignals(), NOW)
     assert {name: each.device for name, each in found.items()} == {"n1": spare.id}
 
 
@@ -151,22 +158,28 @@ def test_devices_report_in_what_all_of_them_read() -> None:
     old, new = N1, Device("n2")
     told = {
         old.id: heard(old),
-        new.id: heard(new, schemas=schemas.said(schemas.newest())),
+        new.id: heard(
+            new, schemas=schemas.encode_capabilities(schemas.newest_schema())
+        ),
     }
     ledger = ledger_of(enrolled(old, new))
-    assert devices.common_schema(ledger, told) == schemas.FIRST
+    assert devices.common_schema(ledger, told) == schemas.FIRST_SCHEMA
     gone = signed(builders.revocation(devices=(old.id,)))
     left = ledger_of((*enrolled(old, new), gone))
-    assert devices.common_schema(left, told) == schemas.newest()
-    assert devices.common_schema(left, {}) == schemas.newest()
+    assert devices.common_schema(left, told) == schemas.newest_schema()
+    assert devices.common_schema(left, {}) == schemas.newest_schema()
 
 
 def test_what_reports_say_alike_is_kept_once() -> None:
     """Nineteen neighbours are most of a report, and facts seldom change."""
 
-    def said(facts: Facts, before: devices.Heard | None = None) -> devices.Heard:
+    def said(
+        facts: Facts, before: devices.ReceivedReport | None = None
+    ) -> devices.ReceivedReport:
         seen = (Neighbour(device="d-2", name="n2", state="alive"),)
-        return devices.take_in(builders.report(N1, neighbours=seen), NOW, facts, before)
+        return devices.record_report(
+            builders.report(N1, neighbours=seen), NOW, facts, before
+        )
 
     first = said(builders.facts())
     second = said(builders.facts(), first)

@@ -8,18 +8,18 @@ from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName
 from hub.fleet import devices, neighbours
-from hub.fleet.devices import Presence, Signals
-from hub.fleet.neighbours import FRESH_FOR, Beat, Contact
+from hub.fleet.devices import DeviceSignals, Presence
+from hub.fleet.neighbours import HEARTBEAT_MAX_AGE, Connectivity, ForwardedHeartbeat
 from netmesh import wire
 from netmesh.cipher import PairCipher
-from netmesh.gossip import BEAT, Rumours
+from netmesh.gossip import HEARTBEAT_KEY, GossipStore
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import heard
 
 N1, N2, N3, N4 = DEVICES = tuple(Device(f"n{number}") for number in (1, 2, 3, 4))
 BY_NAME = {each.name: each for each in DEVICES}
-FRESH = Beat(sequence=2, text="", at=NOW - 5)
+FRESH = ForwardedHeartbeat(sequence=2, text="", at=NOW - 5)
 Words = Mapping[str, Mapping[str, str]]
 
 
@@ -27,9 +27,9 @@ def links(
     words: Words,
     *envelopes: bytes,
     silent: tuple[str, ...] = (),
-    beats: Mapping[str, Beat] | None = None,
+    beats: Mapping[str, ForwardedHeartbeat] | None = None,
     spoke_at: Mapping[str, float] | None = None,
-) -> Mapping[NodeName, Contact]:
+) -> Mapping[NodeName, Connectivity]:
     """How devices are connected; ``words`` are who → about whom → state.
 
     Who says nothing of another says that it is alive. All spoke NOW, unless told
@@ -37,8 +37,8 @@ def links(
     """
     spoke = spoke_at or {}
     ledger = ledger_of((*enrolled(*DEVICES), *envelopes))
-    signals = Signals(
-        heard={
+    signals = DeviceSignals(
+        reports={
             each.id: heard(
                 each,
                 at=spoke.get(each.name, NOW),
@@ -50,8 +50,8 @@ def links(
             BY_NAME[name].id: Presence(is_online=False, at=NOW) for name in silent
         },
     )
-    standings = devices.fold(ledger, signals, NOW)
-    return neighbours.links(standings, beats or {}, NOW)
+    standings = devices.device_statuses(ledger, signals, NOW)
+    return neighbours.connectivity(standings, beats or {}, NOW)
 
 
 def _said(by: Device, words: Mapping[str, str]) -> tuple[Neighbour, ...]:
@@ -67,15 +67,15 @@ def _said(by: Device, words: Mapping[str, str]) -> tuple[Neighbour, ...]:
     )
 
 
-def words_of(found: Mapping[NodeName, Contact]) -> list[str]:
+def words_of(found: Mapping[NodeName, Connectivity]) -> list[str]:
     """The words alone, by name."""
-    return [link.word for _, link in sorted(found.items())]
+    return [link.state for _, link in sorted(found.items())]
 
 
 def test_a_site_in_one_piece_is_heard() -> None:
     """There is nothing to say."""
     found = links({})
-    assert set(found.values()) == {Contact(word="heard")}
+    assert set(found.values()) == {Connectivity(state="heard")}
 
 
 def test_a_silent_device_that_neighbours_call_dead_is_dead() -> None:
@@ -92,7 +92,7 @@ def test_a_silent_device_that_neighbours_call_dead_is_dead() -> None:
 def test_one_that_says_otherwise_is_enough_not_to_be_dead() -> None:
     """It is reached by somebody."""
     found = links({"n2": {"n1": "dead"}, "n3": {"n1": "dead"}}, silent=("n1",))
-    assert found[NodeName("n1")].word == "cut from hub"
+    assert found[NodeName("n1")].state == "cut from hub"
     assert (
         found[NodeName("n1")].reason
         == "alive according to n4, but it cannot reach the hub"
@@ -102,15 +102,15 @@ def test_one_that_says_otherwise_is_enough_not_to_be_dead() -> None:
 def test_a_silent_device_with_signs_of_life_is_relayed() -> None:
     """Its neighbours pass them on."""
     found = links({}, silent=("n1",), beats={N1.id: FRESH})
-    assert found[NodeName("n1")].word == "relayed"
+    assert found[NodeName("n1")].state == "relayed"
     assert found[NodeName("n1")].reason == "n2, n3 and n4 forwarded its heartbeat"
 
 
 def test_signs_of_life_grow_old() -> None:
     """Then only words are left."""
-    old = Beat(sequence=2, text="", at=NOW - 60)
+    old = ForwardedHeartbeat(sequence=2, text="", at=NOW - 60)
     assert (
-        links({}, silent=("n1",), beats={N1.id: old})[NodeName("n1")].word
+        links({}, silent=("n1",), beats={N1.id: old})[NodeName("n1")].state
         == "cut from hub"
     )
 
@@ -119,15 +119,15 @@ def test_a_device_that_said_goodbye_is_leaving() -> None:
     """While it hands over, and after it went."""
     everyone = {name: {"n1": "leaving"} for name in ("n2", "n3", "n4")}
     assert words_of(links(everyone)) == ["leaving", "heard", "heard", "heard"]
-    assert links(everyone, silent=("n1",))[NodeName("n1")].word == "leaving"
+    assert links(everyone, silent=("n1",))[NodeName("n1")].state == "leaving"
 
 
 def test_nobodys_word_is_offline() -> None:
     """A whole site without an uplink, or a device without neighbours."""
     silent = tuple(BY_NAME)
-    assert set(links({}, silent=silent).values()) == {Contact(word="offline")}
+    assert set(links({}, silent=silent).values()) == {Connectivity(state="offline")}
     unknown = {name: {"n1": "unknown"} for name in ("n2", "n3", "n4")}
-    assert links(unknown, silent=("n1",))[NodeName("n1")].word == "offline"
+    assert links(unknown, silent=("n1",))[NodeName("n1")].state == "offline"
 
 
 @pytest.mark.parametrize("state", ["dead", "suspect"])
@@ -200,7 +200,7 @@ def test_of_equal_parts_none_is_the_site() -> None:
 def test_one_bad_line_makes_no_parts() -> None:
     """They reach each other by others."""
     found = links({"n1": {"n2": "suspect"}, "n2": {"n1": "suspect"}})
-    assert set(found.values()) == {Contact(word="heard")}
+    assert set(found.values()) == {Connectivity(state="heard")}
 
 
 def test_words_of_another_site_do_not_count() -> None:
@@ -209,7 +209,7 @@ def test_words_of_another_site_do_not_count() -> None:
     away = signed(builders.node(N2, site="away"))
     gone = signed(builders.revocation(devices=(N3.id,)))
     found = links(liars, away, gone, silent=("n4",))
-    assert found[NodeName("n1")].word == "heard"
+    assert found[NodeName("n1")].state == "heard"
     assert "n3" not in found
 
 
@@ -220,13 +220,13 @@ LEDGER = ledger_of(enrolled(N1, N2))
 def signs_of(device: Device, count: int, *, by: Device | None = None) -> list[str]:
     """The first signs of life of a device, as neighbours pass them on."""
     signer = by or device
-    own = Rumours(
+    own = GossipStore(
         me=device.id,
         cipher=PairCipher(signer.mesh, signer.sign),
         sequence=Random(1).randrange(100),
     )
-    rumours = (own.announce(BEAT, b"1") for _ in range(count))
-    return [sealing.to_text(wire.write_rumour(each)) for each in rumours]
+    rumours = (own.announce(HEARTBEAT_KEY, b"1") for _ in range(count))
+    return [sealing.to_text(wire.encode_entry(each)) for each in rumours]
 
 
 def passing_on(beat: str, of: Device = N2) -> Report:
@@ -235,11 +235,13 @@ def passing_on(beat: str, of: Device = N2) -> Report:
     return builders.report(N1, neighbours=(said,))
 
 
-def beats_after(*steps: tuple[str, float], ledger: object = LEDGER) -> dict[str, Beat]:
+def beats_after(
+    *steps: tuple[str, float], ledger: object = LEDGER
+) -> dict[str, ForwardedHeartbeat]:
     """What the hub knows after reports at these times."""
-    known: dict[str, Beat] = {}
+    known: dict[str, ForwardedHeartbeat] = {}
     for beat, at in steps:
-        known |= neighbours.hear(known, ledger, passing_on(beat), at)
+        known |= neighbours.new_heartbeats(known, ledger, passing_on(beat), at)
     return known
 
 
@@ -254,8 +256,8 @@ def test_a_number_that_rose_proves_life_for_a_moment() -> None:
     """Nobody else can make the next one."""
     first, second = signs_of(N2, 2)
     known = beats_after((first, NOW), (second, NOW + 15))[N2.id]
-    assert neighbours.is_fresh(known, NOW + 15 + FRESH_FOR)
-    assert not neighbours.is_fresh(known, NOW + 16 + FRESH_FOR)
+    assert neighbours.is_fresh(known, NOW + 15 + HEARTBEAT_MAX_AGE)
+    assert not neighbours.is_fresh(known, NOW + 16 + HEARTBEAT_MAX_AGE)
 
 
 def test_an_old_sign_said_again_proves_nothing() -> None:
@@ -263,7 +265,9 @@ def test_an_old_sign_said_again_proves_nothing() -> None:
     first, second = signs_of(N2, 2)
     before = beats_after((first, NOW), (second, NOW + 15))
     for again in (first, second):
-        assert neighbours.hear(before, LEDGER, passing_on(again), NOW + 90) == {}
+        assert (
+            neighbours.new_heartbeats(before, LEDGER, passing_on(again), NOW + 90) == {}
+        )
 
 
 def test_what_the_broker_kept_does_not_make_it_fresh() -> None:
@@ -279,7 +283,7 @@ def test_only_the_device_itself_can_say_that_it_lives() -> None:
     assert beats_after((forged, NOW), (others, NOW), ("x", NOW), ("é", NOW)) == {}
     (strange,) = signs_of(Device("n9"), 1)
     told = passing_on(strange, Device("n9"))
-    assert neighbours.hear({}, LEDGER, told, NOW) == {}
+    assert neighbours.new_heartbeats({}, LEDGER, told, NOW) == {}
 
 
 def test_a_revoked_device_has_no_signs_of_life() -> None:

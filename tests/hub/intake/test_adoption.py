@@ -2,16 +2,22 @@ import pytest
 
 from edge.documents import KeySet
 from edge.trust import Refused
-from edge.trust.ledger import fingerprint
+from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 from hub.intake import adoption
-from hub.intake.adoption import CODE, ROOT, Adopted, Hub, Offer
+from hub.intake.adoption import (
+    CODE_KEY,
+    ROOT_KEY,
+    AdoptableHub,
+    AdoptionRequest,
+    AdoptionResult,
+)
 from tests.support import builders
 from tests.support.builders import HUB, NOW, STRANGER, signed
 from tests.support.desks import root_fingerprint
 
 CA = "-----BEGIN CERTIFICATE-----\n"
-BY_CODE = {CODE: "secret", ROOT: ""}
-BY_ROOT = {CODE: "", ROOT: root_fingerprint()}
+BY_CODE = {CODE_KEY: "secret", ROOT_KEY: ""}
+BY_ROOT = {CODE_KEY: "", ROOT_KEY: root_fingerprint()}
 
 
 def trust(version: int = 1, **changes: object) -> bytes:
@@ -21,13 +27,13 @@ def trust(version: int = 1, **changes: object) -> bytes:
 
 def adopt(
     *envelopes: bytes, code: str = "secret", meta: dict[str, str] = BY_CODE
-) -> Adopted | Refused:
+) -> AdoptionResult | Refused:
     """Offer documents to a hub that belongs to nobody."""
-    offer = Offer(envelopes=envelopes, code=code, now=NOW)
-    return adoption.adopt(offer, Hub(key=HUB.public, ca=CA, meta=meta))
+    offer = AdoptionRequest(envelopes=envelopes, code=code, now=NOW)
+    return adoption.adopt(offer, AdoptableHub(key=HUB.public, ca=CA, meta=meta))
 
 
-def problem(result: Adopted | Refused) -> str:
+def problem(result: AdoptionResult | Refused) -> str:
     """Why it was refused."""
     assert isinstance(result, Refused)
     assert result.reason in {"not-authorised", "malformed"}
@@ -37,13 +43,13 @@ def problem(result: Adopted | Refused) -> str:
 def test_whoever_has_the_code_adopts_the_hub() -> None:
     """From then on the fleet's name and root are known, and the code is used up."""
     adopted = adopt(trust())
-    assert isinstance(adopted, Adopted)
-    assert adopted.meta == {"fleet": "shop", "anchor": root_fingerprint(), CODE: ""}
+    assert isinstance(adopted, AdoptionResult)
+    assert adopted.meta == {"fleet": "shop", "anchor": root_fingerprint(), CODE_KEY: ""}
 
 
 def test_the_expected_root_needs_no_code() -> None:
     """`edge-hub init --root` compared it beforehand."""
-    assert isinstance(adopt(trust(), code="", meta=BY_ROOT), Adopted)
+    assert isinstance(adopt(trust(), code="", meta=BY_ROOT), AdoptionResult)
 
 
 @pytest.mark.parametrize("code", ["", "Secret", "secret "])
@@ -54,7 +60,7 @@ def test_a_wrong_code_adopts_nothing(code: str) -> None:
 
 def test_a_used_code_is_wrong() -> None:
     """An empty one is no code."""
-    meta = {CODE: "", ROOT: ""}
+    meta = {CODE_KEY: "", ROOT_KEY: ""}
     assert "one-time code is wrong" in problem(adopt(trust(), code="", meta=meta))
 
 
@@ -62,16 +68,16 @@ def test_another_root_is_refused_even_with_the_code() -> None:
     """A hub that waits for one root takes no other."""
     other = KeySet(keys=(STRANGER.public,))
     document = builders.trusted(root=other, ca=CA)
-    meta = {CODE: "secret", ROOT: root_fingerprint()}
+    meta = {CODE_KEY: "secret", ROOT_KEY: root_fingerprint()}
     refused = adopt(signed(document, STRANGER), meta=meta)
-    assert f"root is {fingerprint(other)}" in problem(refused)
+    assert f"root is {ledger_root_fingerprint(other)}" in problem(refused)
 
 
 def test_a_chain_may_come_whole_and_ends_with_this_hub() -> None:
     """A fleet that had another hub brings its history."""
     chain = (trust(1, hubs=()), trust(2))
     adopted = adopt(*chain)
-    assert isinstance(adopted, Adopted)
+    assert isinstance(adopted, AdoptionResult)
     assert [each.document.counter for each in adopted.chain] == [(1,), (2,)]
 
 

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from edge.documents.voices import Door
 from edge.trust import judge
 from hub.intake import decision, decision_events
-from hub.store.state import State
+from hub.store.state import HubState
 from tests.hub.intake.test_decision import N1, N2, carry_out, state
 from tests.support import builders
 from tests.support.builders import NOW, signed
@@ -13,15 +13,15 @@ from tests.support.builders import NOW, signed
 WEB = builders.deployment()
 
 
-def take(made: State, *documents) -> None:
+def take(made: HubState, *documents) -> None:
     """Have operators sign something."""
     for each in documents:
-        made.take(judge(signed(each), made.ledger, NOW))
+        made.add_document(judge(signed(each), made.ledger, NOW))
 
 
-def news(made: State, kind: str) -> list[decision_events.News]:
+def news(made: HubState, kind: str) -> list[decision_events.PendingEvent]:
     """What the next decision tells of one kind."""
-    found = decision_events.of(made, decision.decide(made, NOW))
+    found = decision_events.for_decision(made, decision.decide(made, NOW))
     return [each for each in found if each.kind == kind]
 
 
@@ -66,7 +66,7 @@ def test_what_finds_no_place_is_told_once():
 def test_an_accepted_order_names_its_operator():
     """By the name that root gave the key."""
     made = state(signed(WEB))
-    (told,) = decision_events.accepted(made.ledger, [WEB])
+    (told,) = decision_events.for_accepted(made.ledger, [WEB])
     assert told.subject == "deployment/web"
     assert told.parts == {"version": 1, "operator": "operator"}
 
@@ -74,9 +74,9 @@ def test_an_accepted_order_names_its_operator():
 def test_one_device_or_site_is_named_as_a_part():
     """Of several, the sentence has the first."""
     orders = [builders.assignment(each) for each in (N1, N2)]
-    (both,) = decision_events.signed(orders)
+    (both,) = decision_events.for_signed(orders)
     assert (both.subject, both.parts) == ("n1, n2", {})
-    (one,) = decision_events.signed(orders[:1])
+    (one,) = decision_events.for_signed(orders[:1])
     assert one.parts == {"node": "n1"}
 
 
@@ -86,10 +86,10 @@ def test_how_two_sites_reach_each_other_is_told_once():
     ledger = builders.ledger_of(builders.enrolled(N1, N2))
     here = builders.plan(N1, doors=(door,))
     there = replace(here, site="lab", doors=(replace(door, site="home"),))
-    (told,) = decision_events.ways(ledger, [here, there])
+    (told,) = decision_events.for_gateways(ledger, [here, there])
     assert (told.subject, told.parts["peer"]) == ("home", "n2")
     assert told.text == "linked to site lab via the relay (gateways n1 and n2)"
     ledger.others[type(here)] = {"home": here}
-    assert list(decision_events.ways(ledger, [here])) == []
-    (told,) = decision_events.ways(ledger, [replace(here, doors=())])
+    assert list(decision_events.for_gateways(ledger, [here])) == []
+    (told,) = decision_events.for_gateways(ledger, [replace(here, doors=())])
     assert told.text.startswith("no longer linked to site lab")

@@ -9,13 +9,13 @@ import pytest
 from edge import documents, envelope, topics
 from edge.api.alerts import AlertRow
 from edge.documents import schemas
-from edge.events.parts import DeviceEvent
+from edge.events.details import DeviceEvent
 from edge.mqtt.messages import NodeStatus, Question, Versions
 from edge.remote import frames
 from edge.telemetry import messages
 from hub.broker import mosquitto_config
 from hub.integrations import asyncapi
-from hub.integrations.examples import AT, examples
+from hub.integrations.examples import EXAMPLE_TIME, example_messages
 from netmesh import wire
 from tests.asyncapi import FILE, check, written
 
@@ -33,9 +33,9 @@ PLAIN = {
 BINARY = {"mesh", "call", "answer"}
 BUNDLES = ("trust", "revocation", "beacon", "desired", "plan", "documents", "secrets")
 FIGURES = {
-    "telemetry_system": messages.SYSTEM,
-    "telemetry_workload": f"{messages.WORKLOAD}/web/proxy",
-    "telemetry_past": messages.PAST,
+    "telemetry_system": messages.SYSTEM_LEAF,
+    "telemetry_workload": f"{messages.WORKLOAD_LEAF}/web/proxy",
+    "telemetry_past": messages.PAST_LEAF,
 }
 
 
@@ -58,12 +58,14 @@ def test_the_file_is_of_today() -> None:
     assert FILE.read_text() == written(), "run ./dev python -m tests.asyncapi"
 
 
-@pytest.mark.parametrize("name", sorted(examples().keys() - BINARY))
+@pytest.mark.parametrize("name", sorted(example_messages().keys() - BINARY))
 def test_every_example_has_the_shape_that_is_described(name: str) -> None:
     """Signed documents are looked into as well."""
     message = WHOLE["components"]["messages"][name]
-    assert message["examples"][0]["payload"] == msgspec.json.decode(examples()[name])
-    check(name, examples()[name])
+    assert message["examples"][0]["payload"] == msgspec.json.decode(
+        example_messages()[name]
+    )
+    check(name, example_messages()[name])
 
 
 @pytest.mark.parametrize(
@@ -71,7 +73,7 @@ def test_every_example_has_the_shape_that_is_described(name: str) -> None:
     [
         ("status", b'{"state":"away"}'),
         ("telemetry_system", b'{"temp_c":"hot"}'),
-        ("trust", examples()["beacon"]),
+        ("trust", example_messages()["beacon"]),
     ],
 )
 def test_nothing_else_has_that_shape(name: str, said: bytes) -> None:
@@ -82,7 +84,7 @@ def test_nothing_else_has_that_shape(name: str, said: bytes) -> None:
 
 def test_our_programs_read_every_example() -> None:
     """Each as its receiver does."""
-    said = dict(examples())
+    said = dict(example_messages())
     for name, shape in PLAIN.items():
         msgspec.json.decode(said.pop(name), type=shape)
     for name in BUNDLES:
@@ -90,10 +92,10 @@ def test_our_programs_read_every_example() -> None:
             parse(each)
     parse(said.pop("report"))
     for name, leaf in FIGURES.items():
-        told = messages.read(leaf, said.pop(name), AT)
+        told = messages.decode(leaf, said.pop(name), EXAMPLE_TIME)
         assert told is not None
-        assert told.stretch.series
-    assert wire.read_header(said.pop("mesh")) is not None
+        assert told.window.series
+    assert wire.decode_header(said.pop("mesh")) is not None
     for name in BINARY - {"mesh"}:
         frames.decode(said.pop(name))
     assert said.pop("soon") == b"{}"
@@ -101,12 +103,12 @@ def test_our_programs_read_every_example() -> None:
 
 
 def test_dashboards_are_told_what_the_broker_lets_them_read() -> None:
-    """`VIEWER_READS`, what is for everybody, and what is Home Assistant's."""
+    """`VIEWER_READ_TOPICS`, what is for everybody, and what is Home Assistant's."""
     for name, channel in WHOLE["channels"].items():
         address = channel["address"].replace("{fleet}", "shop")
         shown = any(
             _matches(f"{topics.root('shop')}/{each}", address)
-            for each in (*mosquitto_config.VIEWER_READS, "fleet/#")
+            for each in (*mosquitto_config.VIEWER_READ_TOPICS, "fleet/#")
         )
         is_told = f"dashboard_receives_{name}" in WHOLE["operations"]
         assert is_told == (shown or name == "home_assistant"), name

@@ -5,7 +5,7 @@ UP = Metric(name="tutti_node_up", text="whether it is heard")
 
 def text(found: Exposition) -> str:
     """All of it."""
-    return "".join(found.text())
+    return "".join(found.render())
 
 
 def test_samples_of_a_metric_stand_together() -> None:

@@ -6,7 +6,7 @@ from jinja2 import Template
 from edge.documents import Integration, schemas
 from edge.trust import Accepted, Ledger, judge
 from hub.fleet import devices
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from hub.integrations import home_assistant
 from tests.support import builders
 from tests.support.builders import NOW, Device, signed
@@ -24,19 +24,21 @@ def ledger(*integrations: Integration) -> Ledger:
     )
 
 
-def n1(known: Ledger, release: str = "0.1.0") -> Standing:
+def n1(known: Ledger, release: str = "0.1.0") -> DeviceStatus:
     """A device that says its release."""
-    said = schemas.said(schemas.newest(), release)
-    heard = devices.take_in(builders.report(N1, schemas=said), NOW, None)
-    signals = devices.Signals(heard={N1.id: heard})
-    found = devices.standing_of(known, signals, "n1", NOW)
+    said = schemas.encode_capabilities(schemas.newest_schema(), release)
+    heard = devices.record_report(builders.report(N1, schemas=said), NOW, None)
+    signals = devices.DeviceSignals(reports={N1.id: heard})
+    found = devices.device_status(known, signals, "n1", NOW)
     assert found is not None
     return found
 
 
 def kept(known: Ledger, *figures: str, release: str = "0.1.0") -> dict[str, Any]:
     """What the broker keeps, None for what it should clear."""
-    found = home_assistant.wanted(known, n1(known, release), figures, "0.2.0")
+    found = home_assistant.retained_messages(
+        known, n1(known, release), figures, "0.2.0"
+    )
     return {each.topic: msgspec.json.decode(each.text or b"null") for each in found}
 
 
@@ -90,11 +92,15 @@ def test_switched_off_everything_goes() -> None:
 
 def test_who_never_let_it_in_has_nothing_to_clear() -> None:
     """Two messages less for each device and connection."""
-    assert home_assistant.is_known(ledger(HOME))
-    assert not home_assistant.is_known(ledger(builders.integration()))
+    assert home_assistant.was_ever_enabled(ledger(HOME))
+    assert not home_assistant.was_ever_enabled(ledger(builders.integration()))
 
 
 def test_every_figure_of_a_device_has_a_name_for_people() -> None:
     """A new one in the table gets one here."""
-    own = {name for name, row in home_assistant.KEYS.items() if "device" in row.of}
-    assert own == home_assistant.NAMES.keys()
+    own = {
+        name
+        for name, row in home_assistant.METRICS_BY_NAME.items()
+        if "device" in row.subjects
+    }
+    assert own == home_assistant.SENSOR_NAMES.keys()

@@ -21,7 +21,7 @@ N1 = NodeRow(
 
 def samples(found: Exposition) -> dict[str, float]:
     """Each sample without help and types."""
-    lines = "".join(found.text()).splitlines()
+    lines = "".join(found.render()).splitlines()
     pairs = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
     return {name: float(value) for name, value in pairs}
 
@@ -29,7 +29,7 @@ def samples(found: Exposition) -> dict[str, float]:
 def told(latest: dict[str, float], row: NodeRow = N1) -> dict[str, float]:
     """What Prometheus reads of a device."""
     found = Exposition()
-    metrics.node(found, row, latest, 9.0)
+    metrics.add_node(found, row, latest, 9.0)
     return samples(found)
 
 
@@ -75,17 +75,19 @@ def test_a_silent_device_has_no_figures() -> None:
 
 def test_every_figure_of_the_table_has_a_name_of_its_own() -> None:
     """And a device cannot add names."""
-    latest = dict.fromkeys(keys.KEYS, 1.0) | {f"a/b/{key}": 1.0 for key in keys.KEYS}
+    latest = dict.fromkeys(keys.METRICS_BY_NAME, 1.0) | {
+        f"a/b/{key}": 1.0 for key in keys.METRICS_BY_NAME
+    }
     found = told({**latest, "odd": 1.0, "a/b/odd": 1.0})
-    assert len(found) == 4 + 2 * len(keys.KEYS)
+    assert len(found) == 4 + 2 * len(keys.METRICS_BY_NAME)
 
 
 def test_deployments_and_the_hub() -> None:
     """What an alert asks for: who is without service, and who is refused."""
     found = Exposition()
     row = DeploymentRow(name="shop", version=3, expected=2, healthy=1, unplaced=1)
-    metrics.deployments(found, (row,))
-    metrics.hub(found, "1.0", {"report: conflict": 2})
+    metrics.add_deployments(found, (row,))
+    metrics.add_hub(found, "1.0", {"report: conflict": 2})
     assert samples(found) == {
         'tutti_deployment_replicas_expected{deployment="shop"}': 2,
         'tutti_deployment_replicas_healthy{deployment="shop"}': 1,
@@ -108,5 +110,5 @@ def test_the_past_of_a_job_stays_while_its_device_is_silent() -> None:
     now = {"tutti_job_running": 1, "tutti_job_next_run_timestamp_seconds": 90}
     for is_heard, wanted in ((True, past | now), (False, past)):
         found = Exposition()
-        metrics.jobs(found, structs.replace(N1, reporting=is_heard), replicas)
+        metrics.add_jobs(found, structs.replace(N1, reporting=is_heard), replicas)
         assert {k.partition("{")[0]: v for k, v in samples(found).items()} == wanted

@@ -13,35 +13,35 @@ def ledger(*more: bytes) -> Ledger:
 
 def test_who_has_the_token_may_read() -> None:
     """And who has another one, or none, may not."""
-    assert tokens.reader("prometheus", ledger()) == "prometheus"
+    assert tokens.find_integration("prometheus", ledger()) == "prometheus"
     for other in ("", "Prometheus", "prometheus ", "x" * 10_000, "é"):
-        assert tokens.reader(other, ledger()) == ""
+        assert tokens.find_integration(other, ledger()) == ""
 
 
 def test_an_integration_without_a_token_lets_nobody_in() -> None:
     """Home Assistant asks the broker, not the hub."""
     none = builders.integration("home", kind="home-assistant", token="")
-    assert tokens.reader("", ledger(signed(none))) == ""
+    assert tokens.find_integration("", ledger(signed(none))) == ""
 
 
 def test_a_token_ends_with_its_integration() -> None:
     """The next version switches it off, or has another token."""
     off = builders.integration(version=2, is_on=False)
-    assert tokens.reader("prometheus", ledger(signed(off))) == ""
+    assert tokens.find_integration("prometheus", ledger(signed(off))) == ""
     other = builders.integration(version=2, token=builders.integration("new").token)
-    assert tokens.reader("prometheus", ledger(signed(other))) == ""
-    assert tokens.reader("new", ledger(signed(other))) == "prometheus"
+    assert tokens.find_integration("prometheus", ledger(signed(other))) == ""
+    assert tokens.find_integration("new", ledger(signed(other))) == "prometheus"
 
 
 def test_a_token_ends_with_its_operator() -> None:
     """Who left the fleet may have kept it."""
     others = builders.trusted(2, operators=(builders.operator("another"),))
-    assert tokens.reader("prometheus", ledger(signed(others))) == ""
+    assert tokens.find_integration("prometheus", ledger(signed(others))) == ""
 
 
 def test_a_token_ends_when_its_operator_gets_a_scope() -> None:
     """Metrics cover every site."""
     operator = builders.operator(scope=Scope(name="lab", sites=("lab",)))
     narrowed = ledger(signed(builders.trusted(2, operators=(operator,))))
-    assert tokens.reader("prometheus", narrowed) == ""
+    assert tokens.find_integration("prometheus", narrowed) == ""
     assert tokens.revoked_names(narrowed, "") == ("prometheus",)

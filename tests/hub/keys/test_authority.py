@@ -168,7 +168,7 @@ def test_a_revocation_list_holds_for_years_from_long_ago(now):
     assert found.last_update_utc.timestamp() == authority.EPOCH
     assert found.next_update_utc is not None
     left = found.next_update_utc.timestamp() - max(now, authority.EPOCH)
-    assert left == pytest.approx(authority.CRL_FOR, abs=1)
+    assert left == pytest.approx(authority.CRL_LIFETIME, abs=1)
 
 
 def test_an_eviction_is_another_certificate_of_the_same_name_for_minutes():
@@ -217,19 +217,19 @@ def test_a_certificate_that_is_not_one_is_refused():
 
 def test_a_ca_is_made_again_from_32_bytes():
     """What a trust document can carry of it."""
-    secret = authority.secret(CA)
+    secret = authority.private_scalar(CA)
     assert len(secret) == authority.SECRET_BYTES
-    again = authority.load(CA_PEM, authority.key_of(secret))
-    assert authority.secret(again) == secret
+    again = authority.load(CA_PEM, authority.key_from_scalar(secret))
+    assert authority.private_scalar(again) == secret
     with pytest.raises(ConfigError, match="invalid P-256 scalar"):
-        authority.key_of(bytes(32))
+        authority.key_from_scalar(bytes(32))
 
 
 def test_a_certificate_names_its_bearer_however_old():
     """A hub that lost its memory knows its own signature."""
     other = authority.create(authority.generate_key(), "other", NOW)
     shown = tls.der(DEVICE)
-    assert authority.bearer(shown, [other, CA_PEM]) == ("n1", PUBLIC)
-    assert authority.bearer(shown, [other]) is None
-    assert authority.bearer(tls.der(CA_PEM), [CA_PEM]) is None
-    assert authority.bearer(b"x", [CA_PEM]) is None
+    assert authority.identify_holder(shown, [other, CA_PEM]) == ("n1", PUBLIC)
+    assert authority.identify_holder(shown, [other]) is None
+    assert authority.identify_holder(tls.der(CA_PEM), [CA_PEM]) is None
+    assert authority.identify_holder(b"x", [CA_PEM]) is None

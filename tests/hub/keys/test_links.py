@@ -24,7 +24,7 @@ def changed(**changes: object) -> GuestLink:
 
 def test_a_link_is_known_by_its_secret() -> None:
     """Which the hub does not keep."""
-    kept = links.written((KITCHEN,))
+    kept = links.encode((KITCHEN,))
     assert "secret" not in kept
     found = links.parse(kept)
     assert links.find(found, "secret") == KITCHEN
@@ -34,11 +34,11 @@ def test_a_link_is_known_by_its_secret() -> None:
 
 def test_a_link_ends() -> None:
     """On its day, and with its operator."""
-    assert links.good((KITCHEN,), LEDGER, NOW) == (KITCHEN,)
-    assert links.good((KITCHEN,), LEDGER, NOW + 60) == ()
+    assert links.valid_links((KITCHEN,), LEDGER, NOW) == (KITCHEN,)
+    assert links.valid_links((KITCHEN,), LEDGER, NOW + 60) == ()
     stranger = changed(key=builders.STRANGER.public)
-    assert links.good((stranger,), LEDGER, NOW) == ()
-    assert links.good((KITCHEN,), Ledger(fleet="", anchor=""), NOW) == ()
+    assert links.valid_links((stranger,), LEDGER, NOW) == ()
+    assert links.valid_links((KITCHEN,), Ledger(fleet="", anchor=""), NOW) == ()
 
 
 def test_a_wall_sees_the_wall() -> None:
@@ -48,8 +48,8 @@ def test_a_wall_sees_the_wall() -> None:
     for path in ("/", "/live/", "/nodes/n1", "/wall/x"):
         assert not links.may_see(KITCHEN, path)
         assert links.may_see(changed(shows="all"), path)
-    assert links.home(KITCHEN) == "/wall"
-    assert links.home(changed(shows="all")) == "/"
+    assert links.home_path(KITCHEN) == "/wall"
+    assert links.home_path(changed(shows="all")) == "/"
 
 
 def test_damaged_links_let_nobody_in() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from hub.placement import changes
-from hub.placement.assignments import Plan
+from hub.placement.assignments import AssignmentPlan
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
 
@@ -17,10 +17,10 @@ def rules(*, before=(), **workload) -> list[str]:
     slots = {None: "web/web.1", "site": "web/web~home"}
     slot = slots.get(workload.get("every"), "web/web@n2")
     was = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
-    plan = Plan(
+    plan = AssignmentPlan(
         assignments=(builders.assignment(N2, replicas=(builders.place(slot),)),)
     )
-    found = changes.of(ledger, {N1.id: was}, {"web": shape}, plan)
+    found = changes.find_changes(ledger, {N1.id: was}, {"web": shape}, plan)
     return [each.rule for each in found]
 
 
@@ -49,9 +49,11 @@ def test_a_revoked_device_is_named():
 def test_what_devices_settled_is_told_elsewhere():
     """The hub follows, and placed nothing."""
     place = builders.place("web/web.1")
-    plan = Plan(
+    plan = AssignmentPlan(
         assignments=(builders.assignment(N2, replicas=(place,)),),
-        learned={"web/web.1": None},
+        taken_over={"web/web.1": None},
     )
     deployments = {"web": builders.deployment()}
-    assert [*changes.of(ledger_of(enrolled(N1, N2)), {}, deployments, plan)] == []
+    assert [
+        *changes.find_changes(ledger_of(enrolled(N1, N2)), {}, deployments, plan)
+    ] == []

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from edge.documents import Assignment
 from edge.model import Held
 from edge.names import NodeName, Slot
-from hub.fleet.devices import Standing
+from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing
-from hub.placement.assignments import Holding
+from hub.placement.assignments import SlotOwner
 from tests.support import builders as a
 from tests.support.fleets import desired, heard, known, standings
 
@@ -23,10 +23,10 @@ PLAN = a.plan(N1, N2, N3, seq=5)
 BEFORE, AFTER = NodeName("n1"), NodeName("n4")
 
 
-def reporting(device: a.Device, *held: Held, **changes: Any) -> Standing:
+def reporting(device: a.Device, *held: Held, **changes: Any) -> DeviceStatus:
     """Return a device whose newest report lists these documents."""
     said = heard(device, held=held, **changes)
-    return replace(FLEET[NodeName(device.name)], heard=said)
+    return replace(FLEET[NodeName(device.name)], latest=said)
 
 
 def took(number: int) -> Held:
@@ -40,11 +40,11 @@ def plan_held(number: int) -> Held:
 
 
 def fences(
-    *changed: Standing, last: Assignment | None = LACKS, **fields: Any
+    *changed: DeviceStatus, last: Assignment | None = LACKS, **fields: Any
 ) -> fencing.FencingInput:
     """Return what the hub knows: n1 confirmed, everything else is as it was."""
     given: dict[str, Any] = {
-        "standings": FLEET
+        "statuses": FLEET
         | {NodeName("n1"): reporting(N1, took(2))}
         | {each.name: each for each in changed},
         "last": {N1.id: last} if last else {},
@@ -56,14 +56,14 @@ def fences(
 
 def waits(known: fencing.FencingInput) -> str:
     """Return what the slot waits for on its way from n1 to n4."""
-    return fencing.waits_for(known, SLOT, BEFORE, AFTER)
+    return fencing.blocking_reason(known, SLOT, BEFORE, AFTER)
 
 
 def test_the_holder_confirms_first() -> None:
     """By the assignment it reports to hold: an old report says nothing of now."""
     assert "n1 confirms" in waits(fences(last=HAS))
     assert "n1 confirms" in waits(fences(reporting(N1, took(1))))
-    assert "n1 confirms" in waits(fences(replace(FLEET[BEFORE], heard=None)))
+    assert "n1 confirms" in waits(fences(replace(FLEET[BEFORE], latest=None)))
     assert not waits(fences())
 
 
@@ -89,7 +89,7 @@ def test_a_revoked_device_is_not_waited_for() -> None:
 
 def test_a_holder_that_nobody_knows_is_not_waited_for() -> None:
     """Of a fleet that was rebuilt."""
-    assert not fencing.waits_for(fences(), SLOT, NodeName("n9"), AFTER)
+    assert not fencing.blocking_reason(fences(), SLOT, NodeName("n9"), AFTER)
 
 
 @pytest.mark.parametrize(
@@ -129,19 +129,19 @@ def test_a_plan_that_names_the_slot_keeps_it_at_its_site() -> None:
 def test_the_slot_belongs_to_nobody_in_between() -> None:
     """First it is taken away, then, confirmed, it is given in the next term."""
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
-    held = {SLOT: Holding(node=BEFORE, term=3)}
+    held = {SLOT: SlotOwner(node=BEFORE, term=3)}
     on_n1 = a.assignment(N1, replicas=(a.place(SLOT, term=3),))
-    first = assignments.plan(
-        desired(WEB, web_1="n4"), known(fleet, on_n1, holdings=held)
+    first = assignments.plan_assignments(
+        desired(WEB, web_1="n4"), known(fleet, on_n1, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in first.assignments] == [("n1", ())]
     assert first.is_handing_over
     assert first.waiting == {SLOT: (AFTER, "waits until n1 confirms that it stopped")}
     taken = first.assignments[0]
     number = Held(stream=taken.stream, version=taken.seq, digest=a.INDEX)
-    fleet = fleet | {BEFORE: replace(fleet[BEFORE], heard=heard(N1, held=(number,)))}
-    then = assignments.plan(
-        desired(WEB, web_1="n4"), known(fleet, taken, holdings=held)
+    fleet = fleet | {BEFORE: replace(fleet[BEFORE], latest=heard(N1, held=(number,)))}
+    then = assignments.plan_assignments(
+        desired(WEB, web_1="n4"), known(fleet, taken, slot_owners=held)
     )
     assert [(each.node, each.replicas) for each in then.assignments] == [
         ("n4", (a.place(SLOT, term=4),))
@@ -154,8 +154,8 @@ def test_what_need_not_be_alone_waits_for_nobody() -> None:
     """``none`` and ``available`` say nothing of two copies."""
     plain = a.deployment(workloads=(a.workload(failover="none"),))
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
-    made = assignments.plan(
+    made = assignments.plan_assignments(
         desired(plain, web_1="n4"),
-        known(fleet, HAS, holdings={SLOT: Holding(node=BEFORE, term=1)}),
+        known(fleet, HAS, slot_owners={SLOT: SlotOwner(node=BEFORE, term=1)}),
     )
     assert {each.node for each in made.assignments} == {"n1", "n4"}

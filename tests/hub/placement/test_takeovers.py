@@ -7,12 +7,12 @@ from hypothesis import strategies as st
 from edge.documents import Report
 from edge.names import NodeName, Slot
 from edge.trust import Accepted, Ledger, judge
-from edge.trust.versions import JUMP_MAX
+from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
-from hub.placement.assignments import Holding, Plan
-from hub.placement.moves import Ground
-from hub.store.state import State
+from hub.placement.assignments import AssignmentPlan, SlotOwner
+from hub.placement.moves import PlacementTargets
+from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
 from tests.support.fleets import heard, places_of
@@ -33,17 +33,17 @@ def said(device: Device, term: int, slot: str = SLOT, **changes: object) -> Repo
     return builders.report(device, replicas=(status,))
 
 
-def holding(node: str = "n1", term: int = 1) -> dict[Slot, Holding]:
+def holding(node: str = "n1", term: int = 1) -> dict[Slot, SlotOwner]:
     """What the hub knows."""
-    return {SLOT: Holding(node=NodeName(node), term=term)}
+    return {SLOT: SlotOwner(node=NodeName(node), term=term)}
 
 
 def learn(
-    ledger: Ledger, holdings: dict[Slot, Holding], reports: Iterable[Report]
-) -> takeovers.Taken:
+    ledger: Ledger, holdings: dict[Slot, SlotOwner], reports: Iterable[Report]
+) -> takeovers.TakenOverSlots:
     """What the newest deployments let devices take over."""
-    ground = Ground(deployments=ledger.deployments)
-    return takeovers.learn(ledger, holdings, reports, ground)
+    ground = PlacementTargets(deployments=ledger.deployments)
+    return takeovers.find_takeovers(ledger, holdings, reports, ground)
 
 
 def taken(ledger: Ledger, *reports: Report, term: int = 1) -> dict[Slot, str]:
@@ -85,8 +85,8 @@ def test_a_replica_that_stops_or_only_waits_is_held_by_nobody(state: str) -> Non
 
 def test_a_term_far_ahead_is_not_believed() -> None:
     """One device must not use up the numbers there are."""
-    assert taken(ledger_with(), said(N2, 2 + JUMP_MAX)) == {}
-    assert taken(ledger_with(), said(N2, 1 + JUMP_MAX)) == {SLOT: "n2"}
+    assert taken(ledger_with(), said(N2, 2 + VERSION_JUMP_MAX)) == {}
+    assert taken(ledger_with(), said(N2, 1 + VERSION_JUMP_MAX)) == {SLOT: "n2"}
 
 
 @pytest.mark.parametrize(
@@ -151,33 +151,33 @@ def test_a_slot_nobody_is_known_to_hold_is_whose_device_says_so() -> None:
 
 def test_the_highest_term_is_the_highest_anybody_reports() -> None:
     """Believed or not: the hub's next one is beyond it."""
-    assert takeovers.highest([said(N1, 1), said(N2, 9), said(N3, 4)]) == {SLOT: 9}
+    assert takeovers.highest_terms([said(N1, 1), said(N2, 9), said(N3, 4)]) == {SLOT: 9}
 
 
 class Hub:
     """A hub's memory, deciding and signing for itself."""
 
     def __init__(self) -> None:
-        self.state = State(hub=HUB.public, ledger=empty_ledger())
+        self.state = HubState(hub=HUB.public, ledger=empty_ledger())
         for each in (*enrolled(*DEVICES), signed(WEB)):
-            self.take(each)
+            self.add_document(each)
         self.seq = 0
         for device in DEVICES:
-            self.state.heard[device.id] = heard(device)
+            self.state.reports[device.id] = heard(device)
 
-    def take(self, data: bytes) -> None:
+    def add_document(self, data: bytes) -> None:
         verdict = judge(data, self.state.ledger, NOW)
         assert isinstance(verdict, Accepted), verdict
-        self.state.take(verdict)
+        self.state.add_document(verdict)
 
-    def hear(self, device: Device, *terms: int, **changes: object) -> None:
+    def add_report(self, device: Device, *terms: int, **changes: object) -> None:
         self.seq += 1
         status = tuple(builders.status(SLOT, term=each, **changes) for each in terms)
-        self.state.heard[device.id] = heard(device, seq=self.seq, replicas=status)
+        self.state.reports[device.id] = heard(device, seq=self.seq, replicas=status)
 
-    def decide(self) -> decision.Decision:
+    def decide(self) -> decision.SchedulingDecision:
         made = decision.decide(self.state, NOW)
-        signed_ones = [decision.sign(each, HUB) for each in made.documents]
+        signed_ones = [decision.sign_document(each, HUB) for each in made.documents]
         decision.apply(self.state, made, signed_ones)
         return made
 
@@ -197,15 +197,15 @@ def test_the_taker_is_assigned_what_it_took_and_the_old_holder_loses_it() -> Non
     hub = Hub()
     hub.decide()
     assert hub.holders == {"n1": 1}
-    hub.hear(N2, 2)
+    hub.add_report(N2, 2)
     made = hub.decide()
     assert places_of(made.plan.assignments) == {
         "n1": (),
         "n2": (builders.place(SLOT, term=2),),
     }
-    (plan,) = made.succession.plans
+    (plan,) = made.site_plans.plans
     assert [(each.node, each.term) for each in plan.slots] == [("n2", 2)]
-    assert made.plan.learned == holding("n2", 2)
+    assert made.plan.taken_over == holding("n2", 2)
     assert hub.decide().documents == ()
 
 
@@ -213,12 +213,12 @@ def test_an_old_holder_that_comes_back_gets_nothing_back() -> None:
     """It reports its old term while the taker reports the higher one."""
     hub = Hub()
     hub.decide()
-    hub.hear(N2, 2)
+    hub.add_report(N2, 2)
     hub.decide()
-    hub.hear(N1, 1)
+    hub.add_report(N1, 1)
     assert hub.decide().documents == ()
     assert hub.holders == {"n2": 2}
-    hub.hear(N1, 3)  # its copy is the one that stays: it raised the term
+    hub.add_report(N1, 3)  # its copy is the one that stays: it raised the term
     hub.decide()
     assert hub.holders == {"n1": 3}
 
@@ -227,10 +227,10 @@ def test_a_slot_the_hub_moves_gets_a_term_beyond_all_that_were_reported() -> Non
     """The taker was revoked: no device may outlast that by its term."""
     hub = Hub()
     hub.decide()
-    hub.hear(N2, 5)
+    hub.add_report(N2, 5)
     hub.decide()
-    hub.hear(N3, 7, state="stopping")
-    hub.take(signed(builders.revocation(devices=(N2.id,))))
+    hub.add_report(N3, 7, state="stopping")
+    hub.add_document(signed(builders.revocation(devices=(N2.id,))))
     hub.decide()
     assert list(hub.holders.values()) == [8]
     assert "n2" not in hub.holders
@@ -253,15 +253,15 @@ def test_terms_never_fall_and_the_hub_comes_to_rest(
     hub = Hub()
     hub.decide()
     for device, term in steps:
-        before = hub.state.holdings[SLOT]
-        hub.hear(device, *([term] if term else []))
+        before = hub.state.slot_owners[SLOT]
+        hub.add_report(device, *([term] if term else []))
         hub.decide()
-        after = hub.state.holdings[SLOT]
+        after = hub.state.slot_owners[SLOT]
         assert after.term == max(before.term, term or 0)
         if term is not None and term > before.term:
             assert after.node == device.name
         assert hub.holders == {after.node: after.term}
-        assert hub.decide().plan == Plan()
+        assert hub.decide().plan == AssignmentPlan()
 
 
 def test_what_only_the_version_before_has_can_be_taken_over() -> None:
@@ -269,11 +269,13 @@ def test_what_only_the_version_before_has_can_be_taken_over() -> None:
     ledger = ledger_with()
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     newest, before = {"web": other}, {"web": WEB}
-    ground = Ground(deployments=newest, before=before)
-    found = takeovers.learn(ledger, holding(), [said(N2, 2)], ground)
+    ground = PlacementTargets(deployments=newest, previous=before)
+    found = takeovers.find_takeovers(ledger, holding(), [said(N2, 2)], ground)
     assert list(found) == [SLOT]
     assert (
-        takeovers.learn(ledger, holding(), [said(N2, 2)], Ground(deployments=newest))
+        takeovers.find_takeovers(
+            ledger, holding(), [said(N2, 2)], PlacementTargets(deployments=newest)
+        )
         == {}
     )
 

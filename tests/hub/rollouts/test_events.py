@@ -10,10 +10,10 @@ from tests.support.staged import N1, N2, N3, Hub, version
 
 def told(hub: Hub, act: Callable[[], None]) -> list[str]:
     """What is told of the next decision."""
-    before = dict(hub.state.rollouts)
+    before = dict(hub.state.rollout_records)
     act()
     made = hub.decide()
-    return [text for _, text in events.of(before, made.courses)]
+    return [text for _, text in events.progress_events(before, made.rollout_states)]
 
 
 def test_a_rollout_is_told_from_wave_to_wave() -> None:
@@ -76,7 +76,7 @@ def stranded(hub: Hub, *documents: Document) -> list[str]:
         hub.take(each)
     before = dict(hub.state.evidence)
     made = hub.decide()
-    found = events.stranded(before, made.evidence, made.courses)
+    found = events.blocked_events(before, made.evidence, made.rollout_states)
     return [text for _, text in found]
 
 
@@ -107,5 +107,5 @@ def test_going_on_after_a_pause_is_told() -> None:
 def test_a_restart_is_no_news() -> None:
     """What was remembered is what was told."""
     hub = staged.rolling()
-    hub.state.courses = {}
+    hub.state.rollout_states = {}
     assert told(hub, lambda: None) == []

@@ -2,25 +2,25 @@ import msgspec
 import pytest
 
 from edge.documents import Report
-from edge.documents.schemas import SINCE, Feature
+from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 from edge.model import Failure, ReplicaStatus
 from edge.rollout.shapes import Wave
 from edge.trust import evidence
 from hub.fleet import devices
 from hub.rollouts import health_reports
-from hub.rollouts.health_reports import Brought
+from hub.rollouts.health_reports import DeviceEvidence
 from tests.support import builders, staged
 from tests.support.builders import Device
 from tests.support.staged import N1, N2, N3, Hub, version
 
 
-def brought(hub: Hub, device: Device) -> Brought:
+def brought(hub: Hub, device: Device) -> DeviceEvidence:
     """What a device gets beside its assignment."""
     state = hub.state
-    standing = devices.standing_of(state.ledger, state.signals, device.name, hub.now)
+    standing = devices.device_status(state.ledger, state.signals, device.name, hub.now)
     assert standing is not None
-    return health_reports.brought(
-        state.proofs, standing, state.assignments.get(device.id)
+    return health_reports.evidence_for_device(
+        state.evidence_sources, standing, state.assignments.get(device.id)
     )
 
 
@@ -58,7 +58,7 @@ def test_who_runs_the_version_needs_no_proof_any_more() -> None:
     before = {each.digest for each in brought(hub, N2).documents}
     hub.run(2, N2)
     assert streams(hub, N2) == []
-    assert brought(hub, N2).spare >= before
+    assert brought(hub, N2).surplus >= before
 
 
 def test_the_same_report_is_sent_on_while_its_device_goes_on_reporting() -> None:
@@ -238,17 +238,17 @@ def test_words_that_devices_act_on_go_along() -> None:
 
 def test_without_a_rollout_nothing_is_brought() -> None:
     """Nor to who is assigned nothing."""
-    assert brought(Hub(), N1) == Brought()
+    assert brought(Hub(), N1) == DeviceEvidence()
     hub = staged.opened()
     hub.state.assignments.pop(N2.id)
-    assert brought(hub, N2) == Brought()
+    assert brought(hub, N2) == DeviceEvidence()
 
 
 @pytest.fixture
 def second(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restarts, and why a version failed, can only be said with schema number 2."""
-    monkeypatch.setitem(SINCE, Feature(ReplicaStatus, "restarts"), 2)
-    monkeypatch.setitem(SINCE, Feature(Failure, "reason"), 2)
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Failure, "reason"), 2)
 
 
 @pytest.mark.usefixtures("second")

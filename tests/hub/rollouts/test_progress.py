@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout, Wave
 from hub.rollouts import progress
-from hub.rollouts.shapes import Fleet, Memory, Moment, Unit
+from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
 from tests.support import builders
 
 OLD, NEW = 1, 2
@@ -15,30 +15,34 @@ LIMITS = Rollout(
 )
 
 
-def unit(number: int, **changes: Any) -> Unit:
+def unit(number: int, **changes: Any) -> RolloutUnit:
     """A healthy replica of the old version; n1 is in wave 0, n2 and n3 in wave 1."""
     wave = {1: 0, 2: 1, 3: 1}.get(number, 2)
     name = f"n{number}"
-    made = Unit(slot=name, node=name, wave=wave, has=OLD, assigned=OLD, healthy=True)
+    made = RolloutUnit(
+        slot=name, node=name, wave=wave, running=OLD, assigned=OLD, healthy=True
+    )
     return replace(made, **changes)
 
 
-def proved(number: int, **changes: Any) -> Unit:
+def proved(number: int, **changes: Any) -> RolloutUnit:
     """One where the new version proved itself."""
-    told = {"has": NEW, "assigned": NEW, "proved": True, **changes}
+    told = {"running": NEW, "assigned": NEW, "proved": True, **changes}
     return unit(number, **told)
 
 
-def moment(*units: Unit, control: Any = None, **remembered: Any) -> Moment:
+def moment(*units: RolloutUnit, control: Any = None, **remembered: Any) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    fleet = Fleet(
+    fleet = RolloutScope(
         deployment="web", version=NEW, fallback=OLD, units=units, control=control
     )
-    memory = Memory(**{"since": 0.0, "progress_at": 0.0, **remembered})
-    return Moment(rollout=LIMITS, fleet=fleet, memory=memory, now=100.0)
+    memory = RolloutMemory(**{"since": 0.0, "progress_at": 0.0, **remembered})
+    return RolloutInput(rollout=LIMITS, scope=fleet, memory=memory, now=100.0)
 
 
-def advance(*units: Unit, is_halted: bool = False, **changes: Any) -> Memory:
+def advance(
+    *units: RolloutUnit, is_halted: bool = False, **changes: Any
+) -> RolloutMemory:
     """What is remembered after a look at these."""
     return progress.advance(moment(*units, **changes), is_halted=is_halted)
 
@@ -90,11 +94,13 @@ def test_it_is_done_when_the_last_wave_has_proved_it() -> None:
     assert advance(*last, doubted={"n4": 0.0}).verdict == ""
 
 
-def timed(*units: Unit, **changes: Any) -> tuple[Memory, float | None]:
+def timed(*units: RolloutUnit, **changes: Any) -> tuple[RolloutMemory, float | None]:
     """Until when somebody has to prove it; all windows are open."""
     at = moment(*units, **changes)
-    opens = {u.slot: 100.0 for u in units if not at.fleet.is_given(u) and u.wave == 0}
-    return progress.timed(at, opens, is_halted=False)
+    opens = {
+        u.slot: 100.0 for u in units if not at.scope.has_new_revision(u) and u.wave == 0
+    }
+    return progress.update_deadline(at, opens, is_halted=False)
 
 
 def test_the_time_begins_when_there_is_somebody_to_wait_for() -> None:
@@ -110,18 +116,18 @@ def test_who_waits_for_one_that_went_away_has_its_time_afterwards() -> None:
     gone = unit(1, slot="gone", assigned=NEW, online=False)
     changes: dict[str, Any] = {"is_timed": True, "changing": {"gone": 80.0}}
     assert timed(unit(1), gone, **changes)[1] == 80.0 + 600.0 + 600.0
-    assert timed(unit(1, has=NEW), gone, **changes)[1] == 80.0 + 600.0
+    assert timed(unit(1, running=NEW), gone, **changes)[1] == 80.0 + 600.0
 
 
 def test_nobody_waits_for_who_is_away_or_whose_window_is_shut() -> None:
     """There is no deadline then."""
     assert timed(unit(1, online=False), is_timed=True) == (
-        Memory(since=0.0, progress_at=0.0),
+        RolloutMemory(since=0.0, progress_at=0.0),
         None,
     )
     at = moment(unit(1), is_timed=True)
-    assert progress.timed(at, {"n1": 900.0}, is_halted=False)[1] is None
-    assert progress.timed(at, {"n1": 100.0}, is_halted=True)[1] is None
+    assert progress.update_deadline(at, {"n1": 900.0}, is_halted=False)[1] is None
+    assert progress.update_deadline(at, {"n1": 100.0}, is_halted=True)[1] is None
     assert timed(unit(1), verdict="done")[1] is None
     assert timed()[1] is None
 
@@ -133,20 +139,25 @@ def test_nobody_waits_for_who_is_away_or_whose_window_is_shut() -> None:
         ({"assigned": NEW}, "n1 on n1: healthy, but not for long enough"),
         ({"assigned": NEW, "healthy": False}, "n1 on n1: silent"),
         (
-            {"has": NEW, "healthy": False, "state": "pulling", "reason": "no route"},
+            {
+                "running": NEW,
+                "healthy": False,
+                "state": "pulling",
+                "reason": "no route",
+            },
             "n1 on n1: pulling (no route)",
         ),
     ],
 )
 def test_it_is_said_what_did_not_get_there(changes: dict[str, Any], said: str) -> None:
     """In words that tell where to look."""
-    text = progress.stalled(moment(unit(1, **changes)), {"n1": 100.0})
+    text = progress.stall_reason(moment(unit(1, **changes)), {"n1": 100.0})
     assert text == f"no replica passed its health checks within 600 s: {said}"
 
 
 def test_a_wave_that_holds_nobody_is_said_to() -> None:
     """Nothing in it will ever prove anything."""
-    assert progress.stalled(moment(unit(4)), {}) == (
+    assert progress.stall_reason(moment(unit(4)), {}) == (
         "no device in wave 1 can verify revision 2"
     )
 
@@ -154,6 +165,6 @@ def test_a_wave_that_holds_nobody_is_said_to() -> None:
 def test_who_is_away_and_what_is_waited_for() -> None:
     """Of the open waves only."""
     at = moment(unit(1, online=False), unit(2, online=False), proved(3))
-    assert [each.slot for each in progress.away(at)] == ["n1"]
+    assert [each.slot for each in progress.offline_units(at)] == ["n1"]
     assert not progress.is_waiting(at)
     assert progress.is_waiting(moment(unit(1)))

@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
-from hub.rollouts import rollout
-from hub.rollouts.shapes import Fleet, Memory, Stage, Unit
-from tests.hub.rollouts.test_rollout import NEW, OLD, failed, fleet, proved, unit
-from tests.hub.rollouts.test_rollout import given as has
+from hub.rollouts import state_machine
+from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep, RolloutUnit
+from tests.hub.rollouts.test_state_machine import NEW, OLD, failed, fleet, proved, unit
+from tests.hub.rollouts.test_state_machine import given as has
 from tests.support import builders
 
 BLUE_GREEN = Rollout(
@@ -21,19 +21,21 @@ NAMES = ("n1", "n2", "n3")
 LATER = 10 * BLUE_GREEN.progress_deadline
 
 
-def step(found: Fleet, memory: Memory | None = None, now: float = 0.0) -> Stage:
+def step(
+    found: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0
+) -> RolloutStep:
     """Step a blue-green rollout; its one wave holds everybody."""
     units = tuple(replace(each, wave=0) for each in found.units)
-    return rollout.step(BLUE_GREEN, memory, replace(found, units=units), now)
+    return state_machine.step(BLUE_GREEN, memory, replace(found, units=units), now)
 
 
-def say(found: Fleet, action: str, version: int = 1) -> Fleet:
+def say(found: RolloutScope, action: str, version: int = 1) -> RolloutScope:
     """Return the fleet after the operator's word on the new version."""
     word = builders.control(version=version, target=NEW, action=action)
     return replace(found, control=word, is_aborted=action == "abort")
 
 
-def ready(memory: Memory | None = None) -> tuple[Fleet, Stage]:
+def ready(memory: RolloutMemory | None = None) -> tuple[RolloutScope, RolloutStep]:
     """A fleet in which everybody has proved it, and what comes of it."""
     found = fleet(*(proved(name) for name in NAMES))
     return found, step(found, memory)
@@ -118,7 +120,7 @@ def test_a_pause_and_a_resume_come_back_to_it() -> None:
 )
 def test_it_is_never_done_without_the_operator(kinds, action) -> None:
     """Whoever is there, away or not ready yet."""
-    units: list[Unit] = []
+    units: list[RolloutUnit] = []
     for number, kind in enumerate(kinds, start=1):
         name = f"n{number}"
         makes = {"open": has(name), "proved": proved(name)}

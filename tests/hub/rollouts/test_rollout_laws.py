@@ -1,4 +1,4 @@
-"""Laws of `rollout.step` over whole fleets in virtual time, and over any input."""
+"""Laws of `state_machine.step` over whole fleets in virtual time, and over any input."""
 
 import math
 
@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from edge.documents import Control
 from edge.rollout.shapes import Rollout
-from hub.rollouts import rollout
-from hub.rollouts.shapes import Fleet, Memory, Stray, Unit
+from hub.rollouts import state_machine
+from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutUnit, StrayReplica
 from tests.support import virtual_fleet
 from tests.support.strategies import values
 from tests.support.virtual_fleet import NEW, OLD, World
@@ -22,34 +22,34 @@ VERSIONS = st.sampled_from((0, OLD, NEW, 7))
 SLOTS = st.lists(NODES, unique=True, max_size=6)
 
 
-def units(names: list[str]) -> st.SearchStrategy[tuple[Unit, ...]]:
+def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutUnit, ...]]:
     """Any units, sensible or not."""
     return st.tuples(
         *(
             st.builds(
-                Unit,
+                RolloutUnit,
                 slot=st.just(f"web/web@{name}"),
                 node=st.just(name),
                 site=st.sampled_from(("a", "b")),
                 wave=st.integers(min_value=-1, max_value=40),
-                has=VERSIONS,
+                running=VERSIONS,
                 assigned=VERSIONS,
                 healthy=st.booleans(),
                 is_failing=st.booleans(),
                 proved=st.booleans(),
                 bad=st.booleans(),
                 online=st.booleans(),
-                has_way_back=st.booleans(),
+                can_roll_back=st.booleans(),
             )
             for name in names
         )
     )
 
 
-def fleets() -> st.SearchStrategy[Fleet]:
+def fleets() -> st.SearchStrategy[RolloutScope]:
     """Any fleet, with any word of the operator."""
     return st.builds(
-        Fleet,
+        RolloutScope,
         deployment=st.just("web"),
         version=st.just(NEW),
         fallback=st.just(OLD),
@@ -57,20 +57,20 @@ def fleets() -> st.SearchStrategy[Fleet]:
         control=st.none() | values(Control),
         is_aborted=st.booleans(),
         strays=st.just(())
-        | st.tuples(st.builds(Stray, online=st.booleans(), node=NODES)),
-        known_at=st.sampled_from((0.0, 50.0, math.inf)),
+        | st.tuples(st.builds(StrayReplica, online=st.booleans(), node=NODES)),
+        presence_known_at=st.sampled_from((0.0, 50.0, math.inf)),
     )
 
 
-@given(values(Rollout), st.none() | values(Memory), fleets(), st.floats(0, 1e10))
+@given(values(Rollout), st.none() | values(RolloutMemory), fleets(), st.floats(0, 1e10))
 def test_a_step_never_fails(
-    limits: Rollout, memory: Memory | None, fleet: Fleet, now: float
+    limits: Rollout, memory: RolloutMemory | None, fleet: RolloutScope, now: float
 ) -> None:
     """Whatever was signed, remembered or reported: who raises decides nothing."""
-    stage = rollout.step(limits, memory, fleet, now)
+    stage = state_machine.step(limits, memory, fleet, now)
     assert set(stage.versions) == {unit.slot for unit in fleet.units}
     kept = msgspec.json.encode(stage.memory)
-    assert msgspec.json.decode(kept, type=Memory) == stage.memory
+    assert msgspec.json.decode(kept, type=RolloutMemory) == stage.memory
 
 
 @given(SEEDS, st.sampled_from((0.0, 0.05)), st.sampled_from((0.0, 0.01)))
@@ -170,9 +170,9 @@ def test_the_memory_of_another_version_is_none(seed: int) -> None:
     world.play(20)
     fleet = world.fleet()
     units_now = tuple(replace(u, proved=False, bad=False) for u in fleet.units)
-    newer = Fleet(deployment="web", version=3, fallback=OLD, units=units_now)
-    stage = rollout.step(world.rollout, None, newer, world.now)
-    runs = {unit.slot: {unit.has, unit.assigned, OLD} for unit in units_now}
+    newer = RolloutScope(deployment="web", version=3, fallback=OLD, units=units_now)
+    stage = state_machine.step(world.rollout, None, newer, world.now)
+    runs = {unit.slot: {unit.running, unit.assigned, OLD} for unit in units_now}
     for unit in units_now:
         version = stage.versions[unit.slot]
         assert version in runs[unit.slot] or (version == 3 and unit.wave == 0)

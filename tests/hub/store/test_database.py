@@ -13,27 +13,27 @@ from alembic.script import ScriptDirectory
 
 from edge.api.hub import Event
 from edge.errors import StoreError
-from edge.events.sought import Sought
-from hub.fleet.envelopes import Kept
-from hub.keys.enrolment import Issued
-from hub.placement.assignments import Holding
-from hub.rollouts.health_reports import Evidence, Proof
-from hub.rollouts.shapes import Memory
-from hub.rollouts.under_way import KeptRollout as Remembered
+from edge.events.query import EventFilter
+from hub.fleet.document_cache import CachedDocument
+from hub.keys.enrolment import IssuedCertificate
+from hub.placement.assignments import SlotOwner
+from hub.rollouts.health_reports import HealthProof, RolloutEvidence
+from hub.rollouts.manager import RolloutRecord as Remembered
+from hub.rollouts.models import RolloutMemory
 from hub.settings import Settings
-from hub.store import database, opening, tables
-from hub.store.database import EVENTS_MAX, SCHEMA, Store
-from hub.store.records import Batch, ReportRow, Stored
+from hub.store import connect, database, tables
+from hub.store.database import EVENTS_MAX, SCHEMA_REVISION, Database
+from hub.store.records import DocumentRow, ReportRow, WriteBatch
 from tests.support import builders as a
 
-Opens = Callable[[], Store]
+Opens = Callable[[], Database]
 
 
 @pytest.fixture(scope="module")
 def new(tmp_path_factory: pytest.TempPathFactory) -> bytes:
     """A database as the store makes it; the migrations take 0.1 s."""
     made = tmp_path_factory.mktemp("new") / "hub.db"
-    Store(made).close()
+    Database(made).close()
     return made.read_bytes()
 
 
@@ -52,12 +52,12 @@ def store(request: pytest.FixtureRequest, path: Path) -> Iterator[Opens]:
     url = "" if is_file else request.getfixturevalue("postgresql").fresh()
     chosen = Settings(state=path.parent, database=url)
     with ExitStack() as opened:
-        yield lambda: opened.enter_context(closing(opening.store(chosen)))
+        yield lambda: opened.enter_context(closing(connect.open_database(chosen)))
 
 
-def document(kind: str = "node", *counter: int, stream: str = "") -> Stored:
+def document(kind: str = "node", *counter: int, stream: str = "") -> DocumentRow:
     """A document of which only the place in its stream matters."""
-    return Stored(
+    return DocumentRow(
         kind=kind,
         stream=stream or f"{kind}/x",
         counter=counter or (1,),
@@ -67,11 +67,11 @@ def document(kind: str = "node", *counter: int, stream: str = "") -> Stored:
     )
 
 
-def kept(store: Opens, *documents: Stored) -> list[tuple[int, ...]]:
+def kept(store: Opens, *documents: DocumentRow) -> list[tuple[int, ...]]:
     """Counters of what is left when documents were written one after the other."""
     opened = store()
     for each in documents:
-        opened.commit(Batch(documents=(each,)))
+        opened.commit(WriteBatch(documents=(each,)))
     found = [each.counter for each in opened.documents()]
     opened.close()
     return found
@@ -79,11 +79,11 @@ def kept(store: Opens, *documents: Stored) -> list[tuple[int, ...]]:
 
 def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
     """All of a batch, value for value."""
-    batch = Batch(
+    batch = WriteBatch(
         documents=(document(),),
-        holdings={"web/web.1": Holding(node="n1", term=3)},
+        slot_owners={"web/web.1": SlotOwner(node="n1", term=3)},
         certificates=(
-            Issued(
+            IssuedCertificate(
                 serial=2**150 + 1,
                 subject="n1",
                 key="k",
@@ -104,7 +104,7 @@ def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
     first.close()
     again = store()
     assert again.documents() == batch.documents
-    assert again.holdings() == batch.holdings
+    assert again.slot_owners() == batch.slot_owners
     assert again.certificates() == batch.certificates
     assert again.reports() == batch.reports
     assert again.meta() == batch.meta
@@ -114,9 +114,11 @@ def test_what_is_written_again_replaces_what_was_there(store: Opens) -> None:
     """One row for each slot, device and key."""
     opened = store()
     for term in (1, 2):
-        holding = Holding(node="n1", term=term)
-        opened.commit(Batch(holdings={"web/web.1": holding}, meta={"a": str(term)}))
-    assert opened.holdings()["web/web.1"].term == 2
+        holding = SlotOwner(node="n1", term=term)
+        opened.commit(
+            WriteBatch(slot_owners={"web/web.1": holding}, meta={"a": str(term)})
+        )
+    assert opened.slot_owners()["web/web.1"].term == 2
     assert opened.meta() == {"a": "2"}
 
 
@@ -143,14 +145,14 @@ def test_documents_are_read_in_the_order_they_were_accepted(store: Opens) -> Non
     streams = ("trust", "voucher/b", "member/a", "node/a")
     rows = [document(s.partition("/")[0], 1, stream=s) for s in streams]
     opened = store()
-    opened.commit(Batch(documents=tuple(rows)))
+    opened.commit(WriteBatch(documents=tuple(rows)))
     assert [each.stream for each in opened.documents()] == list(streams)
 
 
 def test_a_batch_that_fails_leaves_nothing(store: Opens) -> None:
     """Half a decision would be worse than none."""
     opened = store()
-    broken = Batch(documents=(document(),), meta={"key": None})
+    broken = WriteBatch(documents=(document(),), meta={"key": None})
     with pytest.raises(StoreError, match="cannot write"):
         opened.commit(broken)
     assert opened.documents() == ()
@@ -163,7 +165,7 @@ def test_events_are_bounded_and_numbered(store: Opens) -> None:
         Event(at=float(n), kind="k", subject="s", text=str(n))
         for n in range(EVENTS_MAX + 5)
     )
-    opened.commit(Batch(events=many))
+    opened.commit(WriteBatch(events=many))
     newest = opened.events(None, 2)
     assert [each.text for each in newest] == [many[-2].text, many[-1].text]
     following = opened.events(newest[0].id, 10)
@@ -175,12 +177,12 @@ def test_events_are_bounded_and_numbered(store: Opens) -> None:
 def test_numbers_that_were_used_up_cost_no_events(store: Opens) -> None:
     """A full PostgreSQL uses some at each try, and the hub tries every second."""
     opened, event = store(), Event(at=1.0, kind="k", subject="", text="")
-    opened.commit(Batch(events=(event, event)))
+    opened.commit(WriteBatch(events=(event, event)))
     with opened.engine.transaction("write") as raw:
         second = tables.EVENTS.c.id == 2
         raw.execute(sa.update(tables.EVENTS).where(second).values(id=2 * EVENTS_MAX))
-        opened.engine.count_on(raw, tables.EVENTS)
-    opened.commit(Batch(events=(event,)))
+        opened.engine.reset_sequence(raw, tables.EVENTS)
+    opened.commit(WriteBatch(events=(event,)))
     assert len(opened.events(0, 9)) == 3
 
 
@@ -206,23 +208,25 @@ def test_an_event_keeps_all_its_parts(store: Opens) -> None:
         taken_after=1.0,
         served_after=1.8,
     )
-    opened.commit(Batch(events=(event,)))
+    opened.commit(WriteBatch(events=(event,)))
     assert opened.events(0, 1) == (msgspec.structs.replace(event, id=1),)
 
 
 @pytest.mark.parametrize(
     "sought",
     [
-        Sought(),
-        Sought(site="shop"),
-        Sought(node="n1"),
-        Sought(deployment="web"),
-        Sought(kind="run"),
-        Sought(since=2.5),
-        Sought(since=3.5, node="n1"),
+        EventFilter(),
+        EventFilter(site="shop"),
+        EventFilter(node="n1"),
+        EventFilter(deployment="web"),
+        EventFilter(kind="run"),
+        EventFilter(since=2.5),
+        EventFilter(since=3.5, node="n1"),
     ],
 )
-def test_the_database_finds_what_edgectl_would(store: Opens, sought: Sought) -> None:
+def test_the_database_finds_what_edgectl_would(
+    store: Opens, sought: EventFilter
+) -> None:
     """One meaning, told twice."""
     parts = ({"site": "shop"}, {"node": "n1"}, {"peer": "n1"}, {"deployment": "web"})
     many = tuple(
@@ -238,7 +242,7 @@ def test_the_database_finds_what_edgectl_would(store: Opens, sought: Sought) -> 
         for n in range(8)
     )
     opened = store()
-    opened.commit(Batch(events=many))
+    opened.commit(WriteBatch(events=many))
     expected = tuple(each for each in many if sought.matches(each))
     assert opened.events(None, 100, sought) == opened.events(0, 100, sought) == expected
 
@@ -254,7 +258,7 @@ def test_events_of_the_release_before_are_read(path: Path) -> None:
         row = "INSERT INTO events (at, kind, subject, text) VALUES (1.5, 'k', 's', 't')"
         connection.execute(sa.text(row))
         connection.commit()
-    (found,) = Store(path).events(0, 10)
+    (found,) = Database(path).events(0, 10)
     assert found == Event(id=1, at=1.5, kind="k", subject="s", text="t")
 
 
@@ -262,17 +266,19 @@ def test_certificates_that_ended_can_be_forgotten(store: Opens) -> None:
     """The list of a fleet does not grow for ever."""
     opened = store()
     rows = tuple(
-        Issued(serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b"")
+        IssuedCertificate(
+            serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b""
+        )
         for n in (1, 2, 3)
     )
-    opened.commit(Batch(certificates=rows))
-    opened.forget_certificates(2.5)
+    opened.commit(WriteBatch(certificates=rows))
+    opened.delete_expired_certificates(2.5)
     assert [each.serial for each in opened.certificates()] == [3]
 
 
 def test_commits_survive_a_power_cut(path: Path) -> None:
     """The write-ahead log is synced before `commit` returns."""
-    opened = Store(path)
+    opened = Database(path)
     with opened.engine.transaction("read") as connection:
         said = [
             connection.exec_driver_sql(f"PRAGMA {name}").scalar()
@@ -284,8 +290,10 @@ def test_commits_survive_a_power_cut(path: Path) -> None:
 @pytest.mark.parametrize("damage", ["no database", "torn page"])
 def test_a_damaged_database_says_what_to_do(path: Path, damage: str) -> None:
     """It is found at the start, not in the middle of a deploy."""
-    opened = Store(path)
-    opened.commit(Batch(documents=tuple(document("trust", n) for n in range(1, 400))))
+    opened = Database(path)
+    opened.commit(
+        WriteBatch(documents=tuple(document("trust", n) for n in range(1, 400)))
+    )
     opened.close()
     content = bytearray(path.read_bytes())
     if damage == "no database":
@@ -294,19 +302,19 @@ def test_a_damaged_database_says_what_to_do(path: Path, damage: str) -> None:
         content[4096 * 3 : 4096 * 9] = b"\xff" * 4096 * 6
     path.write_bytes(content)
     with pytest.raises(StoreError, match=r"is damaged .* restore a backup"):
-        Store(path)
+        Database(path)
 
 
 def test_a_newer_hubs_database_is_left_alone(path: Path) -> None:
     """Going back to an older program must not guess."""
-    Store(path).close()
+    Database(path).close()
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '9999'")
     before = path.read_bytes()
     with pytest.raises(
-        StoreError, match=rf"{path}: .* 9999, this edge-hub .* {SCHEMA}"
+        StoreError, match=rf"{path}: .* 9999, this edge-hub .* {SCHEMA_REVISION}"
     ):
-        Store(path)
+        Database(path)
     assert [each.read_bytes() for each in path.parent.iterdir()] == [before]
 
 
@@ -315,7 +323,7 @@ def test_migrations_that_a_power_cut_ended_begin_again(path: Path) -> None:
     path.unlink()
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("CREATE TABLE alembic_version (version_num VARCHAR(32))")
-    opened = Store(path)
+    opened = Database(path)
     assert opened.documents() == ()
     opened.close()
 
@@ -323,20 +331,20 @@ def test_migrations_that_a_power_cut_ended_begin_again(path: Path) -> None:
 def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     """The sentence says which."""
     with pytest.raises(StoreError, match=r"cannot open .*nowhere"):
-        Store(tmp_path / "nowhere" / "hub.db")
+        Database(tmp_path / "nowhere" / "hub.db")
 
 
 def test_the_schema_is_where_the_migrations_lead() -> None:
-    """`SCHEMA` spares a start Alembic's import of every revision; it must not lie."""
+    """`SCHEMA_REVISION` spares a start Alembic's import of every revision; it must not lie."""
     config = Config()
     config.set_main_option("script_location", str(database.MIGRATIONS))
-    assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA
+    assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_REVISION
 
 
 def test_migrated_tables_are_those_the_store_knows(store: Opens) -> None:
     """Names and columns, in both directions."""
     with store().engine.transaction("read") as raw:
-        for table in tables.META.sorted_tables:
+        for table in tables.METADATA.sorted_tables:
             rows = sa.inspect(raw).get_columns(table.name)
             assert {row["name"] for row in rows} == set(table.columns.keys())
 
@@ -344,7 +352,9 @@ def test_migrated_tables_are_those_the_store_knows(store: Opens) -> None:
 def test_no_text_of_a_stranger_holds_up_the_events(store: Opens) -> None:
     """What is not written is tried again, for ever."""
     opened = store()
-    opened.commit(Batch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),)))
+    opened.commit(
+        WriteBatch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),))
+    )
     (found,) = opened.events(0, 9)
     assert (found.subject, found.text) == ("%s'", "ü\N{REPLACEMENT CHARACTER}")
 
@@ -352,7 +362,7 @@ def test_no_text_of_a_stranger_holds_up_the_events(store: Opens) -> None:
 def test_the_version_to_go_back_to_stays(store: Opens) -> None:
     """However old it is: devices that come late need it."""
     rows = [document("deployment", n) for n in range(1, 14)]
-    spared = [replace(each, spares=1) for each in rows]
+    spared = [replace(each, pinned_version=1) for each in rows]
     assert kept(store, *spared) == [(1,), *((n,) for n in range(4, 14))]
 
 
@@ -360,9 +370,11 @@ def test_what_is_remembered_of_rollouts_survives(store: Opens) -> None:
     """One memory a deployment: that of its newest version."""
     opened = store()
     for version in (2, 3):
-        memory = Memory(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
+        memory = RolloutMemory(
+            since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5}
+        )
         opened.commit(
-            Batch(rollouts={"web": Remembered(version=version, memory=memory)})
+            WriteBatch(rollouts={"web": Remembered(version=version, memory=memory)})
         )
     (found,) = opened.rollouts().values()
     assert (found.version, found.memory) == (3, memory)
@@ -371,26 +383,28 @@ def test_what_is_remembered_of_rollouts_survives(store: Opens) -> None:
 def test_a_memory_that_cannot_be_read_is_lost(store: Opens) -> None:
     """The rollout is looked at anew; the hub starts all the same."""
     opened = store()
-    memory = Memory(since=1.0, progress_at=2.0)
-    opened.commit(Batch(rollouts={"web": Remembered(version=2, memory=memory)}))
+    memory = RolloutMemory(since=1.0, progress_at=2.0)
+    opened.commit(WriteBatch(rollouts={"web": Remembered(version=2, memory=memory)}))
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.ROLLOUTS).values(memory=b"?"))
     assert store().rollouts() == {}
 
 
-def sent_on(envelope: bytes) -> Evidence:
+def sent_on(envelope: bytes) -> RolloutEvidence:
     """One report that opened wave 1."""
     digest = a.digest(a.report(a.Device("n1")))
-    kept = Kept(stream="report/x", counter=(1, 2), digest=digest, envelope=envelope)
-    proof = Proof(device="x", node="n1", member="digest", report=kept)
-    return Evidence(version=2, waves={1: (proof,)}, bad=(proof,))
+    kept = CachedDocument(
+        stream="report/x", counter=(1, 2), digest=digest, envelope=envelope
+    )
+    proof = HealthProof(device="x", node="n1", member="digest", report=kept)
+    return RolloutEvidence(version=2, waves={1: (proof,)}, bad=(proof,))
 
 
 def test_reports_that_rollouts_send_on_survive(store: Opens) -> None:
     """Byte for byte; one that is damaged is no evidence."""
     opened = store()
     whole = sent_on(a.signed(a.report(a.Device("n1"))))
-    opened.commit(Batch(evidence={"web": whole, "other": sent_on(b"{}")}))
+    opened.commit(WriteBatch(evidence={"web": whole, "other": sent_on(b"{}")}))
     assert opened.evidence() == {"web": whole}
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.EVIDENCE).values(proofs=b"?"))
@@ -403,5 +417,5 @@ def test_odd_words_of_one_device_keep_no_report_from_the_disk(store: Opens) -> N
         ReportRow(device=device, envelope=b"{}", facts=b"", instances=(word,), at=1.0)
         for device, word in (("d-a", "a\0b"), ("d-b", "plain"))
     )
-    store().commit(Batch(reports=rows))
+    store().commit(WriteBatch(reports=rows))
     assert [each.device for each in store().reports()] == ["d-a", "d-b"]

@@ -1,10 +1,10 @@
 from edge.names import NodeName, Slot
-from hub.placement.assignments import Holding
-from hub.rollouts.shapes import Memory
-from hub.rollouts.under_way import KeptRollout
+from hub.placement.assignments import SlotOwner
+from hub.rollouts.manager import RolloutRecord
+from hub.rollouts.models import RolloutMemory
 from hub.store import records, state
-from hub.store.records import Stored
-from hub.store.state import Disk, State
+from hub.store.records import DocumentRow
+from hub.store.state import DatabaseSnapshot, HubState
 from tests.support import builders
 from tests.support.builders import FLEET, HUB, NOW, Device, enrolled, signed
 from tests.support.desks import root_fingerprint
@@ -13,24 +13,26 @@ N1 = Device("n1")
 META = {"fleet": FLEET, "anchor": root_fingerprint()}
 
 
-def stored(*envelopes: bytes) -> tuple[Stored, ...]:
+def stored(*envelopes: bytes) -> tuple[DocumentRow, ...]:
     """What the database holds of these."""
     rows = []
     for data in envelopes:
         document, digest = builders.opened(data)
-        rows.append(records.of(document, digest, data, NOW))
+        rows.append(records.document_row(document, digest, data, NOW))
     return tuple(rows)
 
 
-def restored(*envelopes: bytes, **changes: object) -> State:
+def restored(*envelopes: bytes, **changes: object) -> HubState:
     """A hub's memory after a restart."""
-    disk = Disk(**{"meta": META, "documents": stored(*envelopes), **changes})
-    return state.restore(HUB.public, disk)
+    disk = DatabaseSnapshot(
+        **{"meta": META, "documents": stored(*envelopes), **changes}
+    )
+    return state.load_state(HUB.public, disk)
 
 
 def test_a_hub_nobody_adopted_believes_nothing() -> None:
     """It does not even know its fleet's name."""
-    fresh = state.restore(HUB.public, Disk(meta={}))
+    fresh = state.load_state(HUB.public, DatabaseSnapshot(meta={}))
     assert not fresh.is_adopted
     assert fresh.ledger.fleet == ""
 
@@ -41,7 +43,7 @@ def test_memory_comes_back_from_the_documents() -> None:
     again = restored(*enrolled(N1), signed(builders.deployment()), signed(assignment))
     assert again.is_adopted
     assert again.assignments[N1.id] == assignment
-    assert again.shelf.get("deployment/web") is not None
+    assert again.cache.get("deployment/web") is not None
     assert again.placed == again.ledger.deployments
     assert again.damaged == []
 
@@ -56,7 +58,7 @@ def test_a_changed_byte_never_becomes_trust() -> None:
     """The row is passed over and named."""
     data = signed(builders.deployment())
     (row,) = stored(data)
-    bent = Stored(
+    bent = DocumentRow(
         **{name: getattr(row, name) for name in row.__slots__}
         | {"envelope": data.replace(b'"payload":"ey', b'"payload":"fy')}
     )
@@ -69,22 +71,22 @@ def test_the_numbers_of_a_damaged_assignment_are_not_used_again() -> None:
     """A device holds it, and would refuse the same number with other content."""
     forged = signed(builders.assignment(N1, 9), builders.STRANGER)
     again = restored(*enrolled(N1), forged)
-    assert again.floors == {N1.id: 9}
+    assert again.seq_floors == {N1.id: 9}
 
 
 def test_reports_come_back_with_the_facts_they_left_out() -> None:
     """A device tells its facts once in a while only."""
     before = restored(*enrolled(N1))
     first = builders.report(N1, 1, facts=builders.facts(cpus=8))
-    before.hear(first, NOW, None)
+    before.add_report(first, NOW, None)
     second = builders.report(N1, 2, facts=None, instance="i-2")
-    before.shelf.put(second, builders.digest(second), signed(second))
-    before.hear(second, NOW + 60, None)
+    before.cache.put(second, builders.digest(second), signed(second))
+    before.add_report(second, NOW + 60, None)
     row = before.report_row(N1.id)
     assert row is not None
     again = restored(*enrolled(N1), reports=(row,))
-    heard = again.heard[N1.id]
-    assert (heard.report, heard.at) == (second, NOW + 60)
+    heard = again.reports[N1.id]
+    assert (heard.report, heard.received_at) == (second, NOW + 60)
     assert heard.facts == builders.facts(cpus=8)
     assert again.instances[N1.id] == ("i-1", "i-2")
 
@@ -93,25 +95,25 @@ def test_facts_that_cannot_be_read_are_unknown() -> None:
     """The next report says them again."""
     before = restored(*enrolled(N1))
     report = builders.report(N1, facts=None)
-    before.shelf.put(report, builders.digest(report), signed(report))
-    before.hear(report, NOW, builders.facts())
+    before.cache.put(report, builders.digest(report), signed(report))
+    before.add_report(report, NOW, builders.facts())
     row = before.report_row(N1.id)
     assert row is not None
     bent = records.ReportRow(
         device=row.device, envelope=row.envelope, facts=b"{", instances=(), at=NOW
     )
-    assert restored(*enrolled(N1), reports=(bent,)).heard[N1.id].facts is None
+    assert restored(*enrolled(N1), reports=(bent,)).reports[N1.id].facts is None
 
 
 def test_a_report_that_counts_no_longer_is_left_out() -> None:
     """Its device was revoked meanwhile."""
     before = restored(*enrolled(N1))
     report = builders.report(N1)
-    before.shelf.put(report, builders.digest(report), signed(report))
-    before.hear(report, NOW, None)
+    before.cache.put(report, builders.digest(report), signed(report))
+    before.add_report(report, NOW, None)
     row = before.report_row(N1.id)
     gone = signed(builders.revocation(devices=(N1.id,)))
-    assert restored(*enrolled(N1), gone, reports=(row,)).heard == {}
+    assert restored(*enrolled(N1), gone, reports=(row,)).reports == {}
     assert before.report_row("d-other") is None
 
 
@@ -119,11 +121,11 @@ def test_the_view_is_of_now() -> None:
     """Rows and placement start from it."""
     again = restored(
         *enrolled(N1),
-        holdings={Slot("web/web.1"): Holding(node=NodeName("n1"), term=2)},
+        slot_owners={Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=2)},
     )
     view = again.view(NOW)
-    assert list(view.standings) == ["n1"]
-    assert again.holdings["web/web.1"].term == 2
+    assert list(view.statuses) == ["n1"]
+    assert again.slot_owners["web/web.1"].term == 2
 
 
 def test_what_was_aborted_stays_so_after_a_restart() -> None:
@@ -135,7 +137,7 @@ def test_what_was_aborted_stays_so_after_a_restart() -> None:
     deployed = (builders.deployment(), builders.deployment(version=2, fallback=1))
     again = restored(*enrolled(N1), *(signed(each) for each in (*deployed, *words)))
     assert again.aborted == {"web": 2}
-    assert again.shelf.lineage.deployment("web", 1) == deployed[0]
+    assert again.cache.history.deployment("web", 1) == deployed[0]
 
 
 SENT = {"web/web.1": NOW - 9_999.0}
@@ -143,9 +145,11 @@ SENT = {"web/web.1": NOW - 9_999.0}
 
 def test_the_deadline_of_a_rollout_begins_anew_with_the_hub() -> None:
     """Nobody was heard while it was down."""
-    memory = Memory(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
-    again = restored(rollouts={"web": KeptRollout(version=2, memory=memory)})
-    found = again.rollouts["web"].memory
+    memory = RolloutMemory(
+        since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT
+    )
+    again = restored(rollouts={"web": RolloutRecord(version=2, memory=memory)})
+    found = again.rollout_records["web"].memory
     assert (found.wave, found.is_timed, found.changing) == (1, False, SENT)
     assert found.is_rested
 
@@ -153,8 +157,8 @@ def test_the_deadline_of_a_rollout_begins_anew_with_the_hub() -> None:
 def test_busy_sites_do_not_push_out_what_a_quiet_ones_plan_rests_on() -> None:
     """Its devices would be sent each other's documents again."""
     here = restored(*enrolled(N1))
-    here.take_own(builders.plan(N1, site="quiet"), "quiet", b"")
-    for seq in range(1, state.BASES_MAX + 10):
-        here.take_own(builders.plan(seq=seq), str(seq), b"")
-    assert "quiet" in here.bases
-    assert len(here.bases) <= state.BASES_MAX
+    here.add_own_document(builders.plan(N1, site="quiet"), "quiet", b"")
+    for seq in range(1, state.PLAN_HISTORY_MAX + 10):
+        here.add_own_document(builders.plan(seq=seq), str(seq), b"")
+    assert "quiet" in here.plan_dependencies
+    assert len(here.plan_dependencies) <= state.PLAN_HISTORY_MAX

@@ -1,7 +1,7 @@
 from edge.api.telemetry import Point
 from hub.telemetry import cost
-from hub.telemetry.cost import MESSAGE, Traffic
-from hub.telemetry.history import History
+from hub.telemetry.cost import MESSAGE_OVERHEAD, MqttTraffic
+from hub.telemetry.history import MetricsHistory
 from tests.support.figures import told
 
 NOW = 500_000 * 3600.0
@@ -17,31 +17,34 @@ def points(*values: float) -> list[Point]:
 
 def test_a_counter_that_begins_again_goes_on() -> None:
     """A device that restarts has not given bytes back."""
-    assert cost.grown(points(100, 150, 20, 50)) == 50 + 20 + 30
-    assert cost.grown(points(100)) == 0
-    assert cost.grown([]) == 0
+    assert cost.counter_increase(points(100, 150, 20, 50)) == 50 + 20 + 30
+    assert cost.counter_increase(points(100)) == 0
+    assert cost.counter_increase([]) == 0
 
 
 def test_a_device_and_its_workloads() -> None:
     """Each by what its counters grew by, and over how long that was."""
-    history, traffic = History(), Traffic(since=NOW)
+    history, traffic = MetricsHistory(), MqttTraffic(since=NOW)
     for hours in (0, 2):
         at = NOW + 3600 * hours
         own = {"net_rx_bytes": 100.0 * hours, "disk_written_bytes": 7.0 * hours}
-        history.take("n1", told(own, at), at)
-        history.take("n1", told({"net_tx_bytes": 5.0 * hours}, at, "shop/web"), at)
+        history.record("n1", told(own, at), at)
+        history.record("n1", told({"net_tx_bytes": 5.0 * hours}, at, "shop/web"), at)
     traffic.count("n1", "telemetry/system", 50)
     traffic.count("n1", "desired", 1000)
     traffic.count("n1", "odd", 1000)
-    found = cost.row(history, traffic, "n1", "kiel")
+    found = cost.cost_row(history, traffic, "n1", "kiel")
     assert (found.received, found.sent, found.written) == (200, 0, 14)
     assert found.measured_for == 7200
     (web,) = found.workloads
     assert (web.workload, web.sent) == ("shop/web", 10)
-    assert found.features == {"documents": 1000 + MESSAGE, "telemetry": 50 + MESSAGE}
+    assert found.features == {
+        "documents": 1000 + MESSAGE_OVERHEAD,
+        "telemetry": 50 + MESSAGE_OVERHEAD,
+    }
 
 
 def test_a_device_that_said_nothing_costs_nothing_yet() -> None:
     """It is listed all the same."""
-    found = cost.row(History(), Traffic(since=NOW), "n1", "kiel")
+    found = cost.cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
     assert (found.node, found.measured_for, found.features) == ("n1", 0, {})

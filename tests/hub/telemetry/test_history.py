@@ -1,18 +1,18 @@
-from hub.telemetry.history import KEYS_MAX, History
+from hub.telemetry.history import KEYS_MAX, MetricsHistory
 from tests.support.figures import told
 
 NOW = 500_000 * 3600.0 + 1800.0
 HOUR, DAY = 3600.0, 24 * 3600.0
 
 
-def filled(hours: int, every: float = 300.0) -> History:
+def filled(hours: int, every: float = 300.0) -> MetricsHistory:
     """A device that measured its temperature up to now."""
-    history = History()
+    history = MetricsHistory()
     count = int(hours * HOUR / every)
     for number in range(count + 1):
         at = NOW - (count - number) * every
-        history.take("n1", told({"temp_c": float(number)}, at), at)
-        history.settle("n1", at)
+        history.record("n1", told({"temp_c": float(number)}, at), at)
+        history.compact("n1", at)
     return history
 
 
@@ -38,30 +38,30 @@ def test_a_day_is_kept_and_no_more() -> None:
 
 def test_what_was_measured_offline_comes_late() -> None:
     """It fills its gap, and is not the latest."""
-    history = History()
-    history.take("n1", told({"temp_c": 1.0}, NOW - 6 * HOUR), NOW - 6 * HOUR)
-    history.take("n1", told({"temp_c": 9.0}, NOW), NOW)
-    history.settle("n1", NOW)
-    history.take("n1", told({"temp_c": 5.0}, NOW - 3 * HOUR), NOW)
+    history = MetricsHistory()
+    history.record("n1", told({"temp_c": 1.0}, NOW - 6 * HOUR), NOW - 6 * HOUR)
+    history.record("n1", told({"temp_c": 9.0}, NOW), NOW)
+    history.compact("n1", NOW)
+    history.record("n1", told({"temp_c": 5.0}, NOW - 3 * HOUR), NOW)
     assert [each.last for each in history.series("n1", "temp_c")] == [1.0, 5.0, 9.0]
     assert history.latest("n1") == {"temp_c": 9.0}
 
 
 def test_a_clock_that_is_wrong_measures_now_or_too_late() -> None:
     """In 2038 and in 1970."""
-    history = History()
-    history.take("n1", told({"temp_c": 1.0}, NOW + 10 * DAY), NOW)
-    history.take("n1", told({"temp_c": 2.0}, 60.0), NOW)
+    history = MetricsHistory()
+    history.record("n1", told({"temp_c": 1.0}, NOW + 10 * DAY), NOW)
+    history.record("n1", told({"temp_c": 2.0}, 60.0), NOW)
     (point,) = history.series("n1", "temp_c")
     assert (point.at, point.last) == (NOW, 1.0)
 
 
 def test_one_device_has_only_so_many_figures() -> None:
     """Those that it had go on."""
-    history = History()
+    history = MetricsHistory()
     values = {f"figure_{number}": 1.0 for number in range(KEYS_MAX)}
-    assert history.take("n1", told(values, NOW), NOW) == 0
-    assert history.take("n1", told({"one_more": 1.0, "figure_3": 2.0}, NOW), NOW) == 1
+    assert history.record("n1", told(values, NOW), NOW) == 0
+    assert history.record("n1", told({"one_more": 1.0, "figure_3": 2.0}, NOW), NOW) == 1
     assert history.latest("n1")["figure_3"] == 2.0
     assert "one_more" not in history.latest("n1")
 
@@ -69,8 +69,8 @@ def test_one_device_has_only_so_many_figures() -> None:
 def test_a_device_that_is_gone_for_a_day_is_forgotten() -> None:
     """Its name costs nothing then."""
     history = filled(hours=1)
-    history.settle("n1", NOW + 2 * DAY)
-    history.settle("n1", NOW + 2 * DAY)
+    history.compact("n1", NOW + 2 * DAY)
+    history.compact("n1", NOW + 2 * DAY)
     assert history.nodes == ()
 
 
@@ -80,15 +80,15 @@ def test_a_damaged_hour_is_an_empty_one() -> None:
     hour = int(NOW // HOUR)
     history.restore("n1", hour - 1, b"damaged")
     assert 0 < len(history.series("n1", "temp_c")) < 25
-    history.take("n1", told({"temp_c": 5.0}, NOW - HOUR), NOW)
+    history.record("n1", told({"temp_c": 5.0}, NOW - HOUR), NOW)
     assert 5.0 in [each.last for each in history.series("n1", "temp_c")]
 
 
 def test_traffic_has_a_speed_once_it_was_told_twice() -> None:
     """Also over a restart of the device, when its counter begins at 0 again."""
-    history, speeds = History(), []
+    history, speeds = MetricsHistory(), []
     for seconds, value in ((0, 500.0), (60, 1100.0), (120, 300.0), (60, 9999.0)):
         at = NOW + seconds
-        history.take("n1", told({"net_rx_bytes": value}, at), at)
-        speeds.append(history.speeds("n1").get("net_rx_bytes"))
+        history.record("n1", told({"net_rx_bytes": value}, at), at)
+        speeds.append(history.rates("n1").get("net_rx_bytes"))
     assert speeds == [None, 10.0, 5.0, 5.0]

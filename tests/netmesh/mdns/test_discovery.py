@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from edge.errors import ConfigError
 from edge.names import FleetName
 from netmesh.mdns import discovery
-from netmesh.mdns.discovery import Announcement
+from netmesh.mdns.discovery import HubAnnouncement
 
 SHOP = FleetName("shop")
 OURS = {b"fleet": b"shop", b"v": b"1"}
@@ -18,7 +18,7 @@ OURS = {b"fleet": b"shop", b"v": b"1"}
 
 def test_a_hub_of_the_fleet_is_a_candidate():
     """Both families, in the order of the answer."""
-    found = discovery.candidates(SHOP, OURS, ["10.0.0.1", "fd00::1"], 8443)
+    found = discovery.candidate_urls(SHOP, OURS, ["10.0.0.1", "fd00::1"], 8443)
     assert found == ("https://10.0.0.1:8443", "https://[fd00::1]:8443")
 
 
@@ -35,13 +35,13 @@ def test_a_hub_of_the_fleet_is_a_candidate():
 )
 def test_strangers_and_other_versions_are_none(said):
     """Another fleet on the same LAN is nobody's mistake."""
-    assert discovery.candidates(SHOP, said, ["10.0.0.1"], 8443) == ()
+    assert discovery.candidate_urls(SHOP, said, ["10.0.0.1"], 8443) == ()
 
 
 @pytest.mark.parametrize("port", [None, 0])
 def test_an_answer_without_a_port_is_none(port):
     """There is nothing to try."""
-    assert discovery.candidates(SHOP, OURS, ["10.0.0.1"], port) == ()
+    assert discovery.candidate_urls(SHOP, OURS, ["10.0.0.1"], port) == ()
 
 
 NOWHERE = ["127.0.0.1", "::1", "224.0.0.251", "0.0.0.0", "::", "240.0.0.1", "fe80::1"]
@@ -50,13 +50,13 @@ NOWHERE = ["127.0.0.1", "::1", "224.0.0.251", "0.0.0.0", "::", "240.0.0.1", "fe8
 @pytest.mark.parametrize("address", [*NOWHERE, "ff02::fb", "fe80::1%eth0", "", "hub"])
 def test_addresses_that_lead_nowhere_are_left_out(address):
     """Ourselves, groups, and what is no address."""
-    assert discovery.candidates(SHOP, OURS, [address], 8443) == ()
+    assert discovery.candidate_urls(SHOP, OURS, [address], 8443) == ()
 
 
 @given(st.lists(st.ip_addresses().map(str), max_size=50), st.integers(1, 65535))
 def test_whatever_is_said_leads_to_a_few_unicast_addresses(addresses, port):
     """Never to this device itself, never to more than the limit."""
-    found = discovery.candidates(SHOP, OURS, addresses, port)
+    found = discovery.candidate_urls(SHOP, OURS, addresses, port)
     assert len(found) <= discovery.ADDRESSES_MAX
     for url in found:
         parts = urlsplit(url)
@@ -69,7 +69,7 @@ def test_whatever_is_said_leads_to_a_few_unicast_addresses(addresses, port):
 def test_any_name_of_a_fleet_fits_into_a_dns_label():
     """63 bytes, what tells two hubs apart included; devices read the whole name."""
     for length in (4, 54, 55, 63):
-        said = Announcement(fleet=FleetName("a" * length), instance="0" * 8, port=1)
+        said = HubAnnouncement(fleet=FleetName("a" * length), instance="0" * 8, port=1)
         assert len(said.name) <= 63
         assert said.name.endswith("-00000000")
 
@@ -77,7 +77,7 @@ def test_any_name_of_a_fleet_fits_into_a_dns_label():
 def test_own_addresses_are_such_that_others_may_reach():
     """What a hub announces by default passes its own sieve."""
     own = discovery.own_addresses()
-    assert len(discovery.candidates(SHOP, OURS, own[:1], 1)) == len(own[:1])
+    assert len(discovery.candidate_urls(SHOP, OURS, own[:1], 1)) == len(own[:1])
     assert "127.0.0.1" not in own
 
 

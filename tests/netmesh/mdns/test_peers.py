@@ -9,16 +9,16 @@ from hypothesis import strategies as st
 
 from netmesh import addresses
 from netmesh.mdns import peers
-from netmesh.mdns.peers import Schedule
-from netmesh.view import Peer, State, View
+from netmesh.mdns.peers import SearchSchedule
+from netmesh.view import MeshView, Peer, PeerState
 
 A, B = frozenset({"d-a"}), frozenset({"d-a", "d-b"})
 NOBODY: frozenset[str] = frozenset()
 
 
-def schedule() -> Schedule:
+def schedule() -> SearchSchedule:
     """One device's."""
-    return Schedule(rng=Random(7))
+    return SearchSchedule(rng=Random(7))
 
 
 def test_nobody_missing_nothing_to_do():
@@ -38,8 +38,8 @@ def test_who_stays_away_costs_little():
     """An hour: one long look, then a short one now and then."""
     looking = schedule()
     due = [looking.is_due(A, float(now)) for now in range(3600)]
-    assert all(due[: int(peers.FIRST_FOR)])
-    later = due[int(peers.FIRST_FOR) + 1 :]
+    assert all(due[: int(peers.FIRST_SEARCH_TIME)])
+    later = due[int(peers.FIRST_SEARCH_TIME) + 1 :]
     assert 0.03 < sum(later) / len(later) < 0.12
 
 
@@ -48,13 +48,15 @@ def test_another_one_missing_is_a_first_look():
     looking = schedule()
     for now in range(2000):
         looking.is_due(A, float(now))
-    assert all(looking.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_FOR)))
+    assert all(
+        looking.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME))
+    )
 
 
 @given(st.integers(0, 10_000), st.integers(0, 2000))
 def test_a_newcomers_first_look_meets_everybody(seed, begins):
     """No pause is longer than a first look, less the seconds to start a process."""
-    looking = Schedule(rng=Random(seed))
+    looking = SearchSchedule(rng=Random(seed))
     for now in range(begins):
         looking.is_due(A, float(now))
     meets = [looking.is_due(A, float(begins + now)) for now in range(325)]
@@ -75,22 +77,27 @@ def test_a_newcomers_first_look_meets_everybody(seed, begins):
 def test_who_is_missing(state, since, is_missing):
     """Known addresses have their turn first; a goodbye is no riddle."""
     peer = Peer(device="d-a", name="n1", state=state, since=since)
-    found = peers.missing(View(at=10.0, peers={"d-a": peer}))
+    found = peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}))
     assert found == (A if is_missing else NOBODY)
 
 
 def test_whoever_is_away_is_looked_at_again_and_nobody_else():
     """A site that is all there wakes nobody until it changes."""
-    for state in get_args(State):
+    for state in get_args(PeerState):
         peer = Peer(device="d-a", name="n1", state=state, since=10.0)
-        is_away = bool(peers.missing(View(at=10.0, peers={"d-a": peer}), after=0.0))
+        is_away = bool(
+            peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0)
+        )
         assert is_away is (state in {"unknown", "dead"})
 
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "fd00::1"])
 def test_a_line_is_a_place(address):
     """Device, address, port."""
-    assert peers.read(f"d-a {address} 8445\n".encode()) == ("d-a", (address, 8445))
+    assert peers.parse_line(f"d-a {address} 8445\n".encode()) == (
+        "d-a",
+        (address, 8445),
+    )
 
 
 @pytest.mark.parametrize(
@@ -113,7 +120,7 @@ def test_a_line_is_a_place(address):
 )
 def test_anything_else_is_none(line):
     """Our own process printed it, after it read what strangers sent."""
-    assert peers.read(line) is None
+    assert peers.parse_line(line) is None
 
 
 WORDS = (
@@ -126,7 +133,7 @@ WORDS = (
 @given(st.binary(max_size=peers.LINE_MAX) | st.lists(WORDS, max_size=4).map(b" ".join))
 def test_no_line_breaks_it(line):
     """Whatever it is: nothing comes of it, or an address that can be asked."""
-    found = peers.read(line)
+    found = peers.parse_line(line)
     if found is not None:
         _, (address, port) = found
         assert addresses.is_usable(address)

@@ -42,8 +42,8 @@ def device(tmp_path):
 def test_a_steady_boot_is_good(device):
     """After as long as it has to be steady for."""
     pauses: list[float] = []
-    bootcount.wait(device, pauses.append)
-    assert sum(pauses) == bootcount.STEADY_FOR
+    bootcount.wait_until_stable(device, pauses.append)
+    assert sum(pauses) == bootcount.STABLE_SECONDS
 
 
 def test_a_daemon_that_starts_again_begins_anew(device):
@@ -56,41 +56,41 @@ def test_a_daemon_that_starts_again_begins_anew(device):
             note = {"pid": os.getppid()}
             (device.run / "status.json").write_text(json.dumps(note))
 
-    bootcount.wait(device, pause)
-    assert sum(pauses) == bootcount.STEADY_FOR + 3 * bootcount.LOOK_EVERY
+    bootcount.wait_until_stable(device, pause)
+    assert sum(pauses) == bootcount.STABLE_SECONDS + 3 * bootcount.POLL_INTERVAL
 
 
 def test_without_podman_no_boot_is_good(device):
     """It is what a device is for."""
     (device.run / "podman.sock").unlink()
     with pytest.raises(RuntimeFailure, match="not stable"):
-        bootcount.wait(device, lambda _: None)
+        bootcount.wait_until_stable(device, lambda _: None)
 
 
 @pytest.mark.parametrize("note", ["", "[]", '{"pid": "x"}', '{"pid": 4194305}'])
 def test_a_note_without_a_living_process_is_no_daemon(tmp_path, note):
     """Old, damaged, or of a process that is gone (above PID_MAX_LIMIT)."""
     (tmp_path / "status.json").write_text(note)
-    assert bootcount.daemon(tmp_path) == 0
+    assert bootcount.daemon_pid(tmp_path) == 0
 
 
 def test_a_daemon_that_still_joins_counts(tmp_path):
     """A hub that is away says nothing about the system on this disk."""
     (tmp_path / "enrolment.json").write_text(json.dumps({"pid": os.getpid()}))
-    assert bootcount.daemon(tmp_path) == os.getpid()
+    assert bootcount.daemon_pid(tmp_path) == os.getpid()
 
 
 def test_counting_is_seen_by_the_loader_s_variable(tmp_path):
     """Without it there is nothing to say."""
-    assert not bootcount.is_counted(tmp_path)
-    (tmp_path / bootcount.COUNTED).parent.mkdir(parents=True)
-    (tmp_path / bootcount.COUNTED).touch()
-    assert bootcount.is_counted(tmp_path)
+    assert not bootcount.is_boot_counted(tmp_path)
+    (tmp_path / bootcount.BOOT_COUNT_EFIVAR).parent.mkdir(parents=True)
+    (tmp_path / bootcount.BOOT_COUNT_EFIVAR).touch()
+    assert bootcount.is_boot_counted(tmp_path)
 
 
 def test_a_helper_that_fails_is_told(monkeypatch):
     """With its own words."""
     words = ("sh", "-c", "echo no ESP >&2; exit 1")
-    monkeypatch.setattr(bootcount, "BLESS", words)
+    monkeypatch.setattr(bootcount, "BLESS_COMMAND", words)
     with pytest.raises(ConfigError, match="cannot mark this boot as good: no ESP"):
-        bootcount.bless()
+        bootcount.mark_boot_good()

@@ -13,10 +13,10 @@ from edge import documents, files, joinfile
 from edge.errors import ConfigError, Damaged, RequestError, Unreachable
 from edge.names import is_name
 from node.boot import join
-from node.boot.join import Joining, World
+from node.boot.join import JoinDependencies, UnattendedEnrolment
 from node.device import device as devices
 from node.settings import Settings
-from node.uplink import enrol, find
+from node.uplink import enrol, hub_discovery
 from tests.support import builders as a
 
 
@@ -59,20 +59,20 @@ class Bench:
 
     def run(self):
         """Join until there is nothing left to wait for."""
-        world = World(
+        world = JoinDependencies(
             read=self.read,
             clock=lambda: a.NOW,
-            pause=self.pause,
-            draw=lambda: 1.0,
-            tell=self.said.append,
+            sleep=self.pause,
+            random=lambda: 1.0,
+            log=self.said.append,
         )
-        joining = Joining(self.settings, self.path, world)
+        joining = UnattendedEnrolment(self.settings, self.path, world)
         return joining.run()
 
     @property
     def note(self):
         """Return what the console reads."""
-        return json.loads((self.settings.run / join.NOTE).read_text())
+        return json.loads((self.settings.run / join.STATUS_FILE).read_text())
 
 
 @pytest.fixture
@@ -114,7 +114,7 @@ def test_a_hub_that_is_away_or_says_no_is_asked_again(bench, monkeypatch, error,
         raise error
 
     monkeypatch.setattr(enrol, "enrol", refuse)
-    monkeypatch.setattr(find, "candidates", lambda *_: iter(()))
+    monkeypatch.setattr(hub_discovery, "candidate_urls", lambda *_: iter(()))
     bench.join = JOIN
     with pytest.raises(Enough):
         bench.run()
@@ -172,7 +172,7 @@ def test_keys_that_are_damaged_are_kept_aside(bench):
     """And the device begins anew, with whatever the card allows."""
     bench.join = JOIN
     devices.open_device(bench.settings, JOIN, lambda n: b"k" * n, lambda: a.NOW)
-    keys = bench.settings.state / devices.KEYS
+    keys = bench.settings.state / devices.KEYS_FILE
     for path in bench.settings.state.glob("keys*"):
         path.write_bytes(b"\0" * 100)
     with pytest.raises(Damaged):
@@ -180,45 +180,45 @@ def test_keys_that_are_damaged_are_kept_aside(bench):
     bench.join = None
     with pytest.raises(Enough):
         bench.run()
-    kept = bench.settings.state / join.ASIDE / "1"
-    assert (kept / devices.KEYS).read_bytes() == b"\0" * 100
+    kept = bench.settings.state / join.QUARANTINE_DIR / "1"
+    assert (kept / devices.KEYS_FILE).read_bytes() == b"\0" * 100
     assert not keys.exists()
     assert any("damaged" in each for each in bench.said)
 
 
 def test_a_device_that_begins_anew_has_another_name(bench):
     """The fleet still knows the one that was."""
-    assert join.own_name(bench.settings) == "n1"
-    join.set_aside(bench.settings.state)
-    assert join.own_name(bench.settings) == "n1-2"
-    join.set_aside(bench.settings.state)
-    assert join.own_name(bench.settings) == "n1-3"
+    assert join.enrolment_name(bench.settings) == "n1"
+    join.quarantine_state(bench.settings.state)
+    assert join.enrolment_name(bench.settings) == "n1-2"
+    join.quarantine_state(bench.settings.state)
+    assert join.enrolment_name(bench.settings) == "n1-3"
 
 
 def test_setting_aside_keeps_everything(tmp_path):
     """Folders too; what was aside before stays where it is."""
     (tmp_path / "documents").mkdir()
     (tmp_path / "documents" / "a.json").write_text("a")
-    first = join.set_aside(tmp_path)
+    first = join.quarantine_state(tmp_path)
     (tmp_path / "anchor").write_text("b")
-    second = join.set_aside(tmp_path)
+    second = join.quarantine_state(tmp_path)
     assert (first / "documents" / "a.json").read_text() == "a"
     assert (second / "anchor").read_text() == "b"
-    assert [each.name for each in tmp_path.iterdir()] == [join.ASIDE]
+    assert [each.name for each in tmp_path.iterdir()] == [join.QUARANTINE_DIR]
 
 
 def test_a_power_cut_while_state_is_set_aside_is_finished(bench):
     """Half a state says neither who the device is nor that it is nobody yet."""
-    kept = bench.settings.state / join.ASIDE / join.MOVING
+    kept = bench.settings.state / join.QUARANTINE_DIR / join.STAGING_DIR
     kept.mkdir(parents=True)
-    (kept / devices.ANCHOR).write_text("moved before the cut")
-    (bench.settings.state / devices.CERTIFICATE).write_text("left by the cut")
+    (kept / devices.ANCHOR_FILE).write_text("moved before the cut")
+    (bench.settings.state / devices.CERTIFICATE_FILE).write_text("left by the cut")
     with pytest.raises(Enough):
         bench.run()
-    whole = bench.settings.state / join.ASIDE / "1"
+    whole = bench.settings.state / join.QUARANTINE_DIR / "1"
     assert {each.name for each in whole.iterdir()} == {
-        devices.ANCHOR,
-        devices.CERTIFICATE,
+        devices.ANCHOR_FILE,
+        devices.CERTIFICATE_FILE,
     }
     assert not kept.exists()
     assert bench.note["name"] == "n1-2"
@@ -227,17 +227,19 @@ def test_a_power_cut_while_state_is_set_aside_is_finished(bench):
 def test_a_member_that_forgot_its_fleet_is_kept_aside(bench):
     """An anchor of nothing would refuse every card for ever."""
     devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    (bench.settings.state / devices.CERTIFICATE).write_text("pem")
-    (bench.settings.state / devices.ANCHOR).write_bytes(b"")
+    (bench.settings.state / devices.CERTIFICATE_FILE).write_text("pem")
+    (bench.settings.state / devices.ANCHOR_FILE).write_bytes(b"")
     with pytest.raises(Enough):
         bench.run()
-    assert (bench.settings.state / join.ASIDE / "1" / devices.KEYS).exists()
+    assert (
+        bench.settings.state / join.QUARANTINE_DIR / "1" / devices.KEYS_FILE
+    ).exists()
 
 
 def test_keys_that_cannot_be_read_now_are_not_given_up(bench):
     """A card that stumbles once must not make another device of this one."""
     devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    keys = bench.settings.state / devices.KEYS
+    keys = bench.settings.state / devices.KEYS_FILE
     keys.unlink()
     keys.mkdir()  # reading it is an error of the system's, as EIO is
     with pytest.raises(Enough):
@@ -249,8 +251,8 @@ def test_keys_that_cannot_be_read_now_are_not_given_up(bench):
 def test_a_disk_that_takes_nothing_is_waited_for(bench):
     """It is said, and looked at again: nothing ends this."""
     devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    (bench.settings.state / devices.KEYS).write_bytes(bytes(100))
-    (bench.settings.state / join.ASIDE).write_text("no folder")
+    (bench.settings.state / devices.KEYS_FILE).write_bytes(bytes(100))
+    (bench.settings.state / join.QUARANTINE_DIR).write_text("no folder")
     with pytest.raises(Enough):
         bench.run()
     assert "cannot move" in bench.note["text"]
@@ -259,16 +261,16 @@ def test_a_disk_that_takes_nothing_is_waited_for(bench):
 def test_the_longest_name_has_room_for_a_number(bench):
     """A name that is too long would never be taken."""
     longest = replace(bench.settings, name="a" * 60 + "-bc")
-    assert join.own_name(longest, taken=1) == "a" * 60 + "-2"
-    assert is_name(join.own_name(longest, taken=9))
+    assert join.enrolment_name(longest, conflicts=1) == "a" * 60 + "-2"
+    assert is_name(join.enrolment_name(longest, conflicts=9))
 
 
 def test_what_a_newer_release_left_waits_for_one(bench):
     """It is not damaged: nothing is set aside, and nobody joins anew."""
-    (bench.settings.state / files.FORMAT).write_text("2")
+    (bench.settings.state / files.FORMAT_FILE).write_text("2")
     bench.join = JOIN
     with pytest.raises(Enough):
         bench.run()
     assert bench.note["state"] == "waiting"
     assert "it has format 2" in bench.note["text"]
-    assert [each.name for each in bench.settings.state.iterdir()] == [files.FORMAT]
+    assert [each.name for each in bench.settings.state.iterdir()] == [files.FORMAT_FILE]

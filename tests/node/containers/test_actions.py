@@ -1,6 +1,14 @@
 """An action prints itself: the plan a person reads, and the event that is logged."""
 
-from node.containers.actions import Create, Provide, Pull, Remove, Start, Stop, Wipe
+from node.containers.actions import (
+    Create,
+    ProvideSecrets,
+    Pull,
+    Remove,
+    Start,
+    Stop,
+    WipeSecrets,
+)
 from tests.support.replicas import a_replica, image
 
 ID = "0123456789ab" + "f" * 52
@@ -15,7 +23,9 @@ def test_a_pull_names_the_image_as_the_person_wrote_it():
 def test_actions_say_verb_replica_container_and_reason():
     """One line each, the same order."""
     create = Create(replica=a_replica(), container="tutti-x", reason="assigned")
-    provide = Provide(replica=a_replica(), container="tutti-x", reason="new values")
+    provide = ProvideSecrets(
+        replica=a_replica(), container="tutti-x", reason="new values"
+    )
     start = Start(
         slot=a_replica().slot, container="tutti-x", version=1, reason="not running"
     )
@@ -44,6 +54,6 @@ def test_a_stop_at_once_is_called_a_kill():
 
 def test_a_wipe_names_the_container_whose_secrets_go():
     """It may be gone already."""
-    assert Wipe(container="tutti-x", reason="gone").describe() == (
+    assert WipeSecrets(container="tutti-x", reason="gone").describe() == (
         "wipe the secrets of tutti-x: gone"
     )

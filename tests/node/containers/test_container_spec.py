@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge.errors import ConfigError
 from edge.model import MIB, Health, Port, Resources, Security, Tmpfs, Ulimit, Volume
 from node.containers import container_spec
-from node.containers.network import joining
+from node.containers.network import network_spec
 from tests.support.replicas import HOST, a_replica, a_workload, image, image_id
 
 
@@ -99,7 +99,7 @@ def test_ports_are_published_on_the_bridge_only():
 
 def test_low_ports_are_free_in_a_network_of_its_own():
     """On the host's they stay protected."""
-    assert rendered()["sysctl"] == {joining.UNPRIVILEGED_PORTS: "0"}
+    assert rendered()["sysctl"] == {network_spec.UNPRIVILEGED_PORTS: "0"}
     assert "sysctl" not in rendered(network="host")
 
 
@@ -175,7 +175,7 @@ def test_a_folder_in_memory_has_its_options():
 def test_the_images_folder_is_given_the_mode_asked_for():
     """Or only root could write to what is in memory there."""
     for mode, found in ((0, 0o1777), (0o750, 0o750)):
-        content = container_spec.folder(Tmpfs(target="/run", mode=mode))
+        content = container_spec.tmpfs_mode_archive(Tmpfs(target="/run", mode=mode))
         with tarfile.open(fileobj=io.BytesIO(content)) as archive:
             (entry,) = archive.getmembers()
         assert (entry.name, entry.isdir(), entry.mode) == (".", True, found)
@@ -183,7 +183,7 @@ def test_the_images_folder_is_given_the_mode_asked_for():
 
 def test_nothing_follows_the_end_of_that_archive():
     """Podman hangs up there: what is still to be sent would be a broken pipe."""
-    content = container_spec.folder(Tmpfs(target="/run"))
+    content = container_spec.tmpfs_mode_archive(Tmpfs(target="/run"))
     header, end = tarfile.BLOCKSIZE, 2 * tarfile.BLOCKSIZE
     assert len(content) == header + end
     assert not any(content[header:])
@@ -248,7 +248,7 @@ def test_labels_come_back_as_they_were_written():
     found = container_spec.read_labels(labels, HOST.fleet)
     assert found is not None
     assert (found.slot, found.version, found.term) == (wanted.slot, 7, 3)
-    assert found.spec == container_spec.digest(wanted, HOST)
+    assert found.spec == container_spec.spec_digest(wanted, HOST)
 
 
 @pytest.mark.parametrize(
@@ -283,7 +283,7 @@ def test_a_container_without_all_our_labels_is_not_ours(change):
 def test_what_shapes_a_container_is_drift(change):
     """It has to be made again."""
     changed = a_replica(workload=a_workload(**change))
-    assert container_spec.digest(changed, HOST) != container_spec.digest(
+    assert container_spec.spec_digest(changed, HOST) != container_spec.spec_digest(
         a_replica(), HOST
     )
 
@@ -308,7 +308,7 @@ def test_what_shapes_a_container_is_drift(change):
 def test_what_does_not_shape_a_container_is_no_drift(change):
     """Nothing is restarted for it."""
     changed = a_replica(version=9, term=9, workload=a_workload(**change))
-    assert container_spec.digest(changed, HOST) == container_spec.digest(
+    assert container_spec.spec_digest(changed, HOST) == container_spec.spec_digest(
         a_replica(), HOST
     )
 
@@ -316,7 +316,7 @@ def test_what_does_not_shape_a_container_is_no_drift(change):
 def test_another_device_or_vault_is_drift():
     """Its name and its paths are inside the container."""
     moved = replace(HOST, node="n2")
-    assert container_spec.digest(a_replica(), moved) != container_spec.digest(
+    assert container_spec.spec_digest(a_replica(), moved) != container_spec.spec_digest(
         a_replica(), HOST
     )
 
@@ -333,18 +333,20 @@ PLACES = st.one_of(
 def test_no_two_replicas_share_a_name(drawn):
     """However their hyphens fall."""
     places = {(f"{d}/{w}{p}", version) for d, w, p, version in drawn}
-    names = {container_spec.name(a_replica(slot, v)) for slot, v in places}
+    names = {container_spec.container_name(a_replica(slot, v)) for slot, v in places}
     assert len(names) == len(places)
 
 
 def test_a_name_is_never_the_beginning_of_an_id():
     """Podman would take it for one, and remove another container."""
-    assert not set(container_spec.name(a_replica())) <= set("0123456789abcdef")
+    assert not set(container_spec.container_name(a_replica())) <= set(
+        "0123456789abcdef"
+    )
 
 
 def test_only_who_may_publish_figures_sees_the_socket():
     """An operator signed it; the folder is the workload's own."""
-    host = replace(HOST, published="/var/lib/tutti-node/published")
+    host = replace(HOST, metrics_folder="/var/lib/tutti-node/published")
     workload = a_workload(telemetry=True)
     places = {
         each["Destination"]: each["Source"]

@@ -25,7 +25,7 @@ MERGED_USR = """\
 @pytest.mark.parametrize("trace", [RASPBERRY_PI, ARM64, MERGED_USR])
 def test_the_loader_is_told_apart_from_the_libraries(trace):
     """Its name differs with the architecture, and preloaded libraries look like it."""
-    sources = device_shell.libraries(trace)
+    sources = device_shell.parse_ldd_output(trace)
     assert sources.keys() == {"libc.so.6", "ld.so"}
     assert "/ld-linux" in sources["ld.so"]
 

@@ -5,7 +5,7 @@ import os
 import subprocess
 
 from node.containers import processes
-from node.containers.processes import EndWatch, Monitor
+from node.containers.processes import Conmon, ExitWatcher
 
 SLEEP = ("sleep", "60")
 
@@ -47,14 +47,14 @@ def test_no_process_is_not_alive():
 async def test_an_end_is_told_once():
     """At once, without polling."""
     ended = asyncio.Event()
-    watch = EndWatch(ended.set)
+    watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
-    watch.only([child.pid])
+    watch.watch_only([child.pid])
     assert not ended.is_set()
     child.kill()
     await asyncio.wait_for(ended.wait(), 5)
     child.wait()
-    watch.only([])
+    watch.watch_only([])
 
 
 async def test_one_that_has_ended_already_counts_as_ending_now():
@@ -62,18 +62,18 @@ async def test_one_that_has_ended_already_counts_as_ending_now():
     child = subprocess.Popen(("true",))
     child.wait()
     ended = asyncio.Event()
-    EndWatch(ended.set).only([child.pid])
+    ExitWatcher(ended.set).watch_only([child.pid])
     assert ended.is_set()
 
 
 async def test_one_that_is_no_longer_watched_is_not_told():
     """Nor is its file kept open."""
     ended = asyncio.Event()
-    watch = EndWatch(ended.set)
+    watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
     before = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
-    watch.only([child.pid])
-    watch.only([])
+    watch.watch_only([child.pid])
+    watch.watch_only([])
     assert len(os.listdir("/proc/self/fd")) == before  # noqa: PTH208
     child.kill()
     child.wait()
@@ -107,24 +107,24 @@ def drawn(tmp_path):
 
 def test_only_our_own_monitors_are_seen(tmp_path):
     """A stranger's container and another machine's are not ours."""
-    found = processes.monitors(OURS, drawn(tmp_path))
-    assert found == (Monitor(pid=10, container="aaa", name="tutti-web_web.1_r1"),)
+    found = processes.find_conmons(OURS, drawn(tmp_path))
+    assert found == (Conmon(pid=10, container="aaa", name="tutti-web_web.1_r1"),)
 
 
 def test_a_network_the_kernel_hides_is_our_own(tmp_path):
     """A sandboxed daemon cannot read it, and runs on a machine of its own."""
     proc = drawn(tmp_path)
     (proc / "10" / "ns" / "net").unlink()
-    assert [each.pid for each in processes.monitors(OURS, proc)] == [10]
+    assert [each.pid for each in processes.find_conmons(OURS, proc)] == [10]
 
 
 def test_a_monitor_of_a_known_container_is_no_orphan():
     """What Podman lists, Podman can end."""
-    monitor = Monitor(pid=10, container="aaa", name="tutti-x")
-    assert processes.unknown([monitor], ["aaa"]) == ()
-    assert processes.unknown([monitor], ["bbb"]) == (monitor,)
+    monitor = Conmon(pid=10, container="aaa", name="tutti-x")
+    assert processes.find_orphans([monitor], ["aaa"]) == ()
+    assert processes.find_orphans([monitor], ["bbb"]) == (monitor,)
 
 
 def test_this_machine_can_be_looked_at():
     """The real /proc is read without a failure."""
-    assert isinstance(processes.monitors("tutti-no-such"), tuple)
+    assert isinstance(processes.find_conmons("tutti-no-such"), tuple)

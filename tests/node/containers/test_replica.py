@@ -23,8 +23,8 @@ def test_lost_is_running_without_a_process():
 
 def test_another_process_is_another_life():
     """Whoever started it: Podman's repair changes the process only."""
-    assert replace(ALIVE, pid=7).life != ALIVE.life
-    assert replace(ALIVE, started_at=7).life != ALIVE.life
+    assert replace(ALIVE, pid=7).process_key != ALIVE.process_key
+    assert replace(ALIVE, started_at=7).process_key != ALIVE.process_key
 
 
 def test_only_strict_failover_makes_a_replica_strict():

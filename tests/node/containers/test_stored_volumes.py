@@ -8,10 +8,10 @@ from edge import names
 from node.containers import stored_volumes
 from node.containers.stored_volumes import (
     ImageVolume,
-    Inventory,
     PodmanVolume,
-    Sibling,
+    SiblingContainer,
     StoredVolume,
+    VolumeListing,
 )
 from tests.support.replicas import a_replica
 
@@ -31,10 +31,12 @@ def volume(revision: int, generation: int = 0) -> ImageVolume:
     )
 
 
-def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> Sibling:
+def sibling(
+    version: int, mounted: ImageVolume, *, is_replaced: bool
+) -> SiblingContainer:
     """Return a running container of the same slot."""
     volumes = frozenset({mounted.data})
-    return Sibling(
+    return SiblingContainer(
         version=version, volumes=volumes, is_running=True, is_replaced=is_replaced
     )
 
@@ -42,7 +44,7 @@ def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> Sibling
 def chosen(version, volumes, *siblings, **changes):
     """Return the volume that a new container of a revision gets."""
     replica = a_replica(version=version, **changes)
-    return stored_volumes.choose(replica, volumes, siblings)
+    return stored_volumes.choose_image_volume(replica, volumes, siblings)
 
 
 def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
@@ -57,7 +59,7 @@ def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
         PodmanVolume("e" * 64),
         PodmanVolume("theirs", {stored_volumes.DATA_LABEL: "theirs"}),
     ]
-    assert Inventory(listed).stored() == (
+    assert VolumeListing(listed).deployment_volumes() == (
         StoredVolume("web", "files"),
         StoredVolume("web", "v1", SLOT),
         StoredVolume("web", "v2", SLOT, ANONYMOUS),
@@ -67,20 +69,27 @@ def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
 def test_a_record_whose_data_was_removed_is_not_a_volume():
     """`podman volume rm` must not leave an entry that claims to hold data."""
     adopted = replace(volume(1), data=ANONYMOUS)
-    assert Inventory([PodmanVolume(adopted.record, adopted.labels)]).stored() == ()
+    assert (
+        VolumeListing(
+            [PodmanVolume(adopted.record, adopted.labels)]
+        ).deployment_volumes()
+        == ()
+    )
 
 
 def test_a_new_volume_does_not_take_the_name_of_an_existing_one():
     """A manifest may use any name."""
-    taken = Inventory([]).new(SLOT, "/data", 1).data
-    assert Inventory([PodmanVolume(taken)]).new(SLOT, "/data", 1).data != taken
+    taken = VolumeListing([]).new(SLOT, "/data", 1).data
+    assert VolumeListing([PodmanVolume(taken)]).new(SLOT, "/data", 1).data != taken
 
 
-@given(st.from_regex(names.NAME, fullmatch=True), st.sampled_from(".@~"), st.text())
+@given(
+    st.from_regex(names.NAME_PATTERN, fullmatch=True), st.sampled_from(".@~"), st.text()
+)
 def test_every_image_volume_has_a_name_that_commands_accept(workload, mark, path):
     """`edgectl cp` and `volumes remove` take DEPLOYMENT/VOLUME@NODE."""
     slot = f"web/{workload}{mark}1"
-    name = Inventory([]).new(slot, f"/{path}", 1).name
+    name = VolumeListing([]).new(slot, f"/{path}", 1).name
     assert names.is_name(name)
     assert stored_volumes.belongs_to(name, slot)
     assert not stored_volumes.belongs_to(name, f"{slot}0")
@@ -114,7 +123,7 @@ def test_a_repaired_blue_copy_gets_its_own_volume_again():
     """It runs beside a newer one."""
     own, green = volume(1), volume(2)
     beside = sibling(2, green, is_replaced=False)
-    assert chosen(1, [own, green], beside, is_elder=True) == own
+    assert chosen(1, [own, green], beside, is_blue=True) == own
 
 
 def test_a_rollback_returns_to_the_volume_of_that_revision():

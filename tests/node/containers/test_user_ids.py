@@ -46,7 +46,7 @@ def test_an_unknown_user_is_refused(user):
 @pytest.mark.parametrize("user", ["", "0", "1:2"])
 def test_a_plain_user_needs_no_files(user):
     """Their result is the same without."""
-    assert user_ids.is_plain(user)
+    assert user_ids.is_numeric(user)
     assert user_ids.resolve(user, "", "") == user_ids.resolve(user, PASSWD, GROUP)
 
 
@@ -68,10 +68,10 @@ def test_the_one_file_of_an_archive_is_read():
         member = tarfile.TarInfo("passwd")
         member.size = len(PASSWD)
         tar.addfile(member, io.BytesIO(PASSWD.encode()))
-    assert user_ids.only_file(archive.getvalue()) == PASSWD
+    assert user_ids.extract_single_file(archive.getvalue()) == PASSWD
 
 
 def test_what_is_no_archive_is_a_failure_of_the_moment():
     """The next look may get it whole."""
     with pytest.raises(RuntimeFailure, match="cannot read a file"):
-        user_ids.only_file(b"half of something")
+        user_ids.extract_single_file(b"half of something")

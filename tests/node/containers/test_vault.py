@@ -12,12 +12,12 @@ import pytest
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers.user_ids import UserIds
-from node.containers.vault import CAPACITY, Access, Vault
+from node.containers.vault import CAPACITY_BYTES, SecretAccess, Vault
 
 MEMORY = "/dev/shm"  # a tmpfs on every Linux; elsewhere opening fails, as it should
 DISK = "/var/tmp"  # keeps its files when the machine starts again
 TOKEN = "/run/secrets/token"
-OWNER = Access(UserIds(os.getuid(), os.getgid()))
+OWNER = SecretAccess(UserIds(os.getuid(), os.getgid()))
 
 
 @pytest.fixture
@@ -50,12 +50,12 @@ def test_a_folder_on_a_disk_is_refused(on_disk):
         assert os.path.ismount(vault.root)
         os.system(f"umount {vault.root}")  # noqa: S605 - a path of ours
     with pytest.raises(ConfigError, match="not in memory"):
-        vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
+        vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
 
 
 def test_a_secret_is_readable_by_its_owner_only(vault):
     """Mode 0400, in folders that can be passed."""
-    vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
+    vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     status = (vault.root / "c/run_secrets/token").stat()
     assert stat.S_IMODE(status.st_mode) == 0o400
     assert (status.st_uid, status.st_gid) == OWNER.owner
@@ -67,7 +67,9 @@ def test_a_strict_umask_does_not_lock_containers_out(vault):
     before = os.umask(0o077)
     try:
         vault.prepare("c", ["/run/secrets/db/x", "/run/secrets/y"])
-        vault.fill("c", {"/run/secrets/db/x": b"", "/run/secrets/y": b""}, OWNER, "p")
+        vault.write_secrets(
+            "c", {"/run/secrets/db/x": b"", "/run/secrets/y": b""}, OWNER, "p"
+        )
     finally:
         os.umask(before)
     folder = vault.root / "c/run_secrets/db"
@@ -77,55 +79,55 @@ def test_a_strict_umask_does_not_lock_containers_out(vault):
 def test_prepared_folders_hold_nothing_yet(vault):
     """The container is made before its user is known."""
     vault.prepare("c", [TOKEN])
-    assert vault.provided() == {"c": ""}
+    assert vault.digests() == {"c": ""}
     assert files_of(vault) == {}
 
 
 def test_what_is_provided_is_told_by_its_digest(vault):
     """Also to the next start of the daemon."""
-    vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
-    assert Vault(vault.root).provided() == {"c": "p"}
+    vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
+    assert Vault(vault.root).digests() == {"c": "p"}
 
 
 def test_a_new_value_replaces_the_old_and_drops_what_is_gone(vault):
     """The folder stays the same one: it is mounted."""
-    vault.fill("c", {TOKEN: b"x", "/run/secrets/old": b"o"}, OWNER, "p")
+    vault.write_secrets("c", {TOKEN: b"x", "/run/secrets/old": b"o"}, OWNER, "p")
     before = (vault.root / "c/run_secrets").stat().st_ino
-    vault.fill("c", {TOKEN: b"y"}, OWNER, "q")
+    vault.write_secrets("c", {TOKEN: b"y"}, OWNER, "q")
     assert files_of(vault) == {"c/run_secrets/token": b"y", "c/_digest": b"q"}
     assert (vault.root / "c/run_secrets").stat().st_ino == before
 
 
 def test_half_a_write_of_an_earlier_run_is_no_obstacle(vault):
     """The daemon may be killed anywhere."""
-    vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
+    vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     (vault.root / "c/run_secrets/.token.new").write_bytes(b"hal")
-    vault.fill("c", {TOKEN: b"y"}, OWNER, "q")
+    vault.write_secrets("c", {TOKEN: b"y"}, OWNER, "q")
     assert files_of(vault) == {"c/run_secrets/token": b"y", "c/_digest": b"q"}
 
 
 def test_a_broken_fill_is_not_told_as_provided(vault):
     """The digest goes first and comes last."""
-    vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
+    vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     with pytest.raises(RuntimeFailure):
-        vault.fill("c", {TOKEN: b"y" * (CAPACITY + 1)}, OWNER, "q")
+        vault.write_secrets("c", {TOKEN: b"y" * (CAPACITY_BYTES + 1)}, OWNER, "q")
     (vault.root / "c/run_secrets/.token.new").mkdir()
     with pytest.raises(RuntimeFailure):
-        vault.fill("c", {TOKEN: b"y"}, OWNER, "q")
-    assert vault.provided() == {"c": ""}
+        vault.write_secrets("c", {TOKEN: b"y"}, OWNER, "q")
+    assert vault.digests() == {"c": ""}
 
 
 def test_all_secrets_together_have_a_limit(vault):
     """One workload's must not push the others out."""
-    vault.fill("a", {TOKEN: b"x" * (CAPACITY - 10)}, OWNER, "p")
+    vault.write_secrets("a", {TOKEN: b"x" * (CAPACITY_BYTES - 10)}, OWNER, "p")
     with pytest.raises(RuntimeFailure, match="would exceed"):
-        vault.fill("b", {TOKEN: b"x" * 20}, OWNER, "p")
-    assert vault.provided().keys() == {"a"} | {"b"} & vault.provided().keys()
+        vault.write_secrets("b", {TOKEN: b"x" * 20}, OWNER, "p")
+    assert vault.digests().keys() == {"a"} | {"b"} & vault.digests().keys()
 
 
 def test_a_wipe_leaves_nothing(vault):
     """And is fine where nothing is."""
-    vault.fill("c", {TOKEN: b"x"}, OWNER, "p")
+    vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     vault.wipe("c")
     vault.wipe("c")
     assert list(vault.root.iterdir()) == []
@@ -133,7 +135,7 @@ def test_a_wipe_leaves_nothing(vault):
 
 def test_two_folders_of_one_container_are_two_places(vault):
     """Each is mounted by itself."""
-    vault.fill("c", {"/a/b/x": b"1", "/a_b/x": b"2"}, OWNER, "p")
+    vault.write_secrets("c", {"/a/b/x": b"1", "/a_b/x": b"2"}, OWNER, "p")
     assert {
         name: content
         for name, content in files_of(vault).items()
@@ -169,7 +171,7 @@ def test_a_file_mounted_alone_is_rewritten_with_the_units_capabilities(vault):
 def test_other_users_of_the_device_cannot_reach_a_readable_secret(vault):
     """Its mode lets everybody read it, so a folder above must keep them out."""
     access = OWNER._replace(readable=frozenset({TOKEN}))
-    vault.fill("c", {TOKEN: b"x"}, access, "p")
+    vault.write_secrets("c", {TOKEN: b"x"}, access, "p")
     path = vault.root / "c/run_secrets/token"
     assert stat.S_IMODE(path.stat().st_mode) == 0o644
     assert stat.S_IMODE((vault.root / "c").stat().st_mode) == 0o700

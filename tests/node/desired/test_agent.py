@@ -10,9 +10,9 @@ import pytest
 from edge import documents, envelope
 from edge.errors import StoreError, TrustError
 from edge.registry import access
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from node.desired.agent import Agent
-from node.desired.decide import SiteWord
+from node.desired.decide import SiteDecision
 from node.device import device as devices
 from node.device import identity, journal
 from node.device.device import Device
@@ -41,7 +41,7 @@ def folder(tmp_path):
     for each in (a.signed(a.trusted()), a.signed(a.voucher()), signed):
         verdict = a.trust.judge(each, device.ledger, a.NOW)
         device.ledger.record(verdict)
-        device.store.keep([verdict], device.ledger)
+        device.store.save_documents([verdict], device.ledger)
     return tmp_path
 
 
@@ -58,14 +58,16 @@ class Any(frozenset):
         return True
 
 
-ALONE = SiteWord(permits=Any())
+ALONE = SiteDecision(permits=Any())
 """A device that waits for nobody."""
 
 
-def agent(folder, site: SiteWord = ALONE) -> Agent:
+def agent(folder, site: SiteDecision = ALONE) -> Agent:
     """Return the agent of a fresh start."""
     log = journal.load(folder / "events.jsonl")
-    return Agent(device=opened(folder), journal=log, facts=a.facts(), site=site)
+    return Agent(
+        device=opened(folder), journal=log, facts=a.facts(), site_decision=site
+    )
 
 
 def assigned(who: Agent, *places: object, seq: int = 1) -> bytes:
@@ -131,7 +133,9 @@ def test_the_report_lists_what_is_held(folder):
     """The hub learns which documents it need not send."""
     who = agent(folder)
     who.receive(envelope.bundle([a.signed(a.deployment())]))
-    report = who.report(counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
+    report = who.build_report(
+        counter=(1, 2), instance="i", address="10.0.0.1", replicas=()
+    )
     assert "deployment/web" in {each.stream for each in report.held}
     assert (report.boot, report.seq, report.address) == (1, 2, "10.0.0.1")
 
@@ -141,7 +145,7 @@ def test_a_lost_document_is_not_listed(folder):
     agent(folder).receive(envelope.bundle([a.signed(a.deployment())]))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"x")
     who = agent(folder)
-    assert "deployment/web" not in {each.stream for each in who.held()}
+    assert "deployment/web" not in {each.stream for each in who.stored_documents()}
 
 
 def test_secrets_of_this_device_open(folder):
@@ -167,13 +171,15 @@ def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
     who.receive(envelope.bundle([box, a.signed(made), place]))
     who.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
     assert not list((folder / "documents").glob("secret+*"))
-    assert not [each for each in who.held() if each.stream.startswith("secret/")]
+    assert not [
+        each for each in who.stored_documents() if each.stream.startswith("secret/")
+    ]
     assert not who.receiver.needs_resend
     again = a.deployment("sensor", 3, workloads=(workload,))
     place = assigned(who, a.place("sensor/reader.1", 3), seq=2)
     who.receive(envelope.bundle([a.signed(again), place]))
     assert who.replicas()[0].waits_for == "waiting for secret sensor/token"
-    assert who.can_catch_up()
+    assert who.retry_after_store_error()
     who.receive(envelope.bundle([box]))
     assert who.open_secrets(who.replicas()[0]) == {"token": b"hunter2"}
 
@@ -183,16 +189,16 @@ def test_a_registrys_login_is_there_for_pulls(folder):
     who = agent(folder)
     name = access.secret_name("quay.io")
     assert who.device.registry_access("quay.io/shop/till") is None
-    login = Access(registry="quay.io", username="till", password="secret")
+    login = RegistryAccess(registry="quay.io", username="till", password="secret")
     who.receive(envelope.bundle([sealed_for(who, name, access.encode(login))]))
     assert agent(folder).device.registry_access("quay.io/shop/till") == login
     assert who.device.registry_access("ghcr.io/shop/till") is None
-    other = Access(registry="quay.io/team", username="team", password="secret")
+    other = RegistryAccess(registry="quay.io/team", username="team", password="secret")
     box = sealed_for(who, access.secret_name("quay.io/team"), access.encode(other))
     who.receive(envelope.bundle([box]))
     assert who.device.registry_access("quay.io/team/till") == other
     assert who.device.registry_access("quay.io/shop/till") == login
-    over = access.encode(Access(registry="quay.io"))
+    over = access.encode(RegistryAccess(registry="quay.io"))
     who.receive(envelope.bundle([sealed_for(who, name, over, version=2)]))
     assert who.device.registry_access("quay.io/shop/till") is None
 
@@ -239,7 +245,7 @@ def test_a_device_that_waits_for_approval_is_not_ready(folder):
     voucher = a.voucher(approve=True)
     who.ledger.vouchers["v1"] = voucher
     who.ledger.revision += 1
-    assert not who.standing().is_ready
+    assert not who.device_status().is_ready
 
 
 def sealed_for(
@@ -309,8 +315,8 @@ def test_what_does_not_fit_is_asked_for_again(folder):
     with full_disk():
         assert not who.receive(bundle)
         assert (who.replicas(), who.receiver.needs_resend) == ((), True)
-        assert not who.can_catch_up()
-    assert who.can_catch_up()
+        assert not who.retry_after_store_error()
+    assert who.retry_after_store_error()
     who.receive(bundle)
     assert [each.slot for each in who.replicas()] == ["web/web.1"]
 
@@ -324,7 +330,7 @@ def test_what_cannot_be_remembered_is_not_acted_on(folder):
         again = agent(folder)
         assert (again.replicas(), again.receiver.needs_resend) == ((), True)
         assert again.intake.refusals["store: not-stored"] == 1
-    assert again.can_catch_up()
+    assert again.retry_after_store_error()
     assert [each.slot for each in again.replicas()] == ["web/web.1"]
 
 
@@ -338,19 +344,19 @@ def test_a_start_on_a_full_disk_runs_what_ran(folder):
 
 def test_nobody_catches_up_on_nothing(folder):
     """The disk is not written to just to see whether it could be."""
-    assert not agent(folder).can_catch_up()
+    assert not agent(folder).retry_after_store_error()
 
 
 def test_what_comes_while_the_clock_is_wrong_is_asked_for_again(folder):
     """Also when it is right again before anybody looks."""
     who = agent(folder)
     steps = iter((1e9, -1e9))
-    who.clock_set_by = lambda: next(steps)
+    who.detect_clock_jump = lambda: next(steps)
     who.receive(envelope.bundle([]))
     assert who.receiver.needs_resend
-    assert who.can_catch_up()
-    who.look_at_clock()
-    assert who.can_catch_up()
+    assert who.retry_after_store_error()
+    who.check_clock()
+    assert who.retry_after_store_error()
 
 
 def test_a_damaged_deployment_ends_nothing(folder):
@@ -360,7 +366,7 @@ def test_a_damaged_deployment_ends_nothing(folder):
     who.receive(envelope.bundle(bundle))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"rotten")
     again = agent(folder)
-    assert again.untouchable() == {"web/web.1"}
-    assert agent(folder).untouchable() == {"web/web.1"}
+    assert again.frozen_slots() == {"web/web.1"}
+    assert agent(folder).frozen_slots() == {"web/web.1"}
     again.receive(envelope.bundle(bundle))
     assert [each.slot for each in again.replicas()] == ["web/web.1"]

@@ -81,7 +81,7 @@ def test_a_damaged_file_only_loses_the_last_user(tmp_path):
 
 def test_an_image_volume_that_a_manifest_names_counts_as_named():
     stored = [StoredVolume("notes", name, "notes/old.1") for name in ("data", "other")]
-    named, other = volume_inventory.statuses(stored, (), NOTES, ["notes/db.1"])
+    named, other = volume_inventory.volume_statuses(stored, (), NOTES, ["notes/db.1"])
     assert named == USED
     assert (other.slot, other.from_image) == ("notes/old.1", True)
 
@@ -91,6 +91,10 @@ def test_a_volume_that_a_fresh_one_replaced_is_reported_and_detached():
     new = StoredVolume("notes", "db-1-new", "notes/db.1")
     for mounted, unmounted in ((old, new), (new, old)):
         running = a_container(a_replica("notes/db.1"), volumes=(mounted.data,))
-        reported = volume_inventory.statuses([old, new], (), NOTES, [], [running])
+        reported = volume_inventory.volume_statuses(
+            [old, new], (), NOTES, [], [running]
+        )
         node = NodeView(name="n1", site="home", volumes=reported)
-        assert left_behind.detached(NOTES, [node]) == (f"notes/{unmounted.volume}@n1",)
+        assert left_behind.detached_volumes(NOTES, [node]) == (
+            f"notes/{unmounted.volume}@n1",
+        )

@@ -7,7 +7,7 @@ import pytest
 
 from edge.errors import ConfigError
 from node.device import devfs
-from node.device.passthrough import Node
+from node.device.passthrough import DeviceNode
 
 SERIAL = os.makedev(188, 0)
 DIALOUT = 20
@@ -38,7 +38,7 @@ def dev(tmp_path):
 
 def test_every_name_of_a_device_is_told(dev):
     """Links as well, and folders that can be given whole; no disks."""
-    assert set(devfs.names(dev)) == {
+    assert set(devfs.list_devices(dev)) == {
         "/dev/ttyUSB0",
         "/dev/serial/by-id/usb-stick",
         "/dev/snd",
@@ -49,14 +49,14 @@ def test_every_name_of_a_device_is_told(dev):
 @pytest.mark.parametrize("name", ["/dev/ttyUSB0", "/dev/serial/by-id/usb-stick"])
 def test_a_device_is_found_by_any_of_its_names(dev, name):
     """With the group that may use it."""
-    found = devfs.find(name, dev)
+    found = devfs.resolve_device(name, dev)
     assert (found.path, found.is_folder) == ("/dev/ttyUSB0", False)
-    assert found.nodes == (Node(major=188, minor=0, group=DIALOUT),)
+    assert found.nodes == (DeviceNode(major=188, minor=0, group=DIALOUT),)
 
 
 def test_a_folder_of_devices_is_found_whole(dev):
     """A sound card is several devices."""
-    found = devfs.find("/dev/snd", dev)
+    found = devfs.resolve_device("/dev/snd", dev)
     assert found.is_folder
     assert [node.major for node in found.nodes] == [116]
 
@@ -64,36 +64,36 @@ def test_a_folder_of_devices_is_found_whole(dev):
 def test_what_was_unplugged_is_not_there(dev):
     """Its link may stay for a moment."""
     (dev / "ttyUSB0").unlink()
-    assert devfs.find("/dev/serial/by-id/usb-stick", dev) is None
-    assert "/dev/serial/by-id/usb-stick" not in devfs.names(dev)
+    assert devfs.resolve_device("/dev/serial/by-id/usb-stick", dev) is None
+    assert "/dev/serial/by-id/usb-stick" not in devfs.list_devices(dev)
 
 
 def test_no_container_gets_a_disk(dev):
     """Tutti's keys are on it."""
     with pytest.raises(ConfigError, match=r"/dev/sda .* mount it"):
-        devfs.find("/dev/sda", dev)
+        devfs.resolve_device("/dev/sda", dev)
 
 
 def test_plugging_in_is_news_once(dev):
     """In a folder that was not there before, too."""
     watch = devfs.DeviceWatch(dev)
-    assert not watch.has_news()
+    assert not watch.has_changed()
     add(dev, "bus/usb/001/004", os.makedev(189, 3))
-    assert (watch.has_news(), watch.has_news()) == (True, False)
+    assert (watch.has_changed(), watch.has_changed()) == (True, False)
 
 
 def test_another_stick_under_the_same_name_is_news(dev):
     """After a reboot, or when it was plugged in again."""
     watch = devfs.DeviceWatch(dev)
     add(dev, "ttyUSB1", os.makedev(188, 1))
-    assert watch.has_news()
+    assert watch.has_changed()
     link = dev / "serial/by-id/usb-stick"
     link.unlink()
     link.symlink_to("../../ttyUSB1")
-    assert watch.has_news()
+    assert watch.has_changed()
 
 
 def test_a_machine_without_dev_has_no_devices(tmp_path):
     """And that is no error."""
-    assert devfs.names(tmp_path / "none") == {}
-    assert not devfs.DeviceWatch(tmp_path / "none").has_news()
+    assert devfs.list_devices(tmp_path / "none") == {}
+    assert not devfs.DeviceWatch(tmp_path / "none").has_changed()

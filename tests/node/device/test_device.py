@@ -52,7 +52,7 @@ def test_a_wrong_join_file_can_be_replaced_before_enrolment(tmp_path):
 def test_an_enrolled_device_refuses_another_fleet(tmp_path):
     """Once enrolled, no join file takes it away."""
     opened(tmp_path, join())
-    (tmp_path / devices.CERTIFICATE).write_text("pem")
+    (tmp_path / devices.CERTIFICATE_FILE).write_text("pem")
     with pytest.raises(ConfigError, match="this device is in 'shop'"):
         opened(tmp_path, join("other"))
 
@@ -62,10 +62,10 @@ def test_an_enrolled_device_refuses_another_fleet(tmp_path):
 def test_a_member_that_forgot_its_fleet_is_damaged(tmp_path, content, file):
     """It is no blank device, and no join file may say whose it was."""
     opened(tmp_path, join())
-    (tmp_path / devices.CERTIFICATE).write_text("pem")
-    (tmp_path / devices.ANCHOR).unlink()
+    (tmp_path / devices.CERTIFICATE_FILE).write_text("pem")
+    (tmp_path / devices.ANCHOR_FILE).unlink()
     if content is not None:
-        (tmp_path / devices.ANCHOR).write_bytes(content)
+        (tmp_path / devices.ANCHOR_FILE).write_bytes(content)
     with pytest.raises(Damaged, match="this device's fleet is damaged"):
         opened(tmp_path, file)
 
@@ -73,7 +73,7 @@ def test_a_member_that_forgot_its_fleet_is_damaged(tmp_path, content, file):
 def test_before_it_is_a_member_a_join_file_mends_that(tmp_path):
     """Nothing is lost but the keys' first use."""
     first = opened(tmp_path, join())
-    (tmp_path / devices.ANCHOR).write_bytes(b"\0" * 80)
+    (tmp_path / devices.ANCHOR_FILE).write_bytes(b"\0" * 80)
     again = opened(tmp_path, join())
     assert again.identity.device == first.identity.device
 
@@ -81,18 +81,18 @@ def test_before_it_is_a_member_a_join_file_mends_that(tmp_path):
 def test_two_daemons_do_not_share_a_folder(tmp_path):
     """The second one is told."""
     with (
-        devices.locked(tmp_path),
+        devices.lock_state_folder(tmp_path),
         pytest.raises(ConfigError, match="another edge-node"),
-        devices.locked(tmp_path),
+        devices.lock_state_folder(tmp_path),
     ):
         pass
 
 
 def test_the_lock_is_free_again(tmp_path):
     """An ended daemon leaves nothing behind."""
-    with devices.locked(tmp_path):
+    with devices.lock_state_folder(tmp_path):
         pass
-    with devices.locked(tmp_path):
+    with devices.lock_state_folder(tmp_path):
         assert tmp_path.exists()
 
 
@@ -101,9 +101,9 @@ def test_a_server_is_judged_by_what_has_passed_for_sure(tmp_path):
     device = opened(tmp_path, join())
     dates = {"notBefore": "Jan  1 00:00:00 1970 GMT"}
     device.ledger.floor = a.NOW
-    device.judge_peer({**dates, "notAfter": ends(a.NOW + 1)})
+    device.verify_peer_certificate({**dates, "notAfter": ends(a.NOW + 1)})
     with pytest.raises(TrustError, match="its certificate expired"):
-        device.judge_peer({**dates, "notAfter": ends(a.NOW - 1)})
+        device.verify_peer_certificate({**dates, "notAfter": ends(a.NOW - 1)})
 
 
 def ends(at: float) -> str:

@@ -37,7 +37,7 @@ def test_architectures_are_spelled_as_images_spell_them(machine, expected):
 )
 def test_a_32_bit_system_runs_32_bit_images(machine, runs):
     """Also on a 64-bit kernel, as Raspberry Pi OS has it."""
-    assert facts.architecture(machine, widest=2**31 - 1) == runs
+    assert facts.architecture(machine, maxsize=2**31 - 1) == runs
 
 
 def test_listening_sockets_are_taken_ports():
@@ -59,34 +59,34 @@ def test_meminfo_is_read_in_bytes():
 
 def test_this_device_has_facts(tmp_path):
     """Whatever it is, it has memory, a processor and a disk."""
-    found = facts.read(tmp_path)
+    found = facts.collect_facts(tmp_path)
     assert min(found.memory, found.cpus, found.disk) > 0
     assert found.architecture == facts.architecture()
 
 
 def test_our_own_ports_are_not_told_as_taken(tmp_path):
     """They are ours to move."""
-    taken = facts.read(tmp_path).ports
-    again = facts.read(tmp_path, ours=taken).ports
+    taken = facts.collect_facts(tmp_path).ports
+    again = facts.collect_facts(tmp_path, own_ports=taken).ports
     assert set(again).isdisjoint(taken)
 
 
 def test_devices_are_the_kernel_s(tmp_path):
     """Which of them count: `tests/node/device/test_hardware.py`."""
-    assert facts.read(tmp_path).devices == hardware.devices(Path("/"))
+    assert facts.collect_facts(tmp_path).devices == hardware.devices(Path("/"))
 
 
 def test_a_store_that_is_not_there_is_a_temporary_failure():
     """It may be mounted later."""
     with pytest.raises(RuntimeFailure, match="/no/such"):
-        facts.room(Path("/no/such"))
+        facts.free_space(Path("/no/such"))
 
 
 def test_a_port_is_told_with_its_protocol(tmp_path):
     """Both may be taken by different programs."""
     (tmp_path / "tcp").write_text(TCP)
     (tmp_path / "udp").write_text(UDP)
-    assert facts.taken_ports(tmp_path, ()) == (
+    assert facts.ports_in_use(tmp_path, ()) == (
         Port(host=80, container=80, address="127.0.0.1"),
         Port(host=5353, container=5353, protocol="udp"),
         Port(host=8080, container=8080, protocol="tcp"),
@@ -96,20 +96,20 @@ def test_a_port_is_told_with_its_protocol(tmp_path):
 def test_a_program_on_the_loopback_keeps_a_container_from_its_port(tmp_path):
     """Podman asks for a port at all addresses; at another one it is free."""
     (tmp_path / "tcp").write_text(TCP)
-    (busy, _) = facts.taken_ports(tmp_path, ())
-    assert ports.clash(Port(host=80, container=8000), busy)
-    assert not ports.clash(Port(host=80, container=80, address="10.0.0.1"), busy)
+    (busy, _) = facts.ports_in_use(tmp_path, ())
+    assert ports.conflicts(Port(host=80, container=8000), busy)
+    assert not ports.conflicts(Port(host=80, container=80, address="10.0.0.1"), busy)
 
 
 @pytest.mark.parametrize(("disk", "told"), [(95, 100), (105, 100), (80, 80)])
 def test_free_disk_is_told_when_it_changed_by_a_tenth(disk, told):
     """A log that grows is no news."""
     before, now = (replace(a.facts(), disk=size) for size in (100, disk))
-    assert facts.settled(before, now).disk == told
+    assert facts.debounce_disk(before, now).disk == told
 
 
 def test_a_port_that_was_taken_is_told():
     """It decides what may be placed here."""
     taken = (Port(host=80, container=80, protocol="tcp"),)
     now = replace(a.facts(), ports=taken)
-    assert facts.settled(a.facts(), now).ports == taken
+    assert facts.debounce_disk(a.facts(), now).ports == taken

@@ -39,18 +39,18 @@ def test_only_cards_have_addresses_that_count(tmp_path):
     put(tmp_path, "sys/class/net/cni0/type", "1\n")
     put(tmp_path, "sys/class/net/cni0/address", "aa:aa:aa:aa:aa:aa\n")
     put(tmp_path, "sys/class/net/lo/type", "772\n")
-    assert hardware.mac(tmp_path) == ""
+    assert hardware.mac_address(tmp_path) == ""
     put(tmp_path, "sys/class/net/eth0/type", "1\n")
     put(tmp_path, "sys/class/net/eth0/address", "52:54:00:00:00:01\n")
     put(tmp_path, "sys/class/net/eth0/device/vendor", "0x1af4\n")
-    assert hardware.mac(tmp_path) == "52:54:00:00:00:01"
+    assert hardware.mac_address(tmp_path) == "52:54:00:00:00:01"
 
 
 def test_a_camera_with_two_nodes_is_one(tmp_path):
     """UVC has a node for pictures and one for what is said of them."""
     for node, index in (("video0", "0"), ("video1", "1"), ("video2", "0")):
         put(tmp_path, f"sys/class/video4linux/{node}/index", f"{index}\n")
-    assert hardware.cameras(tmp_path) == 2
+    assert hardware.count_cameras(tmp_path) == 2
 
 
 def add_device(root, number, name, node):
@@ -94,27 +94,27 @@ def test_a_device_that_goes_while_we_look_is_none(tmp_path):
 def test_a_controller_that_is_off_is_named(tmp_path):
     """Raspberry Pi OS says so in its control groups of version 2."""
     put(tmp_path, "sys/fs/cgroup/cgroup.controllers", "cpuset cpu io pids\n")
-    assert hardware.unlimited(tmp_path) == ("memory",)
+    assert hardware.missing_cgroup_controllers(tmp_path) == ("memory",)
 
 
 def test_a_machine_that_was_given_no_controller_limits_nothing(tmp_path):
     """A container as a device: its control groups are there, and empty."""
     put(tmp_path, "sys/fs/cgroup/cgroup.controllers", "\n")
-    assert hardware.unlimited(tmp_path) == hardware.CONTROLLERS
+    assert hardware.missing_cgroup_controllers(tmp_path) == hardware.CGROUP_CONTROLLERS
 
 
 def test_control_groups_of_version_1_have_a_folder_each(tmp_path):
     """Where there is none at all, nobody knows."""
-    assert hardware.unlimited(tmp_path) == ()
+    assert hardware.missing_cgroup_controllers(tmp_path) == ()
     put(tmp_path, "sys/fs/cgroup/memory/tasks", "")
     put(tmp_path, "sys/fs/cgroup/cpu/tasks", "")
-    assert hardware.unlimited(tmp_path) == ("pids",)
+    assert hardware.missing_cgroup_controllers(tmp_path) == ("pids",)
 
 
 def test_nothing_is_known_of_an_empty_world(tmp_path):
     """A container shows no hardware, and that is no error."""
     assert hardware.model(tmp_path) == hardware.serial(tmp_path) == ""
-    assert hardware.cameras(tmp_path) == 0
+    assert hardware.count_cameras(tmp_path) == 0
     assert hardware.devices(tmp_path) == ()
 
 

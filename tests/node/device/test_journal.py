@@ -2,7 +2,7 @@
 
 import json
 
-from edge.events import parts
+from edge.events import details
 from node.device import journal
 
 
@@ -27,7 +27,7 @@ def test_a_flood_is_cut_off(tmp_path):
     """An attacker's thousand different refusals do not reach the flash."""
     log = journal.load(tmp_path / "events.jsonl")
     written = [log.add("refused", "x", f"forgery {n}", 1.0) for n in range(1000)]
-    assert sum(event is not None for event in written) == journal.BURST
+    assert sum(event is not None for event in written) == journal.MAX_EVENTS_PER_KIND
     assert log.add("bad", "web/web.1", "revision 2 failed", 2.0) is not None
     assert log.add("refused", "x", "one more", 3.0) is None
     assert log.add("refused", "x", "one more", 61.0) is not None
@@ -36,10 +36,10 @@ def test_a_flood_is_cut_off(tmp_path):
 def test_the_file_is_bounded(tmp_path):
     """A year offline keeps the newest events."""
     log = journal.load(tmp_path / "events.jsonl")
-    for number in range(3 * journal.KEPT):
+    for number in range(3 * journal.MAX_EVENTS):
         log.add("k", "s", f"event {number}", 1000.0 * number)
     lines = (tmp_path / "events.jsonl").read_bytes().splitlines()
-    assert len(lines) <= 2 * journal.KEPT
+    assert len(lines) <= 2 * journal.MAX_EVENTS
     assert b"event 2999" in lines[-1]
 
 
@@ -69,9 +69,9 @@ def test_half_a_line_is_skipped(tmp_path):
 def test_a_power_cut_repeats_few_events(tmp_path):
     """How far the hub was told is written down now and then."""
     log = journal.load(tmp_path / "events.jsonl")
-    for number in range(journal.SAVED_EVERY + 1):
-        log.add("action", "web", str(number), number * journal.REPEAT_FOR)
-        log.mark_sent(log.newest)
+    for number in range(journal.EVENTS_PER_CHECKPOINT + 1):
+        log.add("action", "web", str(number), number * journal.DEDUP_WINDOW)
+        log.mark_sent(log.last_seq)
     assert len(journal.load(tmp_path / "events.jsonl").unsent()) == 1
 
 
@@ -79,7 +79,7 @@ def test_a_lost_log_goes_on_counting(tmp_path):
     """Or nothing new would be told until it caught up with what was."""
     log = journal.load(tmp_path / "events.jsonl")
     log.add("action", "web", "start", 1.0)
-    log.mark_sent(log.newest)
+    log.mark_sent(log.last_seq)
     log.save_sent()
     (tmp_path / "events.jsonl").unlink()
     again = journal.load(tmp_path / "events.jsonl")
@@ -89,8 +89,8 @@ def test_a_lost_log_goes_on_counting(tmp_path):
 
 def sent(event, now, *, with_parts):
     """What goes to the hub."""
-    told = journal.outgoing(event, now, with_parts=with_parts)
-    return json.loads(parts.encode(told))
+    told = journal.to_hub_event(event, now, with_parts=with_parts)
+    return json.loads(details.encode(told))
 
 
 def test_parts_are_kept_and_go_out_with_the_age(tmp_path):

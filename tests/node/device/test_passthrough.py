@@ -1,13 +1,18 @@
 """What Podman is told of devices, by what was found behind their names."""
 
 from node.device import passthrough
-from node.device.passthrough import Found, Node
+from node.device.passthrough import DeviceNode, ResolvedDevice
 
-STICK = Found(path="/dev/ttyUSB0", nodes=(Node(major=188, minor=0, group=20),))
-SOUND = Found(
+STICK = ResolvedDevice(
+    path="/dev/ttyUSB0", nodes=(DeviceNode(major=188, minor=0, group=20),)
+)
+SOUND = ResolvedDevice(
     path="/dev/snd",
     is_folder=True,
-    nodes=(Node(major=116, minor=1, group=29), Node(major=116, minor=2, group=0)),
+    nodes=(
+        DeviceNode(major=116, minor=1, group=29),
+        DeviceNode(major=116, minor=2, group=0),
+    ),
 )
 BY_ID = "/dev/serial/by-id/usb-stick"
 
@@ -31,7 +36,7 @@ def test_a_folder_is_shown_with_what_comes_later():
 def test_a_name_that_podman_cannot_spell_is_mounted():
     """It takes a colon for the end of a name."""
     name = "/dev/iio:device0"
-    found = Found(path=name, nodes=(Node(major=244, minor=0, group=0),))
+    found = ResolvedDevice(path=name, nodes=(DeviceNode(major=244, minor=0, group=0),))
     fields = passthrough.render([name], {name: found})
     assert (fields["devices"], fields["groups"]) == ([], [])
     assert fields["device_cgroup_rule"][0]["minor"] == 0
@@ -45,9 +50,11 @@ def test_what_is_missing_is_left_to_podman():
 
 def test_a_container_is_made_anew_when_its_name_stands_for_another_device():
     """Not while the stick is out: it may come back as it was."""
-    then = passthrough.numbers({BY_ID: STICK, "/dev/snd": SOUND, "/dev/kvm": None})
-    assert passthrough.names(then) == (BY_ID,)
-    moved = Found(path="/dev/ttyUSB1", nodes=(Node(major=188, minor=1, group=20),))
-    assert not passthrough.have_moved(then, then)
-    assert not passthrough.have_moved(then, passthrough.numbers({BY_ID: None}))
-    assert passthrough.have_moved(then, passthrough.numbers({BY_ID: moved}))
+    then = passthrough.encode_label({BY_ID: STICK, "/dev/snd": SOUND, "/dev/kvm": None})
+    assert passthrough.names_in_label(then) == (BY_ID,)
+    moved = ResolvedDevice(
+        path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),)
+    )
+    assert not passthrough.numbers_differ(then, then)
+    assert not passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: None}))
+    assert passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: moved}))

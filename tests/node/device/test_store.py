@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from edge import envelope
 from edge.errors import StoreError
-from node.desired.inbox import Intake
-from node.device.store import Store
+from node.desired.verification import DocumentVerifier
+from node.device.store import StateStore
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
@@ -18,14 +18,14 @@ def ledger():
     return a.empty_ledger(me=N1.id, counts_uses=False)
 
 
-def filled(folder, *extra: bytes) -> Store:
+def filled(folder, *extra: bytes) -> StateStore:
     """Return a store that holds n1's enrolment and ``extra`` documents."""
-    store, book = Store(folder), ledger()
-    gate = Intake(ledger=book)
+    store, book = StateStore(folder), ledger()
+    gate = DocumentVerifier(ledger=book)
     for each in (*a.enrolled(N1), *extra):
         verdict = a.trust.judge(each, book, a.NOW)
         book.record(verdict)
-        store.keep([verdict], gate.ledger)
+        store.save_documents([verdict], gate.ledger)
     return store
 
 
@@ -33,7 +33,7 @@ def test_what_was_kept_is_read_back(tmp_path):
     """After a restart the ledger is as it was."""
     filled(tmp_path, a.signed(a.node(N1)), a.signed(a.deployment()))
     book = ledger()
-    Store(tmp_path).load(book)
+    StateStore(tmp_path).load(book)
     assert book.deployments["web"].version == 1
     assert book.nodes[N1.id].site == "home"
 
@@ -91,13 +91,13 @@ def boxes(folder) -> list[str]:
 def test_boxes_go_with_their_deployment(tmp_path):
     """Whoever takes the device finds its key beside them; what may come later stays."""
     filled(tmp_path, TOKEN, OTHER, a.signed(a.deployment()))
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     store.prune(book, ())
     assert boxes(tmp_path) == ["other/token", "web/token"]
     end = a.trust.judge(a.signed(a.tombstone()), book, a.NOW)
     book.record(end)
-    store.keep([end], book)
+    store.save_documents([end], book)
     store.prune(book, [a.place("web/web.1")])
     assert boxes(tmp_path) == ["other/token", "web/token"]  # it still runs
     store.prune(book, ())
@@ -109,7 +109,7 @@ def test_boxes_go_with_their_deployment(tmp_path):
 def test_boxes_that_a_power_cut_left_go_at_the_next_start(tmp_path):
     """The end was on disk, and nothing had been done about it."""
     filled(tmp_path, TOKEN, a.signed(a.deployment()), a.signed(a.tombstone()))
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     store.prune(book, ())
     assert boxes(tmp_path) == []
@@ -120,10 +120,10 @@ def test_no_older_box_comes_in_where_one_was_removed(tmp_path):
     newer = a.signed(a.secret("web/token", N1, b"new", version=2))
     filled(tmp_path, newer, a.signed(a.tombstone(version=1)))
     for _ in range(2):
-        store, book = Store(tmp_path), ledger()
+        store, book = StateStore(tmp_path), ledger()
         store.load(book)
         store.prune(book, ())
-        gate = Intake(ledger=book)
+        gate = DocumentVerifier(ledger=book)
         gate.receive(envelope.bundle([TOKEN]), a.NOW)
         assert gate.refusals == {"secret: rolled-back": 1}
 
@@ -131,15 +131,18 @@ def test_no_older_box_comes_in_where_one_was_removed(tmp_path):
 def test_a_box_that_comes_before_the_next_deployment_of_its_name_stays(tmp_path):
     """The hub sends secrets first."""
     filled(tmp_path, TOKEN, a.signed(a.deployment()), a.signed(a.tombstone()))
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     store.prune(book, ())
-    assert store.lacks_box(a.deployment(version=3))
-    store.keep(Intake(ledger=book).receive(envelope.bundle([TOKEN]), a.NOW).known, book)
+    assert store.lacks_secrets_for(a.deployment(version=3))
+    store.save_documents(
+        DocumentVerifier(ledger=book).receive(envelope.bundle([TOKEN]), a.NOW).known,
+        book,
+    )
     store.prune(book, ())
     assert boxes(tmp_path) == ["web/token"]
     assert book.secrets["web/token"] == {N1.id: 1}
-    assert not store.lacks_box(a.deployment(version=3))
+    assert not store.lacks_secrets_for(a.deployment(version=3))
 
 
 def test_a_damaged_document_is_set_aside_and_its_counter_kept(tmp_path):
@@ -147,10 +150,10 @@ def test_a_damaged_document_is_set_aside_and_its_counter_kept(tmp_path):
     filled(tmp_path, a.signed(a.deployment()), a.signed(a.deployment("web", 2)))
     path = tmp_path / "documents" / "deployment+web.2.json"
     path.write_bytes(path.read_bytes().replace(b"keyid", b"keyif"))
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     assert store.damaged == ["deployment+web.2.json"]
-    gate = Intake(ledger=book)
+    gate = DocumentVerifier(ledger=book)
     gate.receive(envelope.bundle([a.signed(a.deployment())]), a.NOW)
     assert gate.refusals == {"deployment: rolled-back": 1}
 
@@ -165,9 +168,9 @@ def test_what_nobody_sends_again_is_mended_from_its_copy(tmp_path, name):
     path = tmp_path / "documents" / name
     before = path.read_bytes()
     path.write_bytes(before.replace(b"keyid", b"keyif"))
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
-    assert (store.mended, store.damaged, path.read_bytes()) == ([name], [], before)
+    assert (store.repaired, store.damaged, path.read_bytes()) == ([name], [], before)
     assert book.members[N1.id].member.name == "n1"
 
 
@@ -178,7 +181,7 @@ def test_a_damaged_copy_is_made_anew(tmp_path, name):
     path = tmp_path / "copies" / name
     before = path.read_bytes()
     path.write_bytes(b"")
-    Store(tmp_path).load(ledger())
+    StateStore(tmp_path).load(ledger())
     assert path.read_bytes() == before
 
 
@@ -188,13 +191,13 @@ def test_a_neighbours_damaged_document_does_not_stop_the_start(tmp_path):
     filled(tmp_path, *sent)
     assert not (tmp_path / "copies" / f"member+{N2.id}.json").exists()
     (tmp_path / "documents" / f"member+{N2.id}.json").write_bytes(b"{}")
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     assert store.damaged == [f"member+{N2.id}.json"]
     assert N2.id not in book.members
     assert book.plan == a.plan(N1, N2)
-    received = Intake(ledger=book).receive(envelope.bundle(sent), a.NOW)
-    store.keep(received.known, book)
+    received = DocumentVerifier(ledger=book).receive(envelope.bundle(sent), a.NOW)
+    store.save_documents(received.known, book)
     assert N2.id in book.members
     assert not store.missing
 
@@ -205,7 +208,7 @@ def test_nothing_is_set_aside_for_want_of_trust(tmp_path):
     for folder in ("documents", "copies"):
         (tmp_path / folder / "trust.1.json").write_bytes(b"{}")
     with pytest.raises(StoreError, match="restore them from a backup"):
-        Store(tmp_path).load(ledger())
+        StateStore(tmp_path).load(ledger())
     assert len(list((tmp_path / "documents").iterdir())) == 4
 
 
@@ -218,7 +221,7 @@ def test_no_flipped_bit_in_the_counters_is_believed(tmp_path_factory, place, bit
     data = bytearray(path.read_bytes())
     data[place % len(data)] ^= 1 << bit
     path.write_bytes(data)
-    store, book = Store(folder), ledger()
+    store, book = StateStore(folder), ledger()
     store.load(book)
     assert (book.floor, store.missing) == (a.NOW, set())
     assert store.damaged == ["heads.json"]
@@ -229,7 +232,7 @@ def test_what_a_power_cut_left_half_written_is_swept(tmp_path):
     store = filled(tmp_path)
     left = tmp_path / "documents" / ".trust.1.json.00.part"
     left.write_bytes(b"{")
-    store.sweep()
+    store.remove_temp_files()
     assert not left.exists()
 
 
@@ -237,43 +240,43 @@ def test_a_damaged_document_comes_back_when_it_is_sent_again(tmp_path):
     """The same revision heals the gap."""
     filled(tmp_path, a.signed(a.deployment("web", 2)))
     (tmp_path / "documents" / "deployment+web.2.json").write_bytes(b"")
-    store, book = Store(tmp_path), ledger()
+    store, book = StateStore(tmp_path), ledger()
     store.load(book)
     assert store.missing == {"deployment/web"}
     bundle = envelope.bundle([a.signed(a.deployment("web", 2))])
-    received = Intake(ledger=book).receive(bundle, a.NOW)
-    store.keep((*received.accepted, *received.known), book)
+    received = DocumentVerifier(ledger=book).receive(bundle, a.NOW)
+    store.save_documents((*received.accepted, *received.known), book)
     assert (store.missing, book.deployments["web"].version) == (set(), 2)
 
 
 def test_places_are_remembered(tmp_path):
     """The share is on disk before it is acted on."""
-    store = Store(tmp_path)
-    store.write_places([a.place("web/web.1")])
-    assert Store(tmp_path).read_places() == (a.place("web/web.1"),)
+    store = StateStore(tmp_path)
+    store.write_assigned([a.place("web/web.1")])
+    assert StateStore(tmp_path).read_assigned() == (a.place("web/web.1"),)
 
 
 def test_damaged_places_are_set_aside(tmp_path):
     """An unreadable share is an empty one: the assignment on disk makes it anew."""
-    store = Store(tmp_path)
+    store = StateStore(tmp_path)
     (tmp_path / "share.json").write_bytes(b"{")
-    assert store.read_places() == ()
+    assert store.read_assigned() == ()
     assert store.damaged == ["share.json"]
 
 
 def test_what_is_on_trial_is_remembered(tmp_path):
     """On disk before it is switched to."""
-    store = Store(tmp_path)
-    assert store.read_trials() == b""
-    store.write_trials(b"{}")
-    assert Store(tmp_path).read_trials() == b"{}"
+    store = StateStore(tmp_path)
+    assert store.read_bake_state() == b""
+    store.write_bake_state(b"{}")
+    assert StateStore(tmp_path).read_bake_state() == b"{}"
 
 
 def test_damaged_trials_are_set_aside(tmp_path):
     """Then nothing is known, and what runs is watched again."""
-    store = Store(tmp_path)
+    store = StateStore(tmp_path)
     (tmp_path / "trials.json").write_bytes(b"{}")
-    assert store.read_trials() == b""
+    assert store.read_bake_state() == b""
     assert store.damaged == ["trials.json"]
 
 
@@ -299,27 +302,27 @@ def test_the_operators_word_on_a_rollout_is_read_back(tmp_path):
     said = a.control(action="abort")
     filled(tmp_path, a.signed(a.deployment()), a.signed(said))
     book = ledger()
-    Store(tmp_path).load(book)
+    StateStore(tmp_path).load(book)
     assert book.controls == {"web": said}
 
 
 def test_boots_are_counted(tmp_path):
     """Each start has a number of its own."""
-    store = Store(tmp_path)
-    assert [store.next_boot(), store.next_boot()] == [1, 2]
-    assert [store.next_boot(9), store.next_boot(4)] == [10, 11]
+    store = StateStore(tmp_path)
+    assert [store.next_boot_number(), store.next_boot_number()] == [1, 2]
+    assert [store.next_boot_number(9), store.next_boot_number(4)] == [10, 11]
 
 
 def test_a_damaged_boot_counter_is_a_clear_error(tmp_path):
     """Guessing would let old reports pass as new."""
     (tmp_path / "boot").write_bytes(b"x1")
     with pytest.raises(StoreError, match="boot counter"):
-        Store(tmp_path).next_boot()
+        StateStore(tmp_path).next_boot_number()
 
 
 def test_time_never_goes_below_the_floor(tmp_path):
     """The floor survives on disk."""
     filled(tmp_path)
     book = ledger()
-    Store(tmp_path).load(book)
+    StateStore(tmp_path).load(book)
     assert book.floor == a.NOW

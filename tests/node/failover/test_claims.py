@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from edge.names import Slot
-from netmesh.view import Peer, View
+from netmesh.view import MeshView, Peer
 from node.failover import claims
-from node.failover.claims import WITHDRAWN, Announced, Claim
+from node.failover.claims import WITHDRAWN, Claim, ClaimAnnouncer
 
 CLAIM = Claim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, state="running")
 
@@ -18,7 +18,7 @@ def test_claim_comes_back_from_the_wire() -> None:
     """What a neighbour reads is what was said."""
     body = claims.encode(CLAIM)
     assert claims.decode("d-a", "web/web.1", body) == CLAIM
-    assert len(body) <= claims.CLAIM_MAX
+    assert len(body) <= claims.MAX_CLAIM_BYTES
 
 
 def test_claim_to_a_service_is_what_the_first_release_reads() -> None:
@@ -37,7 +37,7 @@ def test_a_job_says_what_is_over() -> None:
     ended = replace(CLAIM, ended=1_797_941_580)
     body = claims.encode(ended)
     assert claims.decode("d-a", "web/web.1", body) == ended
-    assert len(body) <= claims.CLAIM_MAX
+    assert len(body) <= claims.MAX_CLAIM_BYTES
     earlier = msgspec.msgpack.encode(msgspec.msgpack.decode(body)[:-1])
     assert claims.decode("d-a", "web/web.1", earlier) == CLAIM
 
@@ -63,7 +63,7 @@ def test_prepared_claim_does_not_hold() -> None:
 
 
 SLOT = Slot("web/web.1")
-ALONE = View(at=0.0)
+ALONE = MeshView(at=0.0)
 
 
 def claim(**fields: object) -> dict[Slot, Claim]:
@@ -72,37 +72,37 @@ def claim(**fields: object) -> dict[Slot, Claim]:
     return {SLOT: Claim(**given)}
 
 
-def with_peer(state: str) -> View:
+def with_peer(state: str) -> MeshView:
     """Return what is seen when there is one other device."""
     peer = Peer(device="d-2", name="n2", state=state)
-    return View(at=0.0, peers={"d-2": peer})
+    return MeshView(at=0.0, peers={"d-2": peer})
 
 
 def test_what_did_not_change_is_said_once() -> None:
     """Of how long a copy runs, the word at the beginning is enough."""
-    announced, held = Announced(), claim(running_for=1.5)
-    assert announced.news(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
-    assert announced.news(ALONE, claim(running_for=9.0)) == {}
+    announced, held = ClaimAnnouncer(), claim(running_for=1.5)
+    assert announced.updates(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
+    assert announced.updates(ALONE, claim(running_for=9.0)) == {}
 
 
 def test_a_change_is_said_as_it_is_now() -> None:
     """With all of it, how long it runs as well."""
-    announced, healthy = Announced(), claim(is_healthy=True, running_for=9.0)
-    announced.news(ALONE, claim())
-    assert announced.news(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
+    announced, healthy = ClaimAnnouncer(), claim(is_healthy=True, running_for=9.0)
+    announced.updates(ALONE, claim())
+    assert announced.updates(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
 
 
 def test_whoever_comes_back_hears_it_anew() -> None:
     """It may have been away when it was said; who only goes hears nothing."""
-    announced = Announced()
-    announced.news(with_peer("dead"), claim())
-    assert announced.news(with_peer("alive"), claim()).keys() == {SLOT}
-    assert announced.news(with_peer("dead"), claim()) == {}
+    announced = ClaimAnnouncer()
+    announced.updates(with_peer("dead"), claim())
+    assert announced.updates(with_peer("alive"), claim()).keys() == {SLOT}
+    assert announced.updates(with_peer("dead"), claim()) == {}
 
 
 def test_what_is_held_no_more_is_withdrawn_once() -> None:
     """Or the others would wait for us."""
-    announced = Announced()
-    announced.news(ALONE, claim())
-    assert announced.news(ALONE, {}) == {SLOT: WITHDRAWN}
-    assert announced.news(ALONE, {}) == {}
+    announced = ClaimAnnouncer()
+    announced.updates(ALONE, claim())
+    assert announced.updates(ALONE, {}) == {SLOT: WITHDRAWN}
+    assert announced.updates(ALONE, {}) == {}

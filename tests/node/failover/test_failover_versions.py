@@ -4,12 +4,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from node.failover.owners import Tenure
-from node.failover.scene import Own, Scene
-from tests.node.failover import test_decide as t
+from node.failover.models import FailoverInput, LocalReplicaState
+from node.failover.owners import OwnershipTable
+from tests.node.failover import test_state_machine as t
 
 
-def claimed(version: int, **fields: Any) -> Scene:
+def claimed(version: int, **fields: Any) -> FailoverInput:
     """Return a site in which n2 says that it runs the slot in a version."""
     said = {t.HOLDER: replace(t.claim(t.HOLDER, 1), version=version, **fields)}
     return t.scene(t.view("alive", "alive", said=said), versions={t.SLOT: 1})
@@ -21,7 +21,7 @@ def test_a_taker_knows_the_version_its_neighbour_said_it_runs() -> None:
     machine.step(claimed(2), 100.0)
     dead = t.scene(t.view("dead", "alive"), versions={t.SLOT: 1})
     outcome = t.after(machine, dead, 101.0, 110.0)
-    assert outcome.places == {t.SLOT: 2}
+    assert outcome.owned == {t.SLOT: 2}
     assert outcome.versions == {t.SLOT: 2}
 
 
@@ -48,17 +48,17 @@ def test_one_who_only_waits_for_a_lease_says_nothing_of_what_runs() -> None:
 
 def test_a_claim_says_what_runs_and_not_what_is_newest() -> None:
     """A device that went back tells the version it went back to."""
-    mine = t.scene(t.view("alive"), offered={t.SLOT: 1}, planned={})
+    mine = t.scene(t.view("alive"), assigned={t.SLOT: 1}, planned={})
     for version, said in ((7, 7), (0, 1)):
         own = {t.SLOT: replace(t.RUNS, version=version)}
-        outcome = t.after(t.failover(), replace(mine, own=own), 100.0)
+        outcome = t.after(t.failover(), replace(mine, local=own), 100.0)
         assert outcome.claims[t.SLOT].version == said
-    assert Own().version == 0
+    assert LocalReplicaState().version == 0
 
 
 def test_what_no_deployment_has_any_more_is_forgotten() -> None:
     """With its version."""
-    held = Tenure(versions={t.SLOT: 2})
-    held.learn(t.SLOT, "d-a", 1)
+    held = OwnershipTable(versions={t.SLOT: 2})
+    held.update_owner(t.SLOT, "d-a", 1)
     held.keep_only(())
     assert held.versions == {}

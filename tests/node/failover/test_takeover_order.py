@@ -4,19 +4,19 @@ import pytest
 
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
-from netmesh.view import Peer, View
-from node.desired import site
-from node.desired.site import Movable
+from netmesh.view import MeshView, Peer
+from node.desired import site_config
+from node.desired.site_config import MovableSlot
 from node.failover import takeover_order
-from node.failover.decide import Failover
-from node.failover.scene import Scene
-from node.lease.lease import Voter
+from node.failover.models import FailoverInput
+from node.failover.state_machine import FailoverMachine
+from node.lease.protocol import Voter
 from tests.support import builders as a
 from tests.support.stateful import backup, database
 
 IDS = ("d-1", "d-2", "d-3", "d-4")
 SLOT = Slot("web/web.1")
-MOVABLE = Movable(
+MOVABLE = MovableSlot(
     slot=SLOT, deployment="web", version=1, workload=a.workload(failover="available")
 )
 
@@ -27,7 +27,7 @@ def view(*states):
         f"d-{at}": Peer(device=f"d-{at}", name=f"n{at}", state=state)
         for at, state in enumerate(states, start=2)
     }
-    return View(at=1.0, peers=peers)
+    return MeshView(at=1.0, peers=peers)
 
 
 def order(candidates, owners=None, **node):
@@ -36,7 +36,7 @@ def order(candidates, owners=None, **node):
         each: NodeView(name=NodeName(each), site=SiteName("home"), **node)
         for each in IDS
     }
-    return takeover_order.rank(MOVABLE, candidates, nodes, {}, owners or {})
+    return takeover_order.rank_candidates(MOVABLE, candidates, nodes, {}, owners or {})
 
 
 @pytest.mark.parametrize(
@@ -53,12 +53,12 @@ def order(candidates, owners=None, **node):
 )
 def test_whoever_reaches_few_is_held_back(states, brake):
     """More likely alone than all others are dead."""
-    assert takeover_order.brake(view(*states)) == brake
+    assert takeover_order.isolation_state(view(*states)) == brake
 
 
 def test_whoever_said_goodbye_does_not_count():
     """Two of four went home: the two that are left are the whole site."""
-    assert takeover_order.brake(view("leaving", "leaving", "alive")) == "free"
+    assert takeover_order.isolation_state(view("leaving", "leaving", "alive")) == "free"
 
 
 def test_every_device_draws_the_same_lot():
@@ -86,16 +86,16 @@ def outcome(*states, holder="d-2", can_take=True):
     nodes = {
         each: NodeView(name=NodeName(each), site=SiteName("home")) for each in IDS[:3]
     }
-    scene = Scene(
+    scene = FailoverInput(
         view=seen,
         movable={SLOT: MOVABLE},
         nodes=nodes,
         planned={SLOT: (holder, 1)},
-        can_take=can_take,
+        can_take_over=can_take,
     )
-    machine = Failover(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
+    machine = FailoverMachine(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
     machine.step(scene, 100.0)
-    return machine.step(scene, 100.0 + 3 * takeover_order.STEP)
+    return machine.step(scene, 100.0 + 3 * takeover_order.RANK_DELAY)
 
 
 def test_the_next_in_line_fetch_images_ahead():
@@ -106,8 +106,8 @@ def test_the_next_in_line_fetch_images_ahead():
 
 def test_a_cordoned_device_takes_nothing_and_fetches_nothing():
     """An operator said so; the next one takes it."""
-    assert outcome("dead", "alive").places == {SLOT: 2}
-    assert outcome("dead", "alive", can_take=False).places == {}
+    assert outcome("dead", "alive").owned == {SLOT: 2}
+    assert outcome("dead", "alive", can_take=False).owned == {}
     assert outcome("alive", "alive", can_take=False).standby == ()
 
 
@@ -117,16 +117,18 @@ def test_a_takeover_is_near_while_its_holder_is_suspected():
         name: Peer(device=name, name=name, state=state)
         for name, state in (("d-1", "alive"), ("d-2", "suspect"))
     }
-    view = View(at=0.0, peers=peers)
-    assert takeover_order.is_near(["d-1", "d-2"], view)
-    assert not takeover_order.is_near(["d-1", "", "d-3"], view)
+    view = MeshView(at=0.0, peers=peers)
+    assert takeover_order.is_any_suspect(["d-1", "d-2"], view)
+    assert not takeover_order.is_any_suspect(["d-1", "", "d-3"], view)
 
 
 @pytest.mark.parametrize(("holder", "takers"), [("d-3", ("d-3",)), ("d-lost", ())])
 def test_a_job_is_only_taken_over_beside_its_service(holder, takers):
     notes = a.deployment("notes", workloads=(backup(), database()))
     ledger = a.ledger_of([*a.enrolled(a.Device("n1")), a.signed(notes)])
-    (job,) = site.movable(ledger, ["notes/backup.1"]).values()
+    (job,) = site_config.movable_slots(ledger, ["notes/backup.1"]).values()
     nodes = {e: NodeView(name=NodeName(e), site=SiteName("home")) for e in IDS}
-    ranking = takeover_order.rank(job, IDS, nodes, {}, {Slot("notes/db.1"): holder})
+    ranking = takeover_order.rank_candidates(
+        job, IDS, nodes, {}, {Slot("notes/db.1"): holder}
+    )
     assert ranking.order == takers

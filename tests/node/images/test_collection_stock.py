@@ -6,16 +6,16 @@ import pytest
 
 from edge.errors import StoreError
 from node.device import checksum
-from node.images.collection import FILE, IMAGES_MAX, NAMES_MAX, Stock
+from node.images.garbage_collection import FILE, IMAGES_MAX, NAMES_MAX, PulledImages
 from tests.support.replicas import image_id
 
 FIRST = image_id(1)
 WEB = "r.example/web"
 
 
-def loaded(folder: Path) -> Stock:
+def loaded(folder: Path) -> PulledImages:
     """What the next start knows."""
-    stock = Stock(folder)
+    stock = PulledImages(folder)
     stock.load()
     return stock
 
@@ -59,7 +59,7 @@ def test_file_that_makes_no_sense_is_told_and_nothing_is_ours(
 ) -> None:
     """Images stay: the safe side."""
     checksum.write(tmp_path / FILE, content)
-    stock = Stock(tmp_path)
+    stock = PulledImages(tmp_path)
     with pytest.raises(StoreError, match=r"images\.json"):
         stock.load()
     assert stock.images == {}
@@ -73,7 +73,7 @@ def test_file_with_a_bit_flipped_is_damaged(tmp_path: Path) -> None:
     path = tmp_path / FILE
     path.write_bytes(path.read_bytes().replace(b"a", b"b", 1))
     with pytest.raises(StoreError, match="damaged"):
-        Stock(tmp_path).load()
+        PulledImages(tmp_path).load()
 
 
 def test_disk_that_refuses_changes_nothing(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from node.images import crc64, damage
-from node.images.damage import Damage
+from node.images.damage import ImageDamage
 
 WHOLE = b"#!/bin/sh\n"
 
@@ -40,23 +40,23 @@ def store(root: Path) -> Path:
 def test_image_that_is_whole(tmp_path: Path) -> None:
     """So is one that is not here: Podman says that."""
     store(tmp_path)
-    assert damage.look(tmp_path, "up") == Damage()
-    assert damage.look(tmp_path, "other") == Damage()
+    assert damage.check_image(tmp_path, "up") == ImageDamage()
+    assert damage.check_image(tmp_path, "other") == ImageDamage()
 
 
 @pytest.mark.parametrize("left", [b"", WHOLE[:4], bytes(len(WHOLE))])
 def test_file_that_is_empty_short_or_wrong(tmp_path: Path, left: bytes) -> None:
     """Every image that shares it is named."""
     store(tmp_path).write_bytes(left)
-    found = damage.look(tmp_path, "up")
-    assert found == Damage(file="./bin/sh", images=("base", "up"))
-    assert damage.look(tmp_path, "alone") == Damage()
+    found = damage.check_image(tmp_path, "up")
+    assert found == ImageDamage(file="./bin/sh", images=("base", "up"))
+    assert damage.check_image(tmp_path, "alone") == ImageDamage()
 
 
 def test_file_that_is_gone(tmp_path: Path) -> None:
     """A check of the file system took it away."""
     store(tmp_path).unlink()
-    assert damage.look(tmp_path, "base").file == "./bin/sh"
+    assert damage.check_image(tmp_path, "base").file == "./bin/sh"
 
 
 @pytest.mark.parametrize("left", [b"", b"\x1f\x8b\x08"])
@@ -64,7 +64,7 @@ def test_notes_that_are_damaged(tmp_path: Path, left: bytes) -> None:
     """They were written with the layer, and so was the rest."""
     store(tmp_path)
     (tmp_path / "overlay-layers/base.tar-split.gz").write_bytes(left)
-    assert "metadata" in damage.look(tmp_path, "base").file
+    assert "metadata" in damage.check_image(tmp_path, "base").file
 
 
 def test_file_that_only_its_owner_reads(tmp_path: Path) -> None:
@@ -73,4 +73,4 @@ def test_file_that_only_its_owner_reads(tmp_path: Path) -> None:
     powerless = () if os.getuid() else ("setpriv", "--bounding-set=-all")
     words = (*powerless, sys.executable, "-m", "node.images.damage")
     done = subprocess.run((*words, tmp_path, "up"), capture_output=True, check=True)
-    assert msgspec.json.decode(done.stdout, type=Damage) == Damage()
+    assert msgspec.json.decode(done.stdout, type=ImageDamage) == ImageDamage()

@@ -15,7 +15,7 @@ import pytest
 
 from edge.names import Slot
 from node.lease import guard
-from node.lease.guard import GuardedLease, Leases
+from node.lease.guard import GuardedLease, LeaseGuard
 
 ROOT = Path(__file__).parents[3]
 
@@ -37,7 +37,7 @@ def until(fact: Callable[[], bool], within: float = 30.0) -> None:
         time.sleep(0.005)
 
 
-def guards_of(leases: Leases) -> list[int]:
+def guards_of(leases: LeaseGuard) -> list[int]:
     """The guards at work in this folder, by their command lines.
 
     What a guard is about to start has its line for a moment, and is its child.
@@ -54,18 +54,18 @@ def parent_of(pid: bytes) -> bytes:
 
 
 @pytest.fixture
-def leases(tmp_path: Path) -> Iterator[Leases]:
+def leases(tmp_path: Path) -> Iterator[LeaseGuard]:
     """A folder of leases, without a guard."""
-    made = Leases(tmp_path)
+    made = LeaseGuard(tmp_path)
     yield made
     for pid in guards_of(made):
         os.kill(pid, signal.SIGKILL)
 
 
 @pytest.fixture
-def guarded(leases: Leases) -> Leases:
+def guarded(leases: LeaseGuard) -> LeaseGuard:
     """One with its guard."""
-    leases.ensure(now())
+    leases.ensure_running(now())
     until(lambda: leases.is_guarded(now()))
     return leases
 
@@ -117,7 +117,7 @@ def test_the_guard_runs_beside_the_daemon_and_not_below_it(guarded):
 def test_a_guard_at_work_is_left_alone(guarded):
     """A daemon that starts again finds the one from before."""
     before = guards_of(guarded)
-    guarded.ensure(now())
+    guarded.ensure_running(now())
     assert guards_of(guarded) == before
 
 
@@ -144,14 +144,14 @@ def test_a_guard_that_hangs_is_replaced(guarded):
     (pid,) = guards_of(guarded)
     os.kill(pid, signal.SIGSTOP)
     until(lambda: not guarded.is_guarded(now()))
-    guarded.ensure(now())
+    guarded.ensure_running(now())
     until(lambda: guarded.is_guarded(now()))
     assert pid not in guards_of(guarded)
 
 
 def test_of_two_guards_one_leaves(guarded):
     """Two daemons at once would start two."""
-    second = subprocess.Popen(guard.command(guarded.folder.parent))
+    second = subprocess.Popen(guard.guard_command(guarded.folder.parent))
     assert second.wait(timeout=5) == 0
     assert guarded.is_guarded(now())
 
@@ -173,8 +173,8 @@ def test_a_heartbeat_of_another_boot_counts_for_nothing(guarded):
 
 def test_where_the_guard_is_a_unit_the_daemon_starts_none(tmp_path):
     """It is systemd's business: a child of the daemon's unit would end with it."""
-    leases = Leases(tmp_path, is_unit=True)
-    leases.ensure(now())
+    leases = LeaseGuard(tmp_path, is_unit=True)
+    leases.ensure_running(now())
     assert guards_of(leases) == []
 
 
@@ -220,6 +220,6 @@ def test_no_line_makes_it_kill_a_process_outside_the_container(guarded, tmp_path
     bystander.wait()
 
 
-def beat(leases: Leases) -> float:
+def beat(leases: LeaseGuard) -> float:
     """When the guard last looked."""
     return float((leases.folder / "guard").read_text().split()[0])

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from node.logs import log_file
-from node.logs.log_file import LogFile
-from node.logs.records import BILLION
+from node.logs.log_file import RotatingLogReader
+from node.logs.records import NANOS_PER_SECOND
 from tests.support.logs import line, lines, texts
 
 
@@ -28,7 +28,7 @@ def held() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-def everything(log: LogFile) -> list[str]:
+def everything(log: RotatingLogReader) -> list[str]:
     """Read all there is at this moment."""
     return texts(b"".join(iter(log.read, b"")))
 
@@ -36,12 +36,12 @@ def everything(log: LogFile) -> list[str]:
 def test_what_was_thrown_away_is_read_all_the_same(path):
     """Whoever follows had the file open."""
     path.write_bytes(lines(range(3)))
-    log = LogFile(path)
+    log = RotatingLogReader(path)
     begin_anew(path, lines(range(3, 6)))
-    log.look()
+    log.check_rotation()
     begin_anew(path, lines(range(6, 8)))
-    log.look()
-    log.look()
+    log.check_rotation()
+    log.check_rotation()
     assert everything(log) == [str(number) for number in range(8)]
     assert not log.has_gap
     log.close()
@@ -50,23 +50,23 @@ def test_what_was_thrown_away_is_read_all_the_same(path):
 def test_a_reader_that_is_far_too_slow_is_told_of_the_gap(path):
     """Files that nobody sees must not fill the disk."""
     path.write_bytes(line(0, "0"))
-    log = LogFile(path)
+    log = RotatingLogReader(path)
     before = held()
     for number in range(1, 99):
         begin_anew(path, line(number, str(number)))
-        log.look()
+        log.check_rotation()
     assert log.has_gap
-    assert held() < before + log_file.HELD
+    assert held() < before + log_file.OPEN_FILES_MAX
     assert everything(log) == [str(number) for number in range(91, 99)]
     log.close()
 
 
 def test_a_log_that_does_not_exist_yet_is_read_when_it_does(path):
     """A container that was just made."""
-    log = LogFile(path)
-    assert (everything(log), log.mark) == ([], "")
+    log = RotatingLogReader(path)
+    assert (everything(log), log.cursor) == ([], "")
     path.write_bytes(line(1, "one"))
-    log.look()
+    log.check_rotation()
     assert everything(log) == ["one"]
     log.close()
 
@@ -75,13 +75,13 @@ def test_a_log_that_does_not_exist_yet_is_read_when_it_does(path):
 def test_another_reader_goes_on_behind_the_mark(path, is_full):
     """The connection was lost, and the file may have been full since."""
     path.write_bytes(lines(range(3)))
-    log = LogFile(path)
+    log = RotatingLogReader(path)
     log.read(at_most=len(line(1, "1")) + 3)
-    mark = log.mark
+    mark = log.cursor
     log.close()
     if is_full:
         begin_anew(path, lines(range(3, 5)))
-    again = LogFile(path)
+    again = RotatingLogReader(path)
     again.resume(mark)
     assert again.has_gap is is_full
     assert everything(again) == (["3", "4"] if is_full else ["1", "2"])
@@ -100,7 +100,7 @@ def older(path):
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 5, 6, 8, 99])
 def test_the_last_lines_may_be_in_older_files(path, count):
     """The present one may have been begun a moment ago."""
-    log = LogFile(path)
+    log = RotatingLogReader(path)
     log.skip_to_last(count)
     assert everything(log) == [str(number) for number in range(max(0, 8 - count), 8)]
     log.close()
@@ -110,9 +110,9 @@ def test_the_last_lines_may_be_in_older_files(path, count):
 @pytest.mark.parametrize("second", [0, 2, 3, 4, 7, 8])
 def test_lines_since_a_time_may_be_in_older_files(path, second):
     """Asked for together with a number of lines, both hold."""
-    log = LogFile(path)
+    log = RotatingLogReader(path)
     log.skip_to_last(5)
-    log.skip_before(second * BILLION)
+    log.skip_before(second * NANOS_PER_SECOND)
     assert everything(log) == [str(number) for number in range(max(3, second), 8)]
     log.close()
 
@@ -120,8 +120,8 @@ def test_lines_since_a_time_may_be_in_older_files(path, second):
 @pytest.mark.usefixtures("older")
 def test_a_reading_that_does_not_follow_comes_to_its_end(path):
     """A program that never stops would keep it for ever."""
-    log = LogFile(path)
-    log.end_here()
+    log = RotatingLogReader(path)
+    log.stop_at_current_end()
     with path.open("ab") as file:
         file.write(line(9, "9"))
     assert everything(log) == [str(number) for number in range(8)]

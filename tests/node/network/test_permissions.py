@@ -7,7 +7,7 @@ from edge import documents, envelope
 from edge.documents import Scope
 from edge.model import Health
 from edge.registry import access
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from node.network import permissions
 from tests.node.desired.test_agent import agent, assigned, folder, sealed_for
 from tests.support import builders as a
@@ -69,8 +69,8 @@ def test_a_running_revision_keeps_the_rights_of_its_own_signer(device, old, new)
 def test_a_scopes_login_does_not_override_the_fleets_for_other_images(device):
     """Or a wrong password for a folder would stop everybody's pulls from it."""
     image = a.workload().image.reference
-    fleets = Access(registry=access.registry(image), username="fleet")
-    scoped = Access(registry=image, username="bob")
+    fleets = RegistryAccess(registry=access.registry_of(image), username="fleet")
+    scoped = RegistryAccess(registry=image, username="bob")
     owners, bobs = (
         sealed_for(device, access.secret_name(each.registry), access.encode(each))
         for each in (fleets, scoped)

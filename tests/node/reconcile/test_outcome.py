@@ -9,8 +9,8 @@ def test_a_registry_that_asks_for_hours_is_left_alone():
     """Asking sooner would make it worse."""
     device = Device(PodmanModel())
     plan = device.plan([a_replica()])
-    device.history = outcome.failed(
-        device.history, plan.chains[0], "429", device.now, asked=21600.0
+    device.history = outcome.chain_failed(
+        device.history, plan.chains[0], "429", device.now, retry_after=21600.0
     )
     plan = device.plan([a_replica()])
     assert (plan.actions, plan.wake_at) == ((), device.now + 21600.0)
@@ -21,5 +21,5 @@ def test_a_failure_of_an_old_revision_is_not_held_against_the_new_one():
     device = Device(PodmanModel())
     (chain,) = device.plan([a_replica()]).chains
     device.plan([a_replica(version=2)])
-    after = outcome.failed(device.history, chain, "refused", device.now)
+    after = outcome.chain_failed(device.history, chain, "refused", device.now)
     assert after == device.history

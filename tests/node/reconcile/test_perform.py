@@ -6,10 +6,18 @@ import pytest
 
 from edge.errors import TrustError
 from edge.names import Slot
-from node.containers.actions import Create, Provide, Pull, Remove, Start, Stop, Wipe
+from node.containers.actions import (
+    Create,
+    ProvideSecrets,
+    Pull,
+    Remove,
+    Start,
+    Stop,
+    WipeSecrets,
+)
 from node.containers.replica import Replica
 from node.containers.user_ids import UserIds
-from node.containers.vault import Access, Vault
+from node.containers.vault import SecretAccess, Vault
 from node.reconcile import perform
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_replica, a_workload, image
@@ -35,7 +43,7 @@ class Book(Vault):
     def prepare(self, container, targets):
         self.asked.append(("prepare", container, tuple(targets)))
 
-    def fill(self, container, files, owner, digest):
+    def write_secrets(self, container, files, owner, digest):
         self.asked.append(("fill", container, dict(files), owner, digest))
 
     def wipe(self, container):
@@ -80,10 +88,10 @@ async def test_folders_are_there_before_the_container_is_made(runtime, vault):
 
 async def test_secrets_go_to_the_vault_for_the_containers_user(runtime, vault):
     """By path in the container, with the digest of what they are."""
-    provide = Provide(replica=SECRET, container="c", reason="")
+    provide = ProvideSecrets(replica=SECRET, container="c", reason="")
     await perform.perform(provide, runtime, vault, opened)
     files = {"/run/secrets/token": b"x"}
-    assert vault.asked == [("fill", "c", files, Access(UserIds(1234, 2345)), "p")]
+    assert vault.asked == [("fill", "c", files, SecretAccess(UserIds(1234, 2345)), "p")]
 
 
 async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):
@@ -92,7 +100,7 @@ async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):
     def damaged(_: Replica) -> dict[str, bytes]:
         raise TrustError("not-sealed", "cannot open token")
 
-    provide = Provide(replica=SECRET, container="c", reason="")
+    provide = ProvideSecrets(replica=SECRET, container="c", reason="")
     with pytest.raises(TrustError, match="token"):
         await perform.perform(provide, runtime, vault, damaged)
     assert vault.asked == []
@@ -100,5 +108,5 @@ async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):
 
 async def test_a_wipe_is_the_vaults(runtime, vault):
     """Podman does not know of secrets."""
-    await perform.perform(Wipe(container="c", reason=""), runtime, vault, opened)
+    await perform.perform(WipeSecrets(container="c", reason=""), runtime, vault, opened)
     assert (runtime.asked, vault.asked) == ([], [("wipe", "c")])

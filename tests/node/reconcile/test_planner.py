@@ -3,9 +3,17 @@
 import msgspec
 from msgspec.structs import replace
 
-from node.containers.actions import Create, Provide, Pull, Remove, Start, Stop, Wipe
+from node.containers.actions import (
+    Create,
+    ProvideSecrets,
+    Pull,
+    Remove,
+    Start,
+    Stop,
+    WipeSecrets,
+)
 from node.containers.replica import Replica
-from node.device.disk_space import Room
+from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, outcome, planner
 from tests.support.planning import Device, kinds, ready, running
 from tests.support.replicas import (
@@ -78,7 +86,7 @@ def test_an_unwanted_container_is_stopped_and_removed():
     )
     device = ready(wanted)
     plan = device.plan([])
-    assert kinds(plan) == [Stop, Remove, Wipe]
+    assert kinds(plan) == [Stop, Remove, WipeSecrets]
     assert plan.statuses[0].state == "stopping"
 
 
@@ -89,7 +97,7 @@ def test_secrets_are_provided_after_creation_and_before_the_start():
     wanted = a_replica(
         workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
     )
-    assert kinds(Device(model).plan([wanted])) == [Create, Provide, Start]
+    assert kinds(Device(model).plan([wanted])) == [Create, ProvideSecrets, Start]
 
 
 def test_a_new_container_gets_its_secrets_though_old_ones_lie_there():
@@ -100,7 +108,7 @@ def test_a_new_container_gets_its_secrets_though_old_ones_lie_there():
     device = Device(PodmanModel())
     device.model.images = {image_id(1)}
     device.model.provided["tutti-web_web.1_r1"] = "p"
-    assert kinds(device.plan([wanted])) == [Create, Provide, Start]
+    assert kinds(device.plan([wanted])) == [Create, ProvideSecrets, Start]
 
 
 def test_a_new_value_is_provided_without_a_restart():
@@ -108,7 +116,7 @@ def test_a_new_value_is_provided_without_a_restart():
     workload = a_workload(secrets={"t": "/run/secrets/t"})
     device = ready(a_replica(workload=workload, secrets="p"))
     plan = device.plan([a_replica(workload=workload, secrets="q")])
-    assert kinds(plan) == [Provide]
+    assert kinds(plan) == [ProvideSecrets]
 
 
 def test_after_a_reboot_secrets_are_provided_before_the_start():
@@ -120,7 +128,7 @@ def test_after_a_reboot_secrets_are_provided_before_the_start():
     device.model.crash(running(device.model, wanted))
     rebooted = Device(device.model)
     rebooted.model.provided.clear()
-    assert kinds(rebooted.plan([wanted])) == [Provide, Start]
+    assert kinds(rebooted.plan([wanted])) == [ProvideSecrets, Start]
 
 
 def test_a_replica_that_waits_is_not_started_but_its_image_is_fetched():
@@ -154,11 +162,11 @@ def replace_platforms():
 
 def test_a_full_disk_stops_the_pull_and_says_so():
     """A pull that fills the disk breaks more than itself."""
-    room = Room(disk_free=1, memory_total=2**30, memory_available=2**30)
-    plan = Device(PodmanModel()).plan([a_replica()], room=room)
+    room = FreeSpace(disk_free=1, memory_total=2**30, memory_available=2**30)
+    plan = Device(PodmanModel()).plan([a_replica()], free_space=room)
     assert plan.actions == ()
     assert "disk" in plan.statuses[0].reason
-    assert plan.wake_at == 1000.0 + planner.ROOM_AGAIN
+    assert plan.wake_at == 1000.0 + planner.SPACE_RETRY_INTERVAL
 
 
 def test_a_failed_pull_is_tried_again_after_a_pause():
@@ -166,7 +174,7 @@ def test_a_failed_pull_is_tried_again_after_a_pause():
     device = Device(PodmanModel())
     for _ in range(2):
         plan = device.plan([a_replica()])
-        device.history = outcome.failed(
+        device.history = outcome.chain_failed(
             device.history, plan.chains[0], "refused", device.now
         )
     plan = device.plan([a_replica()])
@@ -176,10 +184,10 @@ def test_a_failed_pull_is_tried_again_after_a_pause():
 
 def test_an_image_known_to_be_too_large_waits_for_room():
     """Its registry is not asked again before there is some."""
-    room = Room(disk_free=2**30, memory_total=2**30, memory_available=2**30)
+    room = FreeSpace(disk_free=2**30, memory_total=2**30, memory_available=2**30)
     replica = a_replica()
     sizes = {replica.workload.image.platforms[0].image_id: 2**30}
-    plan = Device(PodmanModel()).plan([replica], room=room, sizes=sizes)
+    plan = Device(PodmanModel()).plan([replica], free_space=room, sizes=sizes)
     assert plan.actions == ()
     assert "1024 MiB" in plan.statuses[0].reason
 
@@ -188,7 +196,9 @@ def test_a_slow_pull_says_how_far_it_is():
     """Whoever deploys sees that it goes on."""
     device, replica = Device(PodmanModel()), a_replica()
     image_id = replica.workload.image.platforms[0].image_id
-    plan = device.plan([replica], steps={planner.PULL + image_id: "5 of 50 MiB"})
+    plan = device.plan(
+        [replica], pull_progress={planner.PULL_KEY_PREFIX + image_id: "5 of 50 MiB"}
+    )
     assert plan.statuses[0].state == "pulling"
     assert plan.statuses[0].reason == "5 of 50 MiB"
 
@@ -203,7 +213,7 @@ def test_what_may_be_needed_later_is_fetched_one_by_one():
     """By a device that has nothing else to do."""
     device = ready(a_replica())
     (chain,) = device.plan([a_replica()], standbys=LATER).chains
-    assert chain.about == "db/db.3:1"
+    assert chain.subject == "db/db.3:1"
     assert not device.plan([a_replica()], standbys=LATER, busy={"web/web.2"}).actions
     newer = a_replica(version=2, workload=a_workload(env={"A": "2"}))
     assert Pull not in kinds(device.plan([newer], standbys=LATER))
@@ -214,13 +224,15 @@ def test_an_image_that_cannot_be_fetched_ahead_holds_up_no_other():
     device = ready(a_replica())
     for _ in range(3):
         (chain,) = device.plan([a_replica()], standbys=LATER).chains
-        device.history = outcome.failed(
+        device.history = outcome.chain_failed(
             device.history, chain, "no such image", device.now
         )
         device.plan([a_replica()], standbys=LATER, busy={"web/web.2"})
-    assert chain.about == "db/db.4:1"
+    assert chain.subject == "db/db.4:1"
     plan = device.plan([a_replica()], standbys=LATER)
-    device.history = outcome.failed(device.history, chain, "no such image", device.now)
+    device.history = outcome.chain_failed(
+        device.history, chain, "no such image", device.now
+    )
     plan = device.plan([a_replica()], standbys=LATER)
     assert (plan.actions, plan.wake_at) == ((), device.now + 1)
 
@@ -257,7 +269,7 @@ def test_a_container_made_ahead_goes_unseen_when_another_one_is_needed():
     assert [each.slot for each in plan.statuses] == ["web/web.1"]
 
 
-def crashed_twice(device: Device, wanted: Replica) -> planner.Plan:
+def crashed_twice(device: Device, wanted: Replica) -> planner.ReconcilePlan:
     """Let a container crash, be started, and crash again."""
     device.model.crash(running(device.model, wanted))
     plan = device.plan([wanted])
@@ -287,10 +299,10 @@ def test_podman_gets_time_for_its_own_repair():
     """It is quicker, and keeps the container's address."""
     device = ready(a_replica())
     one = running(device.model, a_replica())
-    device.model.add(exited(one, 137, repair_pending=True))
+    device.model.add(exited(one, 137, restart_pending=True))
     plan = device.plan([a_replica()])
     assert (plan.actions, plan.statuses[0].state) == ((), "starting")
-    device.now += backoff.REPAIR_GRACE
+    device.now += backoff.PODMAN_RESTART_GRACE
     assert kinds(device.plan([a_replica()])) == [Start]
 
 
@@ -308,9 +320,9 @@ def test_what_wrote_too_much_goes_with_its_files_and_begins_anew():
     """A start of the same container would find the disk as full as before."""
     wanted = a_replica()
     device = ready(wanted)
-    for pause in (0.0, backoff.FIRST_PAUSE):
+    for pause in (0.0, backoff.INITIAL_BACKOFF):
         excess = {running(device.model, wanted).id: "wrote 9 MiB, its limit is 1 MiB"}
-        plan = device.plan([wanted], excess=excess)
+        plan = device.plan([wanted], storage_violations=excess)
         assert kinds(plan) == [Stop, Remove]
         assert "wrote 9 MiB" in plan.statuses[0].reason
         for action in plan.actions:
@@ -333,7 +345,7 @@ def test_a_container_that_ended_with_too_much_written_is_made_anew():
     device.model.crash(old)
     device.plan([wanted])
     device.now += backoff.LOST_AFTER
-    plan = device.plan([wanted], excess={old.id: "wrote 9 MiB"})
+    plan = device.plan([wanted], storage_violations={old.id: "wrote 9 MiB"})
     assert kinds(plan) == [Remove, Create, Start]
 
 
@@ -341,7 +353,7 @@ def test_an_unhealthy_replica_is_killed_and_started():
     """A process that does not answer may not answer SIGTERM either."""
     wanted = a_replica(workload=a_workload(health=HEALTH))
     device = ready_unprobed(wanted)
-    life = running(device.model, wanted).life
+    life = running(device.model, wanted).process_key
     plan = device.plan([wanted], verdicts={life: "unhealthy"})
     assert kinds(plan) == [Stop, Start]
     assert plan.actions[0].is_immediate
@@ -361,7 +373,7 @@ def test_a_replica_is_healthy_when_its_probes_say_so():
     """Running is not enough where a health check was signed."""
     wanted = a_replica(workload=a_workload(health=HEALTH))
     device = ready_unprobed(wanted)
-    life = running(device.model, wanted).life
+    life = running(device.model, wanted).process_key
     before = device.plan([wanted]).statuses[0]
     after = device.plan([wanted], verdicts={life: "healthy"}).statuses[0]
     assert (before.state, before.healthy) == ("starting", False)
@@ -426,7 +438,7 @@ def test_a_port_held_by_a_neighbour_is_named():
 def test_what_rests_is_stopped_and_starts_again_at_once():
     """Its container stays, and nothing of it counts as a failure."""
     device = ready(a_replica())
-    resting = replace(a_replica(), rests="paused until 08:00")
+    resting = replace(a_replica(), pause_reason="paused until 08:00")
     assert kinds(device.plan([resting])) == [Stop]
     (status,) = device.settle([resting]).statuses
     assert (status.state, status.healthy) == ("ready", True)

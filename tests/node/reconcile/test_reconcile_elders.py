@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from node.containers.actions import Create, Pull, Remove, Start, Stop
-from node.containers.replica import ELDER
+from node.containers.replica import BLUE_KEY_SUFFIX
 from node.reconcile import planner
 from tests.support.planning import ROUNDS, Device, interleaved, kinds, ready
 from tests.support.replicas import (
@@ -30,7 +30,7 @@ def copy(version: int, **changes):
 
 
 OLD, NEW, NEWEST = copy(1), copy(2), copy(3)
-ELDEST = replace(OLD, is_elder=True, starts_first=False)
+ELDEST = replace(OLD, is_blue=True, starts_first=False)
 BOTH = (NEW, ELDEST)
 
 
@@ -129,7 +129,7 @@ def test_a_third_version_after_the_switch_takes_the_place_of_the_first():
         workload=a_workload(ports=OLD.workload.ports, env={"A": "3"}),
         starts_first=True,
     )
-    wanted = (third, replace(NEW, is_elder=True))
+    wanted = (third, replace(NEW, is_blue=True))
     device.settle(wanted)
     assert {each.version for each in device.model.running(SLOT)} == {2, 3}
 
@@ -162,15 +162,15 @@ def test_a_chain_of_one_copy_holds_up_the_other_one():
     device.model.crash(shown(device, 1))
     plan = device.plan(BOTH, busy=frozenset({SLOT}))
     assert SLOT not in {each.key for each in plan.chains}
-    assert f"{SLOT}{ELDER}" not in {each.key for each in plan.chains}
+    assert f"{SLOT}{BLUE_KEY_SUFFIX}" not in {each.key for each in plan.chains}
 
 
 def test_a_sick_elder_is_started_again_by_its_own_probes():
     """As it was when it was the only one."""
-    old = copy(1, is_elder=True)
+    old = copy(1, is_blue=True)
     old = replace(old, workload=a_workload(health=HEALTH, ports=old.workload.ports))
     device = ready(NEW, old)
-    life = shown(device, 1).life
+    life = shown(device, 1).process_key
     plan = device.plan((NEW, old), verdicts={life: "unhealthy"})
     assert {each.container for each in plan.actions} == {shown(device, 1).id}
 
@@ -208,4 +208,4 @@ def test_the_image_of_both_is_asked_for():
     newer = replace(NEW, workload=a_workload(image=image(2)))
     plan = device.plan((newer, ELDEST))
     assert kinds(plan) == [Pull, Pull]
-    assert planner.PULL + image_id(2) in {each.key for each in plan.chains}
+    assert planner.PULL_KEY_PREFIX + image_id(2) in {each.key for each in plan.chains}

@@ -152,7 +152,9 @@ def test_a_back_off_never_delays_a_newer_revision(model, old, new, failures):
     device = Device(model)
     for _ in range(failures):
         for chain in device.plan(old).chains:
-            device.history = outcome.failed(device.history, chain, "no", device.now)
+            device.history = outcome.chain_failed(
+                device.history, chain, "no", device.now
+            )
     newer = [replace(each, version=each.version + 10) for each in new]
     waited_from = device.now
     device.settle(newer)

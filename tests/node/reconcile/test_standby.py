@@ -27,21 +27,21 @@ def test_images_that_are_missing_are_named_once():
 def test_what_would_differ_or_leave_something_is_not_made_ahead(changes):
     """A term inside, a volume beside."""
     replica = a_replica("db/db.1", workload=a_workload(**changes))
-    assert standby.spares([replica], set()) == {}
+    assert standby.standby_slots([replica], set()) == {}
 
 
 def test_only_slots_of_others_are_prepared():
     """What is ours already has its container."""
-    assert standby.spares([LOOSE], set()) == {LOOSE.slot: LOOSE}
-    assert standby.spares([LOOSE], {LOOSE.slot}) == {}
+    assert standby.standby_slots([LOOSE], set()) == {LOOSE.slot: LOOSE}
+    assert standby.standby_slots([LOOSE], {LOOSE.slot}) == {}
 
 
 def test_a_spare_is_one_that_never_ran_and_still_fits():
     """What ran once has a past; another revision may want another container."""
-    spares = standby.spares([LOOSE], set())
+    spares = standby.standby_slots([LOOSE], set())
     made = a_container(LOOSE, state="created", is_alive=False)
-    assert standby.is_spare(made, spares, HOST)
-    assert not standby.is_spare(a_container(LOOSE), spares, HOST)
-    assert not standby.is_spare(made, {}, HOST)
-    later = standby.spares([replace(LOOSE, term=LOOSE.term + 1)], set())
-    assert not standby.is_spare(made, later, HOST)  # its environment says the term
+    assert standby.is_standby(made, spares, HOST)
+    assert not standby.is_standby(a_container(LOOSE), spares, HOST)
+    assert not standby.is_standby(made, {}, HOST)
+    later = standby.standby_slots([replace(LOOSE, term=LOOSE.term + 1)], set())
+    assert not standby.is_standby(made, later, HOST)  # its environment says the term

@@ -7,11 +7,11 @@ import pytest
 
 from edge.model import MIB, Resources
 from node.reconcile import storage_limits
-from node.reconcile.storage_limits import COUNT_EVERY, Count, StorageLimits
+from node.reconcile.storage_limits import MEASURE_INTERVAL, LayerUsage, StorageLimiter
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
 
-LAST = Count(size=10 * MIB, free=500 * MIB, at=1000.0, took=0.1)
+LAST = LayerUsage(size=10 * MIB, free=500 * MIB, at=1000.0, duration=0.1)
 
 
 @pytest.mark.parametrize(
@@ -23,14 +23,14 @@ LAST = Count(size=10 * MIB, free=500 * MIB, at=1000.0, took=0.1)
         ((450, 900, 859), 1100.0, True),  # somebody else made room in between
         ((409,), 1009.0, False),  # counting takes a hundredth of a core at most
         ((900,), 1100.0, False),
-        ((900,), 1000.0 + COUNT_EVERY, True),
+        ((900,), 1000.0 + MEASURE_INTERVAL, True),
     ],
 )
 def test_it_is_counted_when_the_limit_may_be_reached(looks, now, is_due):
     """An idle device reads no folders."""
     count = LAST
     for free in looks:
-        count = storage_limits.looked(count, free * MIB)
+        count = storage_limits.with_free_space(count, free * MIB)
     assert storage_limits.is_due(count, 100 * MIB, now) is is_due
 
 
@@ -40,8 +40,10 @@ def test_only_what_runs_and_has_a_limit_is_watched():
     one, other = a_replica(workload=limited), a_replica("web/web.2")
     made = a_container(a_replica(), 1)
     containers = [made, a_container(other, 2)]
-    assert storage_limits.limits([one, other], containers, HOST) == {made.id: MIB}
-    assert storage_limits.limits([one], [exited(made)], HOST) == {}
+    assert storage_limits.container_limits([one, other], containers, HOST) == {
+        made.id: MIB
+    }
+    assert storage_limits.container_limits([one], [exited(made)], HOST) == {}
 
 
 @dataclass
@@ -55,7 +57,7 @@ class Device:
 
     def __post_init__(self) -> None:
         """Let the container write up to 1 MiB."""
-        self.limits = StorageLimits(
+        self.limits = StorageLimiter(
             runtime=self.runtime,
             free=lambda: self.room,
             clock=lambda: self.now,
@@ -72,34 +74,34 @@ class Device:
         self.runtime.size += size
         self.room -= size
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Look once."""
-        asyncio.run(self.limits.look())
+        asyncio.run(self.limits.check())
 
 
 def test_who_writes_too_much_is_named_until_it_is_gone():
     """With what it wrote, and what it may write."""
     device = Device()
-    device.look()
-    assert not device.limits.excess
+    device.check()
+    assert not device.limits.violations
     device.write(3 * MIB)
-    device.look()
-    device.look()
-    assert "wrote 3 MiB" in device.limits.excess["c1"]
-    assert "its limit is 1 MiB" in device.limits.excess["c1"]
+    device.check()
+    device.check()
+    assert "wrote 3 MiB" in device.limits.violations["c1"]
+    assert "its limit is 1 MiB" in device.limits.violations["c1"]
     assert device.woken == 1
     device.limits.watch({"c2": MIB})
-    assert not device.limits.excess
+    assert not device.limits.violations
 
 
 def test_podman_is_left_alone_while_the_disk_takes_little():
     """Its service has to start for each question."""
     device = Device()
-    device.look()
+    device.check()
     device.write(MIB // 2)
-    device.look()
+    device.check()
     assert device.runtime.asked == [("written", "c1")]
     device.limits.watch({"c1": MIB // 4})  # a new version allows less
-    device.look()
+    device.check()
     assert len(device.runtime.asked) == 2
-    assert device.limits.excess
+    assert device.limits.violations

@@ -12,7 +12,7 @@ from edge import envelope
 from edge.rollout.shapes import Wave
 from node.desired.agent import Agent
 from tests.node.desired.test_agent import agent, assigned, folder, full_disk
-from tests.node.rollout.test_trials import (
+from tests.node.rollout.test_manager import (
     OLD,
     SLOT,
     look,
@@ -40,13 +40,13 @@ def both(folder, **changes: Any) -> Agent:
 
 def older(who: Agent) -> list[int]:
     """Return what runs on beside the newer copies."""
-    return [each.version for each in who.older()]
+    return [each.version for each in who.blue_replicas()]
 
 
 def prove(who: Agent, version: int = 2) -> None:
     """Let the newer version be healthy for long enough."""
-    who.watch([look(version)], 0.0)
-    assert who.watch([look(version)], 10.0).proved
+    who.evaluate_bake([look(version)], 0.0)
+    assert who.evaluate_bake([look(version)], 10.0).passed
 
 
 def say(who: Agent, action: str, target: int = 2, version: int = 1) -> None:
@@ -68,7 +68,7 @@ def test_the_old_one_runs_on_beside_the_new_one(folder):
     who = both(folder)
     assert (versions(who), older(who)) == ([2], [1])
     prove(who)
-    who.staged.count(1e9)
+    who.rollouts.expire_blues(1e9)
     again = agent(folder)
     assert (versions(again), older(again)) == ([2], [1])
     assert again.device.store.deployment("web", 1) == OLD
@@ -79,9 +79,9 @@ def test_the_old_one_leaves_some_time_after_the_promote(folder):
     who = both(folder)
     prove(who)
     say(who, "promote")
-    who.staged.count(1000.0)
-    assert (older(who), who.staged.leaves_at()) == ([1], 1000.0 + KEEP_FOR)
-    who.staged.count(1000.0 + KEEP_FOR)
+    who.rollouts.expire_blues(1000.0)
+    assert (older(who), who.rollouts.next_blue_expiry()) == ([1], 1000.0 + KEEP_FOR)
+    who.rollouts.expire_blues(1000.0 + KEEP_FOR)
     assert (versions(who), older(who)) == ([2], [])
     again = agent(folder)
     again.decide()
@@ -92,12 +92,12 @@ def test_a_promote_before_the_proof_waits_for_it(folder):
     """What does not work yet cannot be all there is."""
     who = both(folder)
     say(who, "promote")
-    who.staged.count(1000.0)
-    who.staged.count(5000.0)
+    who.rollouts.expire_blues(1000.0)
+    who.rollouts.expire_blues(5000.0)
     assert older(who) == [1]
     prove(who)
-    who.staged.count(5001.0)
-    assert who.staged.leaves_at() == 5001.0 + KEEP_FOR
+    who.rollouts.expire_blues(5001.0)
+    assert who.rollouts.next_blue_expiry() == 5001.0 + KEEP_FOR
 
 
 def test_a_restart_goes_on_counting(folder):
@@ -105,17 +105,17 @@ def test_a_restart_goes_on_counting(folder):
     who = both(folder)
     prove(who)
     say(who, "promote")
-    who.staged.count(1000.0)
+    who.rollouts.expire_blues(1000.0)
     again = agent(folder)
-    assert again.staged.leaves_at() == 1000.0 + KEEP_FOR
-    again.staged.count(1000.0 + KEEP_FOR - 0.1)
+    assert again.rollouts.next_blue_expiry() == 1000.0 + KEEP_FOR
+    again.rollouts.expire_blues(1000.0 + KEEP_FOR - 0.1)
     assert older(again) == [1]
 
 
 def test_a_bad_version_leaves_the_old_one_where_it_is(folder):
     """It is the way back, and runs already."""
     who = both(folder)
-    who.condemn(SLOT, "unhealthy", "")
+    who.fail_revision(SLOT, "unhealthy", "")
     assert (versions(who), older(who)) == ([1], [])
     assert report(who).failures
 
@@ -125,7 +125,7 @@ def test_an_abort_leaves_the_old_one_where_it_is(folder):
     who = both(folder)
     prove(who)
     say(who, "promote")
-    who.staged.count(1000.0)
+    who.rollouts.expire_blues(1000.0)
     say(who, "abort", version=2)
     who.receive(envelope.bundle([assigned(who, a.place(SLOT, 1), seq=3)]))
     assert (versions(who), older(who)) == ([1], [])
@@ -137,7 +137,7 @@ def test_a_newer_version_before_the_promote_keeps_the_oldest(folder):
     prove(who)
     third(who, back=1)
     assert (versions(who), older(who)) == ([3], [1])
-    who.condemn(SLOT, "unhealthy", "")
+    who.fail_revision(SLOT, "unhealthy", "")
     assert versions(who) == [1]
 
 
@@ -146,7 +146,7 @@ def test_a_newer_version_after_the_promote_keeps_the_promoted_one(folder):
     who = both(folder)
     prove(who)
     say(who, "promote")
-    who.staged.count(1000.0)
+    who.rollouts.expire_blues(1000.0)
     third(who, back=2)
     assert (versions(who), older(who)) == ([3], [2])
     again = agent(folder)
@@ -166,12 +166,12 @@ def test_a_newer_version_that_waits_does_not_keep_the_oldest_for_ever(folder):
     who = both(folder)
     prove(who)
     say(who, "promote")
-    who.staged.count(1000.0)
+    who.rollouts.expire_blues(1000.0)
     newer = a.deployment(version=3, rollout=BLUE_GREEN, fallback=2)
     who.receive(envelope.bundle([a.signed(newer)]))
     assert (versions(who), older(who)) == ([2], [1])
-    assert who.staged.leaves_at() == 1000.0 + KEEP_FOR
-    who.staged.count(1000.0 + KEEP_FOR)
+    assert who.rollouts.next_blue_expiry() == 1000.0 + KEEP_FOR
+    who.rollouts.expire_blues(1000.0 + KEEP_FOR)
     assert older(who) == []
 
 
@@ -196,8 +196,8 @@ def test_a_full_disk_ends_nothing_early(folder):
     prove(who)
     say(who, "promote")
     with full_disk():
-        who.staged.count(1000.0)
-        who.staged.count(1000.0 + KEEP_FOR)
+        who.rollouts.expire_blues(1000.0)
+        who.rollouts.expire_blues(1000.0 + KEEP_FOR)
     assert older(agent(folder)) == [1]
 
 
@@ -212,12 +212,12 @@ def test_what_may_not_be_here_any_more_is_no_elder(folder):
 def test_an_elder_whose_document_was_lost_is_let_be(folder):
     """Nobody knows what it may be, and it serves."""
     who = both(folder)
-    assert who.staged.lost(who.places, who.revisions) == frozenset()
+    assert who.rollouts.lost_blues(who.assigned, who.revisions) == frozenset()
     (path,) = folder.rglob("deployment+web.1.json")
     path.unlink()
     again = agent(folder)
     assert (versions(again), older(again)) == ([2], [])
-    assert again.staged.lost(again.places, again.revisions) == {(SLOT, 1)}
+    assert again.rollouts.lost_blues(again.assigned, again.revisions) == {(SLOT, 1)}
 
 
 def test_a_slot_that_comes_here_is_in_both_sets(folder):
@@ -241,7 +241,9 @@ def test_a_slot_that_is_taken_over_is_in_both_sets(folder, is_promoted, beside):
     if is_promoted:
         say(who, "promote")
     word = settled(ours={SLOT: 2}, versions={SLOT: 2})
-    who.site = replace(word, waits={SLOT: "w"})
+    who.site_decision = replace(word, waits={SLOT: "w"})
     who.decide()
     assert (versions(who), older(who)) == ([2], beside)
-    assert all(each.waits_for == "w" for each in (*who.replicas(), *who.older()))
+    assert all(
+        each.waits_for == "w" for each in (*who.replicas(), *who.blue_replicas())
+    )

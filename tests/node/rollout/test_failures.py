@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from edge.model import Failure, SealedText
 from node.rollout import failures
-from node.rollout.failures import LastWords, Remembered
+from node.rollout.failures import FailureHistory, FailureLog
 
 BOX = SealedText(box="box", keys={})
 seen = st.lists(
@@ -13,14 +13,14 @@ seen = st.lists(
 )
 
 
-def after(failed) -> Remembered:
+def after(failed) -> FailureHistory:
     """Return what is remembered of slots and versions that failed in this order."""
-    known = Remembered(bad={}, lines={})
+    known = FailureHistory(bad={}, lines={})
     for at, (slot, version, is_loud) in enumerate(failed):
         failure = Failure(
             slot=f"web/web.{slot}", deployment="web", version=version, at=float(at)
         )
-        words = LastWords(plain="boom", sealed=BOX) if is_loud else failures.SILENCE
+        words = FailureLog(plain="boom", sealed=BOX) if is_loud else failures.EMPTY_LOG
         known = failures.add(known.bad, known.lines, failure, words)
     return known
 
@@ -30,7 +30,9 @@ def test_what_is_remembered_is_bounded_and_of_one_piece(failed):
     """A few versions of a slot, a few logs; a box where there are lines, only there."""
     known = after(failed)
     versions = [each.slot for each in known.bad.values()]
-    assert all(versions.count(slot) <= failures.BAD_MAX for slot in versions)
+    assert all(
+        versions.count(slot) <= failures.MAX_FAILURES_PER_SLOT for slot in versions
+    )
     assert len(known.lines) <= failures.LOGS_MAX
     boxed = {name for name, each in known.bad.items() if each.sealed_log}
     assert boxed == known.lines.keys()
@@ -42,7 +44,7 @@ def test_lines_go_with_their_failure(failed):
     known = after(failed)
     rest = dict(list(known.bad.items())[::2])
     assert (
-        failures.only_of(rest, known.lines).keys() == rest.keys() & known.lines.keys()
+        failures.trim_logs(rest, known.lines).keys() == rest.keys() & known.lines.keys()
     )
 
 
@@ -50,10 +52,10 @@ def test_the_newest_are_told_in_the_order_of_their_slots():
     """As many as a report may hold."""
     bad = [
         Failure(slot=f"web/web.{n}", deployment="web", version=1, at=float(n))
-        for n in range(1, failures.TOLD_MAX + 3)
+        for n in range(1, failures.MAX_REPORTED + 3)
     ]
-    told = failures.told(bad)
-    assert len(told) == failures.TOLD_MAX
+    told = failures.for_report(bad)
+    assert len(told) == failures.MAX_REPORTED
     assert {each.at for each in bad} - {each.at for each in told} == {1.0, 2.0}
     assert list(told) == sorted(told, key=lambda each: each.slot)
 
@@ -61,7 +63,7 @@ def test_the_newest_are_told_in_the_order_of_their_slots():
 def test_a_long_reason_is_cut():
     """It travels in every report."""
     failure = Failure(slot="web/web.1", deployment="web", version=2, reason="x" * 999)
-    (kept,) = failures.add({}, {}, failure, failures.SILENCE).bad.values()
+    (kept,) = failures.add({}, {}, failure, failures.EMPTY_LOG).bad.values()
     assert kept.reason == "x" * failures.REASON_MAX
 
 

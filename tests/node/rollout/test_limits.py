@@ -4,10 +4,10 @@ import pytest
 
 from edge.model import ReplicaPlace
 from node.rollout import limits
-from node.rollout.limits import Law, Standing
+from node.rollout.limits import DeviceStatus, SignedLimits
 from tests.support import builders as a
 
-HERE = Standing(name="n1", site="home", labels={"role": "sensor"})
+HERE = DeviceStatus(name="n1", site="home", labels={"role": "sensor"})
 WEB = a.deployment("web", workloads=(a.workload("web", replicas=3),))
 
 
@@ -16,8 +16,8 @@ def test_a_place_is_within_the_limits_of_its_own_version():
     old, newest = a.place("web/web.1"), {"web": a.deployment("web", 2)}
 
     def is_allowed(revisions):
-        law = Law(deployments=newest, standing=HERE, revisions=revisions)
-        return limits.beyond(old, law) is None
+        law = SignedLimits(deployments=newest, device=HERE, revisions=revisions)
+        return limits.check_limits(old, law) is None
 
     assert is_allowed({("web", 1): WEB})
     assert not is_allowed({})
@@ -37,8 +37,8 @@ def test_a_place_is_within_the_limits_of_its_own_version():
 def test_a_slot_is_one_that_was_signed(slot, problem):
     """The refusal says which limit it was."""
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    law = Law(deployments={"web": WEB}, standing=HERE, revisions={})
-    found = limits.beyond(place, law)
+    law = SignedLimits(deployments={"web": WEB}, device=HERE, revisions={})
+    found = limits.check_limits(place, law)
     assert (found.problem.partition(": ")[2] if found else "") == problem
 
 
@@ -54,8 +54,8 @@ def test_a_device_has_only_the_slot_of_its_own_site(slot, problem):
     """A hub cannot put another site's work here."""
     web = a.deployment("web", workloads=(a.workload("web", every="site"),))
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    law = Law(deployments={"web": web}, standing=HERE, revisions={})
-    found = limits.beyond(place, law)
+    law = SignedLimits(deployments={"web": web}, device=HERE, revisions={})
+    found = limits.check_limits(place, law)
     assert (found.problem.partition(": ")[2] if found else "") == problem
 
 
@@ -64,6 +64,6 @@ def test_what_may_not_be_without_another_goes_with_it():
     both = (a.workload("db", require={"disk": "ssd"}), a.workload("web"))
     for together, said in ((True, "db: needs label disk=ssd"), (False, "")):
         shop = a.deployment("shop", workloads=both, together=together)
-        law = Law(deployments={"shop": shop}, standing=HERE, revisions={})
-        found = limits.beyond(a.place("shop/web.1"), law)
+        law = SignedLimits(deployments={"shop": shop}, device=HERE, revisions={})
+        found = limits.check_limits(a.place("shop/web.1"), law)
         assert (found.problem.partition(": ")[2] if found else "") == said

@@ -7,7 +7,7 @@ from node.runs import clock
 
 def test_after_five_minutes_any_clock_has_to_do():
     """There is no better one."""
-    assert clock.is_set(clock.SET_WITHIN)
+    assert clock.is_synchronised(clock.NTP_WAIT)
 
 
 @pytest.mark.parametrize("has_file", [True, False])
@@ -18,6 +18,6 @@ def test_systemd_says_so_where_the_kernel_may_not_be_asked(
     sign = tmp_path / "synchronized"
     if has_file:
         sign.touch()
-    monkeypatch.setattr(clock, "SYNCHRONIZED", sign)
-    monkeypatch.setattr(clock, "asked", lambda: clock.FORBIDDEN)
-    assert clock.is_set(5.0) == has_file
+    monkeypatch.setattr(clock, "TIMESYNC_FLAG_FILE", sign)
+    monkeypatch.setattr(clock, "adjtimex_status", lambda: clock.NOT_PERMITTED)
+    assert clock.is_synchronised(5.0) == has_file

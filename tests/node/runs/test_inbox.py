@@ -4,44 +4,44 @@ import pytest
 
 from edge.errors import StoreError
 from node.runs import inbox
-from node.runs.inbox import Inbox, Letter
+from node.runs.inbox import FunctionInbox, QueuedMessage
 
 
 def test_messages_wait_in_order_also_over_a_restart(tmp_path):
     """And none has the number of another one."""
-    first = Inbox(tmp_path)
+    first = FunctionInbox(tmp_path)
     assert [first.put("a/b", b"one\ntwo"), first.put("", b"")] == [1, 2]
-    again = Inbox(tmp_path)
+    again = FunctionInbox(tmp_path)
     assert again.first == 1
-    assert again.read(1) == Letter(number=1, topic="a/b", payload=b"one\ntwo")
-    again.close(1, is_done=True)
+    assert again.read(1) == QueuedMessage(number=1, topic="a/b", payload=b"one\ntwo")
+    again.finish(1, is_done=True)
     assert again.first == 2
     assert again.read(1) is None
-    again.close(2, is_done=False)
-    assert Inbox(tmp_path).put("", b"three") == 3
+    again.finish(2, is_done=False)
+    assert FunctionInbox(tmp_path).put("", b"three") == 3
 
 
 def test_what_failed_is_kept_aside(tmp_path, monkeypatch):
     """The newest of them."""
     monkeypatch.setattr(inbox, "FAILED_MAX", 2)
-    box = Inbox(tmp_path)
+    box = FunctionInbox(tmp_path)
     for number in range(1, 5):
-        box.close(box.put("t", b"%d" % number), is_done=False)
+        box.finish(box.put("t", b"%d" % number), is_done=False)
     assert box.first == 0
     assert [box.read(n) is not None for n in (1, 2, 3, 4)] == [False, False, True, True]
-    box.close(4, is_done=True)  # a second time
+    box.finish(4, is_done=True)  # a second time
     assert box.read(4) is not None
 
 
 def test_a_full_inbox_takes_no_more(tmp_path, monkeypatch):
     """Whoever sends keeps them."""
     monkeypatch.setattr(inbox, "WAITING_MAX", 2)
-    box = Inbox(tmp_path)
+    box = FunctionInbox(tmp_path)
     box.put("", b"1")
     box.put("", b"2")
     with pytest.raises(StoreError, match="2 queued"):
         box.put("", b"3")
-    box.close(1, is_done=True)
+    box.finish(1, is_done=True)
     assert box.put("", b"3") == 3
     monkeypatch.setattr(inbox, "BYTES_MAX", 1)
     monkeypatch.setattr(inbox, "WAITING_MAX", 9)

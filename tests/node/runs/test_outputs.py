@@ -2,18 +2,18 @@
 
 import asyncio
 
-from node.containers.config.run_mounts import HANDED_MAX
-from node.runs.outputs import Outputs
+from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.runs.outputs import JobOutputs
 
 
 def test_too_much_is_said_once_and_forgotten_with_its_attempt(tmp_path):
     """The next attempt writes to the same folder."""
-    outputs = Outputs()
+    outputs = JobOutputs()
     outputs.watch([str(tmp_path)])
     with (tmp_path / "dump").open("wb") as file:
-        file.truncate(HANDED_MAX)
-        assert not outputs.count()
-        file.truncate(HANDED_MAX + 1)
+        file.truncate(MAX_OUTPUT_BYTES)
+        assert not outputs.measure()
+        file.truncate(MAX_OUTPUT_BYTES + 1)
 
     async def noticed() -> None:
         said = asyncio.Event()
@@ -23,6 +23,6 @@ def test_too_much_is_said_once_and_forgotten_with_its_attempt(tmp_path):
             counting.cancel()
 
     asyncio.run(noticed())
-    assert not outputs.count()
+    assert not outputs.measure()
     outputs.watch([])
     assert not outputs.sizes

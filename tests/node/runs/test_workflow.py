@@ -1,15 +1,15 @@
 """Steps of one run, and whose turn it is."""
 
-from edge.runs.needs import Need
-from node.runs.record import JobRecord, Past
+from edge.runs.dependencies import Dependency
+from node.runs.record import JobRecord, JobRun
 from node.runs.workflow import Workflow
 
 DIAMOND = {
-    "b": (Need("a"),),
-    "c": (Need("a"),),
-    "d": (Need("b"), Need("c")),
-    "alarm": (Need("b", "failed"),),
-    "after": (Need("alarm"),),
+    "b": (Dependency("a"),),
+    "c": (Dependency("a"),),
+    "d": (Dependency("b"), Dependency("c")),
+    "alarm": (Dependency("b", "failed"),),
+    "after": (Dependency("alarm"),),
 }
 
 
@@ -18,8 +18,8 @@ def flow(**states: str) -> Workflow:
     records = {
         name: JobRecord(
             runs=(
-                Past(name=f"x/{name}@r1", version=1, state="done"),
-                Past(name=f"x/{name}@r2", version=2, state=state),
+                JobRun(name=f"x/{name}@r1", version=1, state="done"),
+                JobRun(name=f"x/{name}@r2", version=2, state=state),
             )
         )
         for name, state in states.items()
@@ -50,24 +50,24 @@ def test_what_nobody_needs_now_is_passed_over():
 
 def test_a_run_goes_on_until_its_last_step():
     """The next one waits for that."""
-    assert flow(a="done").is_under_way("a")
-    assert flow(a="done", b="done", c="done", d="running").is_under_way("a")
-    assert not flow(a="done", b="done", c="done", d="done").is_under_way("a")
-    assert not flow(a="failed").is_under_way("a")
+    assert flow(a="done").has_pending_steps("a")
+    assert flow(a="done", b="done", c="done", d="running").has_pending_steps("a")
+    assert not flow(a="done", b="done", c="done", d="done").has_pending_steps("a")
+    assert not flow(a="failed").has_pending_steps("a")
 
 
 def test_nothing_has_begun_before_the_first_run():
     """And nobody waits for it."""
     new = Workflow(needs=DIAMOND, records={})
     assert {new.state(name) for name in ("a", *DIAMOND)} == {"waiting"}
-    assert not new.is_under_way("a")
+    assert not new.has_pending_steps("a")
 
 
 def test_a_step_that_is_new_waits_for_the_next_run():
     """The last one was over before it was signed."""
-    done = JobRecord(runs=(Past(name="x/a@r1", version=1, state="done"),))
+    done = JobRecord(runs=(JobRun(name="x/a@r1", version=1, state="done"),))
     flow = Workflow(needs=DIAMOND, records={"a": done}, version=2)
     assert flow.state("b") == "passed over"
-    assert not flow.is_under_way("a")
+    assert not flow.has_pending_steps("a")
     same = Workflow(needs=DIAMOND, records={"a": done}, version=1)
     assert same.state("b") == "due"

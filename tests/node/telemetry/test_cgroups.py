@@ -13,7 +13,7 @@ V2 = "0::/machine.slice/libpod-ab.scope/container\n"
 
 def test_version_1_has_a_folder_for_each_controller():
     """Some distributions mount them together, others apart."""
-    found = cgroups.folders(V1)
+    found = cgroups.controller_paths(V1)
     assert found["memory"] == ("sys/fs/cgroup/memory/libpod_parent/libpod-ab",)
     assert found["cpuacct"] == (
         "sys/fs/cgroup/cpu,cpuacct/libpod_parent/libpod-ab",
@@ -24,7 +24,7 @@ def test_version_1_has_a_folder_for_each_controller():
 def test_version_2_has_one_for_all():
     """Beside version 1 it is mounted one folder deeper."""
     path = "machine.slice/libpod-ab.scope/container"
-    assert cgroups.folders(V2) == {
+    assert cgroups.controller_paths(V2) == {
         "": (f"sys/fs/cgroup/{path}", f"sys/fs/cgroup/unified/{path}")
     }
 
@@ -32,12 +32,12 @@ def test_version_2_has_one_for_all():
 def test_flat_files_are_read():
     """Keys that come with a newer kernel change nothing."""
     text = "anon 5\ninactive_file 7\n\n"
-    assert cgroups.field(text, "anon") == 5
-    assert cgroups.field(text, "inactive_file") == 7
-    assert cgroups.field(text, "file") is None
+    assert cgroups.parse_field(text, "anon") == 5
+    assert cgroups.parse_field(text, "inactive_file") == 7
+    assert cgroups.parse_field(text, "file") is None
 
 
 def test_what_all_disks_took_is_one_number():
     """A line for each disk."""
     text = "8:0 rbytes=1 wbytes=10 rios=1\n179:0 rbytes=1 wbytes=5 rios=1\n"
-    assert cgroups.written(text) == 15
+    assert cgroups.parse_bytes_written(text) == 15

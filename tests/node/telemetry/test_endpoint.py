@@ -5,7 +5,7 @@ import os
 import stat
 from contextlib import asynccontextmanager, suppress
 
-from node.telemetry.endpoint import SOCKET, Endpoint
+from node.telemetry.endpoint import SOCKET, CustomMetricsServer
 
 OK = b"HTTP/1.1 204"
 
@@ -43,7 +43,7 @@ async def post(folder, text):
 
 async def test_figures_are_given_out_once(tmp_path):
     """With their extremes since they were asked for last."""
-    folder, endpoint = a_folder(tmp_path), Endpoint(tmp_path)
+    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         for value in (21, 80, 22):
@@ -55,7 +55,7 @@ async def test_figures_are_given_out_once(tmp_path):
 async def test_a_long_path_is_no_matter(tmp_path):
     """The kernel takes 108 letters; names alone may have more."""
     folder = a_folder(tmp_path, f"{'d' * 63}/{'w' * 63}")
-    endpoint = Endpoint(tmp_path)
+    endpoint = CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
@@ -64,7 +64,7 @@ async def test_a_long_path_is_no_matter(tmp_path):
 async def test_one_that_says_nothing_holds_up_no_other(tmp_path):
     """Each workload has a socket of its own; a silent request is given up."""
     silent, busy = a_folder(tmp_path), a_folder(tmp_path, "web/b")
-    endpoint = Endpoint(tmp_path)
+    endpoint = CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         held = os.open(silent, os.O_PATH)
@@ -78,7 +78,7 @@ async def test_one_that_says_nothing_holds_up_no_other(tmp_path):
 
 async def test_figures_do_not_pile_up(tmp_path):
     """New names with each request would fill the memory."""
-    folder, endpoint = a_folder(tmp_path), Endpoint(tmp_path)
+    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         for start in (0, 20):
@@ -92,10 +92,10 @@ async def test_figures_do_not_pile_up(tmp_path):
 async def test_a_restart_listens_again_where_containers_look(tmp_path):
     """They see the folder, not the socket that was."""
     folder = a_folder(tmp_path)
-    before = Endpoint(tmp_path)
+    before = CustomMetricsServer(tmp_path)
     before.open()
     before.close()
-    endpoint = Endpoint(tmp_path)
+    endpoint = CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
@@ -103,7 +103,7 @@ async def test_a_restart_listens_again_where_containers_look(tmp_path):
 
 def test_a_workload_that_is_not_root_gets_there(tmp_path):
     """The daemon's own umask keeps everybody out."""
-    folder, endpoint = a_folder(tmp_path), Endpoint(tmp_path)
+    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
     folder.chmod(0o700)
     endpoint.open()
     modes = [stat.S_IMODE(p.stat().st_mode) for p in (folder, folder / SOCKET)]
@@ -114,8 +114,8 @@ def test_a_workload_that_is_not_root_gets_there(tmp_path):
 def test_folders_of_ended_deployments_go(tmp_path):
     """The others are still mounted."""
     kept, ended = a_folder(tmp_path), a_folder(tmp_path, "old/a")
-    Endpoint(tmp_path).sweep({"web"})
+    CustomMetricsServer(tmp_path).sweep({"web"})
     assert kept.exists()
     assert not ended.exists()
     with suppress(FileNotFoundError):
-        Endpoint(tmp_path / "none").sweep(set())
+        CustomMetricsServer(tmp_path / "none").sweep(set())

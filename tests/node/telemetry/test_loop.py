@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from edge.telemetry import messages, stretches
-from edge.telemetry.messages import PAST, SYSTEM
+from edge.telemetry import aggregation, messages
+from edge.telemetry.messages import PAST_LEAF, SYSTEM_LEAF
 from node.settings import Settings
+from node.telemetry import backlog_file
 from node.telemetry import loop as telemetry
-from node.telemetry import store
-from node.telemetry.loop import Telemetry
+from node.telemetry.loop import MetricsReporter
 from tests.support import virtual_time
 
 HOUR, DAY = 3600.0, 86_400.0
@@ -47,7 +47,7 @@ class Line:
 
     def heard(self, leaf):
         """Return what arrived under a leaf, as the hub reads it."""
-        return [messages.read(leaf, p, at) for at, of, p in self.said if of == leaf]
+        return [messages.decode(leaf, p, at) for at, of, p in self.said if of == leaf]
 
 
 def now():
@@ -62,11 +62,11 @@ def usual(_):
 
 def device(folder, line, settings, measure=None, wall=now):
     """Return the telemetry of a device that is 40 °C warm."""
-    return Telemetry(
-        pace=settings.pace,
+    return MetricsReporter(
+        pace=settings.uplink_profile,
         folder=folder,
         measure=lambda at: {
-            name: stretches.gathered({}, values)
+            name: aggregation.add_reading({}, values)
             for name, values in (measure or usual)(at).items()
         },
         send=line.send,
@@ -97,8 +97,10 @@ def test_a_month_costs_what_its_profile_says(tmp_path, uplink, days, most):
         pace = Settings(uplink=uplink)
         part = device(tmp_path, line, pace, lambda _: dict.fromkeys(names, values))
         await live(part, days * DAY)
-        spent = sum(telemetry.budget.cost(leaf, told) for _, leaf, told in line.said)
-        assert spent <= most / 30 * (days + telemetry.budget.SAVED)
+        spent = sum(
+            telemetry.budget.wire_size(leaf, told) for _, leaf, told in line.said
+        )
+        assert spent <= most / 30 * (days + telemetry.budget.BURST_DAYS)
         told = {leaf for _, leaf, _ in line.said}
         assert len(told) == len(names)
 
@@ -115,7 +117,7 @@ def test_what_is_told_again_and_again_covers_all_the_time(tmp_path):
             return {"": {"temp_c": HOT if 1000 < at < 1100 else 40.0}}
 
         await live(device(tmp_path, line, Settings(uplink="wan"), measure), HOUR)
-        spans = [each.stretch.series["temp_c"] for each in line.heard(SYSTEM)]
+        spans = [each.window.series["temp_c"] for each in line.heard(SYSTEM_LEAF)]
         assert len(spans) == 6
         assert max(span.high for span in spans) == HOT
         assert all(span.last == 40.0 for span in spans)
@@ -131,9 +133,9 @@ def test_a_short_outage_is_part_of_the_next_message(tmp_path):
         part = device(tmp_path, line, Settings())
         asyncio.get_running_loop().call_later(600.0, line.mend)
         await live(part, 700.0)
-        assert line.heard(PAST) == []
-        assert len(line.heard(SYSTEM)) == 2
-        assert not (tmp_path / store.FILE).exists()
+        assert line.heard(PAST_LEAF) == []
+        assert len(line.heard(SYSTEM_LEAF)) == 2
+        assert not (tmp_path / backlog_file.FILE).exists()
 
     virtual_time.run(scene())
 
@@ -161,13 +163,13 @@ async def away(folder, seconds, settings):
     async def watch():
         """Look at the disk after each write of the device."""
         while True:
-            await asyncio.sleep(telemetry.KEEP_EVERY)
+            await asyncio.sleep(telemetry.BACKLOG_WINDOW)
             sizes = [each.stat().st_size for each in folder.iterdir()]
             assert sum(sizes) <= telemetry.BACKLOG_MAX
 
     async def back():
         await asyncio.sleep(seconds)
-        assert (folder / store.FILE).exists()
+        assert (folder / backlog_file.FILE).exists()
         line.mend()
         await order()
 
@@ -197,8 +199,8 @@ def test_a_time_without_a_hub_is_told_afterwards(tmp_path, days, every):
     async def scene():
         settings = Settings(uplink="wan", telemetry_every=every)
         line, delays = await away(tmp_path, days * DAY, settings)
-        past = line.heard(PAST)
-        own = [each.stretch for each in past if not each.workload]
+        past = line.heard(PAST_LEAF)
+        own = [each.window for each in past if not each.workload]
         assert max(each.series["temp_c"].high for each in own) == HOT
         assert max(each.series["disk_written_bytes"].last for each in own) > (
             1e9 + days * DAY - 901
@@ -206,7 +208,7 @@ def test_a_time_without_a_hub_is_told_afterwards(tmp_path, days, every):
         assert sum(each.lasts for each in own) == pytest.approx(days * DAY, abs=901)
         assert {each.workload for each in past} == {"", "web/a"}
         assert delays[len(delays) * 99 // 100] <= 2.0
-        assert not (tmp_path / store.FILE).exists()
+        assert not (tmp_path / backlog_file.FILE).exists()
 
     virtual_time.run(scene())
 
@@ -221,12 +223,12 @@ def test_a_power_cut_loses_half_an_hour_at_most(tmp_path):
         gone = 2 * DAY - 1
         asyncio.get_running_loop().call_later(gone, shutil.copytree, before, after)
         await live(device(before, Line(is_up=False), settings), 2 * DAY)
-        torn = after / store.FILE
+        torn = after / backlog_file.FILE
         torn.write_bytes(torn.read_bytes()[:-9])
         line = Line()
         await live(device(after, line, settings), HOUR)
-        lasted = sum(each.stretch.lasts for each in line.heard(PAST))
-        assert gone - 2 * telemetry.KEEP_EVERY - 60.0 <= lasted < gone
+        lasted = sum(each.window.lasts for each in line.heard(PAST_LEAF))
+        assert gone - 2 * telemetry.BACKLOG_WINDOW - 60.0 <= lasted < gone
         assert not torn.exists()
 
     virtual_time.run(scene())
@@ -240,7 +242,7 @@ def test_a_restart_without_a_hub_loses_nothing(tmp_path):
             await live(device(tmp_path, Line(is_up=False), Settings()), HOUR / 2)
         line = Line()
         await live(device(tmp_path, line, Settings()), HOUR)
-        lasted = sum(each.stretch.lasts for each in line.heard(PAST))
+        lasted = sum(each.window.lasts for each in line.heard(PAST_LEAF))
         assert lasted == pytest.approx(HOUR, abs=45)
 
     virtual_time.run(scene())
@@ -260,7 +262,7 @@ def test_what_a_wrong_clock_dated_is_dated_anew(tmp_path):
             wall=lambda: now() + (1.8e9 if now() > HOUR + 10 else 0.0),
         )
         await live(part, 2 * HOUR)
-        assert line.heard(PAST)
-        assert all(each.stretch.at > 1.8e9 for each in line.heard(PAST))
+        assert line.heard(PAST_LEAF)
+        assert all(each.window.at > 1.8e9 for each in line.heard(PAST_LEAF))
 
     virtual_time.run(scene())

@@ -55,7 +55,7 @@ NET = """Inter-|   Receive                     |  Transmit
 def test_what_containers_say_to_each_other_is_no_uplink():
     """A bridge would count every byte twice."""
     counts = system.parse_network(NET)
-    assert system.traffic(counts, ["eth0"]) == {
+    assert system.sum_traffic(counts, ["eth0"]) == {
         "net_rx_bytes": 100,
         "net_tx_bytes": 20,
     }
@@ -63,7 +63,7 @@ def test_what_containers_say_to_each_other_is_no_uplink():
 
 def test_without_hardware_all_but_the_loopback_count():
     """In a container every interface is a virtual one."""
-    assert system.traffic(system.parse_network(NET), []) == {
+    assert system.sum_traffic(system.parse_network(NET), []) == {
         "net_rx_bytes": 5100,
         "net_tx_bytes": 4020,
     }

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.telemetry.workloads import Known, Workloads
+from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
 from tests.support.replicas import a_container, a_replica, exited
 
 WEB = a_container(a_replica())
@@ -51,21 +51,23 @@ def version_2(root, container, seconds):
 @pytest.mark.parametrize("count", [version_1, version_2])
 def test_shares_are_of_the_whole_device(tmp_path, count):
     """Two seconds of one core in ten, on two cores, are 10 %."""
-    workloads = Workloads(cores=2, root=tmp_path)
+    workloads = WorkloadSampler(cores=2, root=tmp_path)
     count(tmp_path, WEB, 5)
-    first = workloads.read([WEB], Known(), 100.0)[NAME]
+    first = workloads.read([WEB], ReplicaHealthStats(), 100.0)[NAME]
     assert "cpu_percent" not in first
     assert first["mem_used_bytes"] == 700
     assert (first["net_rx_bytes"], first["net_tx_bytes"]) == (100, 20)
     count(tmp_path, WEB, 7)
-    then = workloads.read([WEB], Known(), 110.0)[NAME]
+    then = workloads.read([WEB], ReplicaHealthStats(), 110.0)[NAME]
     assert then["cpu_percent"] == pytest.approx(10.0)
 
 
 def test_version_2_knows_who_wears_out_the_flash(tmp_path):
     """Version 1 counts only what went past the cache."""
     version_2(tmp_path, WEB, 1)
-    found = Workloads(cores=1, root=tmp_path).read([WEB], Known(), 1.0)
+    found = WorkloadSampler(cores=1, root=tmp_path).read(
+        [WEB], ReplicaHealthStats(), 1.0
+    )
     assert found[NAME]["disk_written_bytes"] == 4096
 
 
@@ -73,7 +75,9 @@ def test_on_the_devices_own_network_nobody_is_told_apart(tmp_path):
     """The device's figures have it."""
     version_2(tmp_path, WEB, 1)
     begin(tmp_path, WEB, network="net:[1]")
-    found = Workloads(cores=1, root=tmp_path).read([WEB], Known(), 1.0)
+    found = WorkloadSampler(cores=1, root=tmp_path).read(
+        [WEB], ReplicaHealthStats(), 1.0
+    )
     assert "net_rx_bytes" not in found[NAME]
 
 
@@ -82,11 +86,11 @@ def test_two_replicas_are_one_workload(tmp_path):
     other = a_container(a_replica("web/web.2"), 2)
     for each in (WEB, other):
         version_2(tmp_path, each, 1)
-    known = Known(
+    known = ReplicaHealthStats(
         restarts={WEB.slot: 1, other.slot: 2},
         probes={WEB.slot: 0.5, other.slot: 0.25},
     )
-    found = Workloads(cores=1, root=tmp_path).read([WEB, other], known, 1.0)[NAME]
+    found = WorkloadSampler(cores=1, root=tmp_path).read([WEB, other], known, 1.0)[NAME]
     assert (found["mem_used_bytes"], found["restarts"]) == (1400, 3)
     assert found["probe_ms"] == 500.0
 
@@ -95,10 +99,14 @@ def test_a_number_that_another_process_got_tells_nothing(tmp_path):
     """A container ended, and nobody looked since."""
     version_2(tmp_path, WEB, 1)
     put(tmp_path, f"proc/{WEB.pid}/cgroup", "0::/user.slice\n")
-    assert Workloads(cores=1, root=tmp_path).read([WEB], Known(), 1.0) == {NAME: {}}
+    assert WorkloadSampler(cores=1, root=tmp_path).read(
+        [WEB], ReplicaHealthStats(), 1.0
+    ) == {NAME: {}}
 
 
 def test_what_does_not_run_uses_nothing(tmp_path):
     """It is not told of at all."""
-    found = Workloads(cores=1, root=tmp_path).read([exited(WEB)], Known(), 1.0)
+    found = WorkloadSampler(cores=1, root=tmp_path).read(
+        [exited(WEB)], ReplicaHealthStats(), 1.0
+    )
     assert found == {}

@@ -106,15 +106,15 @@ def card(tmp_path):
 
 def test_a_join_file_is_forgotten_once(device, card):
     """The second time there is nothing to do."""
-    assert enrol.forget(card, JOIN, device.ledger)
-    assert not enrol.forget(card, JOIN, device.ledger)
+    assert enrol.remove_join_file(card, JOIN, device.ledger)
+    assert not enrol.remove_join_file(card, JOIN, device.ledger)
     assert not card.exists()
 
 
 @pytest.mark.parametrize("other", [{"fleet": "b"}, {"root": "sha256:" + 64 * "0"}])
 def test_another_fleet_s_join_file_stays(device, card, other):
     """Also when that fleet has the same name, but another root."""
-    enrol.forget(card, replace(JOIN, **other), device.ledger)
+    enrol.remove_join_file(card, replace(JOIN, **other), device.ledger)
     assert card.exists()
 
 
@@ -122,14 +122,14 @@ def test_behind_a_link_is_the_secret(device, card):
     """To remove the link alone would only look safe."""
     link = card.with_name("link.toml")
     link.symlink_to(card)
-    enrol.forget(link, JOIN, device.ledger)
+    enrol.remove_join_file(link, JOIN, device.ledger)
     assert not card.exists()
 
 
 def test_a_join_file_that_stays_is_said(device):
     """With its name, the reason and what to do."""
     with pytest.raises(StoreError) as caught:
-        enrol.forget(Path("/proc/version"), JOIN, device.ledger)
+        enrol.remove_join_file(Path("/proc/version"), JOIN, device.ledger)
     assert str(caught.value) == (
         "cannot remove /proc/version: Operation not permitted; "
         "remove it yourself: anyone with this join file can add devices"
@@ -157,5 +157,5 @@ def test_no_device_is_called_hub(device):
 )
 def test_a_machine_gives_its_device_a_name(host, name):
     """As people call machines; what is a name already stays as it is."""
-    assert enrol.name_of(host) == name
+    assert enrol.name_from_host(host) == name
     assert not name or names.is_name(name)

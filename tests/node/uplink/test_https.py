@@ -43,7 +43,7 @@ def test_a_hub_that_is_never_done_is_given_up(monkeypatch: pytest.MonkeyPatch) -
     """Without an end to the whole call this would not return: no byte is late."""
     monkeypatch.setattr(https, "REQUEST_TIMEOUT", 0.3)
     with dripping() as url, pytest.raises(Unreachable, match="timed out"):
-        HubApi(url, tls.unverified_context()).trust(0)
+        HubApi(url, tls.unverified_context()).fetch_trust(0)
 
 
 def test_a_hub_that_is_gone_is_named() -> None:
@@ -51,4 +51,4 @@ def test_a_hub_that_is_gone_is_named() -> None:
     with socket.create_server(("127.0.0.1", 0)) as once:
         url = f"https://127.0.0.1:{once.getsockname()[1]}"
     with pytest.raises(Unreachable, match=f"cannot reach the hub at {url}"):
-        HubApi(url, tls.unverified_context()).trust(0)
+        HubApi(url, tls.unverified_context()).fetch_trust(0)

@@ -16,7 +16,7 @@ HELD = {"deployment/web": (WEB,), "deployment/shop": (SHOP,)}
 
 def handed(*streams: str) -> list[bytes]:
     """The envelopes of all messages."""
-    found = recovery.bundles(streams, HELD, HELD.__getitem__)
+    found = recovery.pack_bundles(streams, HELD, HELD.__getitem__)
     return [each for message in found for each in envelope.unbundle(message)]
 
 
@@ -34,7 +34,7 @@ def test_what_is_not_held_is_left_out():
 def test_much_is_several_messages():
     """Each of which the hub takes."""
     many = {f"deployment/w{n}": (WEB * 1,) for n in range(900)}
-    messages = list(recovery.bundles(many, many, many.__getitem__))
+    messages = list(recovery.pack_bundles(many, many, many.__getitem__))
     assert len(messages) > 1
     taken = [each for message in messages for each in envelope.unbundle(message)]
     assert taken == [WEB] * 900
@@ -54,7 +54,7 @@ def test_much_is_several_messages():
 )
 def test_a_question_is_a_list_of_streams(payload, streams):
     """Anything else asks for nothing."""
-    assert recovery.asked(payload) == streams
+    assert recovery.requested_streams(payload) == streams
 
 
 WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
@@ -66,7 +66,7 @@ WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
 )
 def test_no_question_breaks_it(payload):
     """Whoever may write at the broker may ask: for streams, each once, not too many."""
-    streams = recovery.asked(payload)
+    streams = recovery.requested_streams(payload)
     assert all(isinstance(each, str) for each in streams)
     assert len(streams) == len(set(streams)) <= recovery.STREAMS_MAX
 
@@ -83,4 +83,4 @@ def test_no_question_breaks_it(payload):
 )
 def test_a_restored_disk_hears_what_it_forgot(payload: bytes, number: int):
     """No hub can use up the numbers there are."""
-    assert recovery.behind(payload) == number
+    assert recovery.hub_boot_number(payload) == number

@@ -16,8 +16,8 @@ set = "stores"
 labels = { table = "12" }
 """
     wanted = FleetFile(fleet="shop", set="stores", labels={"till-7": {"table": "12"}})
-    assert fleet_file.parse(text) == wanted
-    assert fleet_file.parse("") == FleetFile()
+    assert fleet_file.parse_fleet_file(text) == wanted
+    assert fleet_file.parse_fleet_file("") == FleetFile()
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ labels = { table = "12" }
 def test_what_cannot_be_meant_is_refused(text, said):
     """With its place."""
     with pytest.raises(ManifestError) as raised:
-        fleet_file.parse(text)
+        fleet_file.parse_fleet_file(text)
     assert said in str(raised.value)
     assert str(raised.value).startswith("fleet.toml:")
 
@@ -47,7 +47,7 @@ def test_what_cannot_be_meant_is_refused(text, said):
 def test_another_fleets_folder_is_refused():
     """Whoever has two fleets types the wrong one some day."""
     found = FleetFile(fleet="shop")
-    fleet_file.refuse_other(found, "shop", file="f")
-    fleet_file.refuse_other(FleetFile(), "lab", file="f")
+    fleet_file.check_fleet(found, "shop", file="f")
+    fleet_file.check_fleet(FleetFile(), "lab", file="f")
     with pytest.raises(ManifestError, match="--context"):
-        fleet_file.refuse_other(found, "lab", file="f")
+        fleet_file.check_fleet(found, "lab", file="f")

@@ -20,14 +20,14 @@ def test_compose_files_count_and_other_yaml_does_not(tmp_path):
     }
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    found = folder.read(tmp_path)
+    found = folder.read_folder(tmp_path)
     assert [each.name for each in found.manifests] == ["till", "web"]
 
 
 def test_a_folder_without_a_manifest_is_told(tmp_path):
     """A typing error in its name would end nothing and start nothing."""
     with pytest.raises(ManifestError, match="there is no manifest in it"):
-        folder.read(tmp_path)
+        folder.read_folder(tmp_path)
 
 
 TILL = 'name = "till"\n[workload.till]\nimage = "a.b/c"\n'
@@ -38,7 +38,7 @@ def names(path, texts):
     for name, text in {"till.toml": TILL, **texts}.items():
         (path / name).parent.mkdir(exist_ok=True)
         (path / name).write_text(text)
-    return [each.name for each in folder.read(path).manifests]
+    return [each.name for each in folder.read_folder(path).manifests]
 
 
 @pytest.mark.parametrize("text", ["include: [sub/a.yaml]", f" {SERVICES}"])

@@ -3,7 +3,7 @@
 import click
 import pytest
 
-from edge.ctl.commands.lab import execute, own_option
+from edge.ctl.commands.lab import execute, split_name_option
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from edge.ctl.commands.lab import execute, own_option
 def test_what_follows_the_machine_belongs_to_the_command(typed, lab, command):
     """Only a --name right behind it is ours, as with every other command."""
     found = execute.make_context("exec", typed.split()).params
-    behind, words = own_option(found["command"])
+    behind, words = split_name_option(found["command"])
     assert (found["machine"], behind or found["name"]) == ("n1", lab)
     assert " ".join(words) == command
 
@@ -29,4 +29,4 @@ def test_what_follows_the_machine_belongs_to_the_command(typed, lab, command):
 def test_a_command_that_is_missing_is_wrong_usage(typed):
     """It ends with 2, not with a program called ""."""
     with pytest.raises(click.UsageError):
-        own_option(execute.make_context("exec", typed.split()).params["command"])
+        split_name_option(execute.make_context("exec", typed.split()).params["command"])

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from edge.ctl.commands.simulate import simulate
-from edge.ctl.output.exits import Ended
+from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, ManifestError
 
 WEB = """
@@ -150,7 +150,7 @@ def test_a_manifest_is_read_as_strictly_as_for_a_deploy(ask, tmp_path):
     """With the file's name, and no fleet asked."""
     with pytest.raises(ManifestError, match="replica"):
         ask(WEB.replace("replicas = 3", "replicaz = 3"))
-    with pytest.raises(Ended, match="no such file"):
+    with pytest.raises(CommandExit, match="no such file"):
         CliRunner().invoke(simulate, [str(tmp_path / "no")], catch_exceptions=False)
 
 

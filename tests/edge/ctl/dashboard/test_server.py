@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from edge.ctl.dashboard import server
-from edge.ctl.dashboard.server import Server, find_uid, peer_uid
-from edge.ctl.hub.web import Reply
+from edge.ctl.dashboard.server import DashboardServer, find_uid, peer_uid
+from edge.ctl.hub.http_client import HttpReply
 from edge.errors import RequestError, Unreachable
 from edge.web import pages
 
@@ -28,12 +28,12 @@ class Hub:
         self.is_open = True
         self.told = [b": nothing new\n\n", b"event: part\ndata: <p>\n\n"]
 
-    def page(self, path: str, tag: str = "") -> Reply:
+    def page(self, path: str, tag: str = "") -> HttpReply:
         self._ask(path)
         if tag == '"same"':
-            return Reply(status=304, body=b"", headers={"etag": tag})
+            return HttpReply(status=304, body=b"", headers={"etag": tag})
         bent = {"set-cookie": "a=b", "location": "//evil", "refresh": "0"}
-        return Reply(
+        return HttpReply(
             status=200, body=PAGE, headers={"content-type": "text/html", **bent}
         )
 
@@ -53,7 +53,7 @@ class Hub:
 class Browser:
     """Keeps its cookie."""
 
-    def __init__(self, at: Server) -> None:
+    def __init__(self, at: DashboardServer) -> None:
         self._connection = http.client.HTTPConnection(
             "127.0.0.1", at.server_port, timeout=60
         )
@@ -74,7 +74,7 @@ class Browser:
 
 
 @contextmanager
-def serving(hub: Hub, **more: Any) -> Iterator[tuple[Server, Browser]]:
+def serving(hub: Hub, **more: Any) -> Iterator[tuple[DashboardServer, Browser]]:
     """A server, and a browser without a cookie; the last link told is the good one."""
     links: list[str] = []
     made = server.listen(more.pop("port", 0), lambda: hub, links.append, None)
@@ -135,7 +135,7 @@ def test_the_policy_is_ours_whatever_the_hub_says() -> None:
     with serving(Hub()) as (made, browser):
         browser.get(path_of(made.link))
         _, _, headers = browser.get("/")
-        for name, value in pages.HEADERS.items():
+        for name, value in pages.SECURITY_HEADERS.items():
             assert headers[name.lower()] == value
         assert not {"set-cookie", "location", "refresh"} & set(headers)
 
@@ -168,7 +168,7 @@ def test_a_hub_that_is_gone_is_said_to_be() -> None:
         browser.get(path_of(made.link))
         hub.fails = Unreachable("cannot reach <b>https://hub</b>")
         status, body, headers = browser.get("/")
-        assert (status, headers["refresh"]) == (502, str(server.AGAIN_AFTER))
+        assert (status, headers["refresh"]) == (502, str(server.REFRESH_AFTER))
         assert b"&lt;b&gt;" in body
         with pytest.raises(http.client.RemoteDisconnected):
             browser.get("/live/")

@@ -4,8 +4,8 @@ import pytest
 
 from edge import manifest, placement
 from edge.ctl.deploy import data_warnings, manifests, plan
-from edge.ctl.deploy.impact import Ground
-from edge.ctl.rollout import draining
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.rollout import drain_status
 from edge.model import Volume, VolumeStatus
 from edge.placement import NodeView
 from tests.support import builders
@@ -27,9 +27,9 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
     nodes, where = fleet(*stored), {DB: "n1"} if old else {}
     placed = placement.assign([new], nodes, placement.held([old] if old else [], where))
     by_name = {node.name: node for node in nodes}
-    known = Ground(before=old, after=new, nodes=by_name, others={}, **ground)
-    planned = plan.make(old, new, placed, where)
-    return data_warnings.added_to(planned, known, default_failover).warnings
+    known = ImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
+    planned = plan.make_plan(old, new, placed, where)
+    return data_warnings.add_data_warnings(planned, known, default_failover).warnings
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_a_writable_volume_needs_an_explicit_failover(line, count):
     text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
     written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
     workloads = manifest.resolve(written, {"r.example/db": builders.image()})
-    implicit = manifests.content(written, workloads, {}).default_failover
+    implicit = manifests.build_request(written, workloads, {}).default_failover
     assert len(warnings(*workloads, default_failover=implicit)) == count
 
 
@@ -79,7 +79,10 @@ def test_services_that_share_a_volume_across_devices_are_a_warning():
 def test_a_label_change_that_evicts_data_is_a_warning(stored, count):
     notes = builders.deployment("notes", workloads=(database(require={"at": "two"}),))
     current = placement.held([notes], {DB: "n1"})
-    assert len(draining.evicted(fleet(*stored), current, {"notes": notes})) == count
+    assert (
+        len(drain_status.eviction_warnings(fleet(*stored), current, {"notes": notes}))
+        == count
+    )
 
 
 def test_another_volume_at_the_same_path_is_a_warning():

@@ -109,9 +109,9 @@ def test_a_secret_that_was_never_set_stops_what_runs():
     """Until it is set, and not for some seconds; a rollout keeps the old copy."""
     new = web(secrets={"token": "/run/secrets/token"})
     missing = frozenset({"web/token"})
-    plan = stays(ground(OLD, version(2, new), *THREE, missing=missing), 3)
+    plan = stays(ground(OLD, version(2, new), *THREE, missing_secrets=missing), 3)
     assert plan.losses == ("web: stops now, and starts when web/token is set",)
-    plan = stays(ground(OLD, next_version(new), *THREE, missing=missing), 3)
+    plan = stays(ground(OLD, next_version(new), *THREE, missing_secrets=missing), 3)
     assert plan.losses[0].endswith("no downtime")
 
 
@@ -211,7 +211,7 @@ def test_a_device_that_never_said_what_it_has_is_left_out():
 
 def test_a_few_devices_are_named_and_the_rest_counted():
     """A thousand lines say less than five."""
-    assert impact.some(f"n{number}" for number in range(7)) == (
+    assert impact.first_few(f"n{number}" for number in range(7)) == (
         "n0",
         "n1",
         "n2",
@@ -265,7 +265,7 @@ def test_too_little_memory_for_two_sets_is_said():
 def order(rollout=None, **changes):
     """Return order and reason for a workload with these changes."""
     limits = a.rollout(**(rollout or {}))
-    found = impact.handover(a.workload("web", **changes), limits)
+    found = impact.update_order(a.workload("web", **changes), limits)
     return found.order, found.why
 
 
@@ -313,15 +313,15 @@ def test_two_sets_run_beside_each_other_whatever_ports_they_publish():
 
 def test_without_a_rollout_it_stops_first():
     """As it always did."""
-    found = impact.handover(a.workload("web"), None)
+    found = impact.update_order(a.workload("web"), None)
     assert (found.order, found.why) == ("stop-first", "the manifest has no [rollout]")
 
 
 def test_the_gap_is_the_stop_and_the_start():
     """The first probe decides when the new one counts."""
-    assert impact.gap(a.workload("web", stop_after=10.0)) == 13.0
+    assert impact.estimate_downtime(a.workload("web", stop_after=10.0)) == 13.0
     checked = a.workload("web", stop_after=5.0, health=Health(tcp=":80", every=4.0))
-    assert impact.gap(checked) == 11.0
+    assert impact.estimate_downtime(checked) == 11.0
 
 
 def test_a_device_that_cannot_read_a_version_is_named():
@@ -339,7 +339,9 @@ def test_a_device_that_cannot_read_a_version_is_named():
 
 def test_devices_that_would_hide_a_secrets_folder_are_named():
     """They accept the deployment, and mount all of /etc from memory."""
-    new = msgspec.structs.replace(THREE[0], features=(secret_files.FEATURE,))
+    new = msgspec.structs.replace(
+        THREE[0], features=(secret_files.SECRET_FILES_FEATURE,)
+    )
     after = version(2, web(secrets={"key": "/etc/key"}))
     notes = stays(ground(OLD, after, new, *THREE[1:]), 3).notes
     (note,) = [each for each in notes if "/etc/key" in each]

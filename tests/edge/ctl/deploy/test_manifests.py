@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.compose.picking import Picked
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import manifests
 from edge.errors import ManifestError
 
@@ -15,7 +15,7 @@ def test_a_manifest_s_error_names_file_and_line(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text("name = \n")
     with pytest.raises(ManifestError, match=rf"{path}"):
-        manifests.read(path)
+        manifests.load_manifest(path)
 
 
 def test_a_manifest_may_come_on_stdin(tmp_path, monkeypatch):
@@ -25,7 +25,7 @@ def test_a_manifest_may_come_on_stdin(tmp_path, monkeypatch):
     with piped.open() as stdin:
         monkeypatch.setattr(sys, "stdin", stdin)
         with pytest.raises(ManifestError, match="stdin:1: name"):
-            manifests.read(Path("-"))
+            manifests.load_manifest(Path("-"))
 
 
 def test_a_manifest_that_is_no_text_is_a_manifest_s_error(tmp_path):
@@ -33,7 +33,7 @@ def test_a_manifest_that_is_no_text_is_a_manifest_s_error(tmp_path):
     path = tmp_path / "a.toml"
     path.write_bytes(b"name\n\xff")
     with pytest.raises(ManifestError, match="it is not UTF-8 text"):
-        manifests.read(path)
+        manifests.load_manifest(path)
 
 
 def test_a_compose_file_is_a_manifest_too(tmp_path, capsys):
@@ -42,7 +42,7 @@ def test_a_compose_file_is_a_manifest_too(tmp_path, capsys):
     for name in ("home.yaml", "docker-compose.yml", "home"):
         path = tmp_path / name
         path.write_text(text)
-        (draft,) = manifests.read(path).workloads
+        (draft,) = manifests.load_manifest(path).workloads
         assert (draft.name, draft.image) == ("my-web", "docker.io/library/redis")
         assert "ignored: labels" in capsys.readouterr().err
 
@@ -52,14 +52,14 @@ def test_options_for_compose_files_mean_nothing_elsewhere(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text('name = "a"')
     with pytest.raises(ManifestError, match="are for Compose files"):
-        manifests.read(path, Picked(without=frozenset({"web"})))
+        manifests.load_manifest(path, ComposeOptions(without=frozenset({"web"})))
 
 
 def test_a_device_is_chosen_for_either_kind_of_file(tmp_path):
     """What was asked for is in what will be signed."""
     path = tmp_path / "a.toml"
     path.write_text('name = "a"\n[workload.web]\nimage = "a.b/c"')
-    (draft,) = manifests.read(path, Picked(node="n1")).workloads
+    (draft,) = manifests.load_manifest(path, ComposeOptions(node="n1")).workloads
     assert draft.template.require == {"node": "n1"}
 
 
@@ -70,4 +70,4 @@ def test_nothing_outside_of_a_manifest_s_folder_is_read(tmp_path):
     path = tmp_path / "home/compose.yaml"
     path.write_text("services: {web: {image: a.b/c, env_file: ../key}}")
     with pytest.raises(ManifestError, match="not in the folder"):
-        manifests.read(path)
+        manifests.load_manifest(path)

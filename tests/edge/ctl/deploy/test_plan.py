@@ -23,8 +23,8 @@ from edge.model import (
 from edge.names import NodeName, Slot
 from edge.placement import Placement, Unmatched, Unplaced
 from node.containers import container_spec
-from node.containers.container_spec import Host
-from node.containers.logs.log_config import Folders
+from node.containers.container_spec import HostConfig
+from node.containers.log_config import LogLocations
 from node.containers.replica import Replica
 from tests.support import builders as a
 
@@ -44,7 +44,7 @@ def placed(places=None, unplaced=(), unmatched=()):
 def made(before, after, placement, where=None):
     """Return the plan; ``where`` is slot → node now."""
     current = {Slot(slot): NodeName(node) for slot, node in (where or {}).items()}
-    return plans.make(before, after, placement, current)
+    return plans.make_plan(before, after, placement, current)
 
 
 def kinds(plan):
@@ -174,11 +174,11 @@ def digest(workload):
     replica = Replica(
         slot=Slot("web/web.1"), deployment="web", version=1, workload=workload
     )
-    folders = Folders("/var/l", "/run/l")
-    host = Host(
+    folders = LogLocations("/var/l", "/run/l")
+    host = HostConfig(
         fleet="shop", node="n1", architecture="amd64", secrets="/run/s", logs=folders
     )
-    return container_spec.digest(replica, host)
+    return container_spec.spec_digest(replica, host)
 
 
 def test_a_replica_that_went_back_is_compared_with_what_it_runs():
@@ -187,10 +187,10 @@ def test_a_replica_that_went_back_is_compared_with_what_it_runs():
     bad, again = (a.deployment("web", n, workloads=(other,)) for n in (2, 3))
     where = {Slot("web/web.1"): NodeName("n1")}
     runs = {Slot("web/web.1"): ONE.workloads[0]}
-    plan = plans.make(bad, again, PLACED, where, runs)
+    plan = plans.make_plan(bad, again, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "changed"}
     undone = a.deployment("web", 3)
-    plan = plans.make(bad, undone, PLACED, where, runs)
+    plan = plans.make_plan(bad, undone, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "unchanged"}
 
 
@@ -257,7 +257,7 @@ def test_only_a_new_weakness_is_new():
 )
 def test_a_version_that_says_the_same_is_not_signed(before, is_same):
     """Numbers, dates and parents do not count."""
-    assert plans.is_same(before, TWO) is is_same
+    assert plans.is_unchanged(before, TWO) is is_same
 
 
 def test_ten_comes_after_two():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy import clashes, drafting
+from edge.ctl.deploy import planner, port_conflicts
 from edge.documents import Scope
 from edge.errors import TrustError
 from tests.support import builders as a
@@ -19,15 +19,17 @@ def publishing(name, scope="", port=8080, **fields):
 
 def contested(other, new):
     """Return the clashes where ``front`` runs at the site ``home``."""
-    return list(clashes.site_clashes([other, new], new, {"front/web.1": "home"}))
+    return list(
+        port_conflicts.find_site_conflicts([other, new], new, {"front/web.1": "home"})
+    )
 
 
 def test_a_site_wide_port_needs_a_scope_without_labels():
     """It opens on every device of the site."""
     cafe = publishing("cafe", "x")
-    drafting.check_network(cafe, SITE)
+    planner.check_network_scope(cafe, SITE)
     with pytest.raises(TrustError, match=r"workload\.web\.publish"):
-        drafting.check_network(cafe, LABELLED)
+        planner.check_network_scope(cafe, LABELLED)
 
 
 def test_only_the_same_port_at_the_same_site_clashes():
@@ -43,7 +45,7 @@ def test_a_scoped_operator_cannot_take_the_port_of_another_scope():
     """Within a scope it is allowed, or `apply --prune` could not rename anything."""
     cafe = publishing("cafe", "x", sites=("home",))
     foreign = contested(publishing("front"), cafe)
-    drafting.check_site_ports(cafe, Scope(), foreign)
-    drafting.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
+    planner.check_site_ports(cafe, Scope(), foreign)
+    planner.check_site_ports(cafe, SITE, contested(publishing("front", "x"), cafe))
     with pytest.raises(TrustError, match="front/web"):
-        drafting.check_site_ports(cafe, SITE, foreign)
+        planner.check_site_ports(cafe, SITE, foreign)

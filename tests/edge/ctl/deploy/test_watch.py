@@ -8,9 +8,9 @@ import pytest
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy import watch
-from edge.ctl.hub.answers import Stage
-from edge.ctl.output.exits import Ended, Exit
-from edge.ctl.output.live import Log
+from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.live import LogView
 from edge.errors import RequestError, Unreachable
 from tests.support import builders as a
 from tests.support.drafts import next_version, version
@@ -27,20 +27,20 @@ class FakeHub:
         self.answers = list(answers)
         self.asked = []
 
-    def stage(self, name, etag, wait):
+    def rollout(self, name, etag, wait):
         self.asked.append((name, etag, wait))
         found = self.answers.pop(0)
         if isinstance(found, BaseException):
             raise found
         return found, f"tag-{len(self.asked)}"
 
-    status = stage
+    status = rollout
 
-    def opened(self, stage):
+    def unseal_logs(self, stage):
         return stage
 
 
-class Seen(Log):
+class Seen(LogView):
     """A log that is read by the test; ``is_live`` as a terminal has it."""
 
     def __init__(self, *, is_live=False):
@@ -56,14 +56,14 @@ class Seen(Log):
 def watched(*answers, shown=None, version=2, **options):
     """Watch what a hub answers; return the last stage."""
     hub = FakeHub(*answers)
-    return watch.until_over(
-        partial(hub.stage, "web"), "web", version, shown or Seen(), **options
+    return watch.watch_rollout(
+        partial(hub.rollout, "web"), "web", version, shown or Seen(), **options
     )
 
 
 def ended(*answers, **options):
     """Return the exit code and the sentence watching ends with."""
-    with pytest.raises(Ended) as caught:
+    with pytest.raises(CommandExit) as caught:
         watched(*answers, **options)
     return caught.value.code, str(caught.value)
 
@@ -82,7 +82,7 @@ def test_what_a_done_rollout_remarks_is_told(capsys):
 
 def test_each_change_is_told_once():
     """For programs: an unchanged answer is no news."""
-    told: list[Stage] = []
+    told: list[RolloutView] = []
     watched(ROLLING, None, DONE, tell=told.append)
     assert told == [ROLLING, DONE]
 
@@ -91,7 +91,7 @@ def test_a_failure_ends_with_6_and_the_last_words(capsys):
     """Reason and log of the device."""
     going = stage(bad(1), phase="going-back")
     code, problem = ended(ROLLING, going, stage(bad(1), phase="failed"))
-    assert code == Exit.ROLLOUT_FAILED
+    assert code == ExitCode.ROLLOUT_FAILED
     assert "web.1 on n1: exit code 1" in problem
     said = capsys.readouterr().err
     assert "  web.1 on n1 failed: exit code 1\n    boot\n    no such table\n" in said
@@ -100,14 +100,14 @@ def test_a_failure_ends_with_6_and_the_last_words(capsys):
 def test_a_rollout_that_stands_still_ends_with_6():
     """Nobody moves it but an operator."""
     code, problem = ended(stage(phase="paused", reason="nothing proved"))
-    assert code == Exit.ROLLOUT_FAILED
+    assert code == ExitCode.ROLLOUT_FAILED
     assert "it is paused" in problem
 
 
 def test_a_later_version_ends_with_8():
     """Someone else was first."""
     code, problem = ended(ROLLING, stage(version=3))
-    assert code == Exit.OVERTAKEN
+    assert code == ExitCode.OVERTAKEN
     assert (
         problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
     )
@@ -123,7 +123,7 @@ def test_the_version_before_is_not_shown():
 def test_interrupting_says_how_to_come_back():
     """Exit 130; nothing is cancelled."""
     code, problem = ended(ROLLING, KeyboardInterrupt())
-    assert code == Exit.INTERRUPTED
+    assert code == ExitCode.INTERRUPTED
     assert "revision 2 of web continues" in problem
     assert "`edgectl rollout watch web`" in problem
 
@@ -131,10 +131,12 @@ def test_interrupting_says_how_to_come_back():
 def test_what_goes_everywhere_at_once_has_no_rollout_to_come_back_to():
     """`rollout watch` and `pause` would refuse."""
     hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
-    ask = watch.everywhere(hub, "web", (a.workload("web"),))
-    with pytest.raises(Ended, match="web continues: `edgectl ps web` shows") as caught:
-        watch.until_over(ask, "web", 2, Seen())
-    assert caught.value.code == Exit.INTERRUPTED
+    ask = watch.all_at_once_poller(hub, "web", (a.workload("web"),))
+    with pytest.raises(
+        CommandExit, match="web continues: `edgectl ps web` shows"
+    ) as caught:
+        watch.watch_rollout(ask, "web", 2, Seen())
+    assert caught.value.code == ExitCode.INTERRUPTED
 
 
 def test_a_deletion_ends_when_nothing_is_left(capsys):
@@ -151,30 +153,30 @@ def test_a_deletion_ends_when_nothing_is_left(capsys):
     )
     left = Status(name="web", version=2, deleted=True, replicas=(row,))
     empty = msgspec.structs.replace(left, replicas=())
-    watch.until_gone(FakeHub(left, None, empty), "web", 2, 9.0)
+    watch.wait_until_deleted(FakeHub(left, None, empty), "web", 2, 9.0)
     assert capsys.readouterr().err == "  web.1 on n1: stopping\n"
     forgotten = RequestError(404, "not-found", "there is no deployment 'web'")
-    watch.until_gone(FakeHub(left, forgotten), "web", 2, 9.0)
+    watch.wait_until_deleted(FakeHub(left, forgotten), "web", 2, 9.0)
 
 
 def test_a_deletion_may_be_overtaken():
     """Exit 8: the name runs again."""
-    with pytest.raises(Ended, match="deployed it again") as caught:
-        watch.until_gone(FakeHub(Status(name="web", version=3)), "web", 2, 9.0)
-    assert caught.value.code == Exit.OVERTAKEN
+    with pytest.raises(CommandExit, match="deployed it again") as caught:
+        watch.wait_until_deleted(FakeHub(Status(name="web", version=3)), "web", 2, 9.0)
+    assert caught.value.code == ExitCode.OVERTAKEN
 
 
 def test_the_time_may_be_up():
     """Exit 7, with what was seen last."""
     code, problem = ended(timeout=0.0)
-    assert code == Exit.TIMED_OUT
+    assert code == ExitCode.TIMED_OUT
     assert "revision 2 of web" in problem
 
 
 def test_a_terminal_is_drawn_while_nothing_changes():
     """The time left grows less."""
     shown, hub = Seen(is_live=True), FakeHub(ROLLING, None, None, DONE)
-    watch.until_over(partial(hub.stage, "web"), "web", 2, shown)
+    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, shown)
     assert len(shown.pictures) == 4
     assert [wait for _, _, wait in hub.asked] == [0.0, 1.0, 1.0, 1.0]
     assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-2", "tag-3"]
@@ -183,7 +185,7 @@ def test_a_terminal_is_drawn_while_nothing_changes():
 def test_a_log_waits_for_changes():
     """One question is open for as long as proxies let it."""
     hub = FakeHub(ROLLING, DONE)
-    watch.until_over(partial(hub.stage, "web"), "web", 2, Seen())
+    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, Seen())
     assert [wait for _, _, wait in hub.asked] == [0.0, 20.0]
 
 
@@ -192,7 +194,7 @@ def test_a_hub_that_is_away_is_asked_again(capsys):
     broken = RequestError(503, "broken", "cannot reach the hub")
     for away in (Unreachable("cannot reach the hub"), broken):
         code, problem = ended(ROLLING, away, timeout=0.05)
-        assert code == Exit.TIMED_OUT
+        assert code == ExitCode.TIMED_OUT
         assert "wave 1 of 2: 0 of 1 verified" in problem
     assert capsys.readouterr().err.count("cannot reach the hub; retrying") == 2
 
@@ -219,6 +221,6 @@ def test_it_ends_when_a_new_set_waits_for_its_promote(capsys):
 
 def test_waves_need_a_way_back():
     """A first version is everywhere at once, whatever it says."""
-    assert watch.is_staged(next_version())
-    assert not watch.is_staged(version(1, rollout=a.rollout()))
-    assert not watch.is_staged(version(1))
+    assert watch.has_staged_rollout(next_version())
+    assert not watch.has_staged_rollout(version(1, rollout=a.rollout()))
+    assert not watch.has_staged_rollout(version(1))

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from edge import documents
 from edge.ctl.failover import voters
-from edge.ctl.failover.voters import Wish
+from edge.ctl.failover.voters import VoterRequest
 from edge.errors import ConfigError
 from tests.support import builders as a
 from tests.support.trials import reason
@@ -25,7 +25,7 @@ def fleet(*devices, approve=False):
 
 def members(count):
     """Return that many approved devices."""
-    return voters.members(fleet(*DEVICES[:count]), "home")
+    return voters.site_members(fleet(*DEVICES[:count]), "home")
 
 
 def ids(*devices):
@@ -35,35 +35,37 @@ def ids(*devices):
 
 def chosen(before, found=4, **wish):
     """Return what an operator's wish makes of the voters before."""
-    return voters.chosen(before, Wish(**wish), "home", members(found), NAMES)
+    return voters.resolve_voters(
+        before, VoterRequest(**wish), "home", members(found), NAMES
+    )
 
 
 def test_all_devices_of_a_small_site_vote_at_first():
     """Each of them is likely to be there when another is lost."""
-    assert voters.initial(members(3)) == ids(N1, N2, N3)
+    assert voters.default_voters(members(3)) == ids(N1, N2, N3)
 
 
 def test_a_site_without_devices_has_no_voters():
     """There is nothing to sign."""
-    assert voters.initial(()) == ()
+    assert voters.default_voters(()) == ()
 
 
 def test_the_first_five_by_name_vote_at_a_larger_site():
     """Two may be lost, and a renewal does not ask the whole site."""
-    assert voters.initial(reversed(members(7))) == ids(*DEVICES[:5])
+    assert voters.default_voters(reversed(members(7))) == ids(*DEVICES[:5])
 
 
 def test_a_device_that_waits_for_approval_has_no_vote():
     """Whoever holds a leaked token would win a majority by enrolling often."""
     waiting = fleet(N1, N2, approve=True)
-    assert voters.members(waiting, "home") == ()
+    assert voters.site_members(waiting, "home") == ()
     waiting.nodes[N1.id] = a.node(N1)
-    assert [each.name for each in voters.members(waiting, "home")] == ["n1"]
+    assert [each.name for each in voters.site_members(waiting, "home")] == ["n1"]
 
 
 def test_a_device_of_another_site_is_no_member():
     """Its grants would not arrive when the uplink is cut."""
-    assert voters.members(fleet(N1), "elsewhere") == ()
+    assert voters.site_members(fleet(N1), "elsewhere") == ()
 
 
 def test_a_first_version_may_name_any_devices():
@@ -127,15 +129,17 @@ def test_nobody_leaves_who_was_no_voter():
 
 def test_two_voters_are_told_of_the_witness():
     """It is the one thing that helps a site of two devices."""
-    said = " ".join(voters.remarks(2, 2))
+    said = " ".join(voters.quorum_notes(2, 2))
     assert "needs 2 of 2 voters: none may fail" in said
     assert "witness" in said
 
 
 def test_an_even_number_is_told_why_odd_is_better():
     """Four survive one loss, like three."""
-    assert any("3 voters tolerate as many" in each for each in voters.remarks(4, 4))
-    assert len(voters.remarks(3, 3)) == 1
+    assert any(
+        "3 voters tolerate as many" in each for each in voters.quorum_notes(4, 4)
+    )
+    assert len(voters.quorum_notes(3, 3)) == 1
 
 
 SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)
@@ -144,7 +148,7 @@ SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)
 @given(SOME, SOME, SOME)
 def test_any_voters_are_reached_one_change_at_a_time(before, after, heard):
     """Each version is one that devices take."""
-    for step in voters.steps(sorted(before), sorted(after), heard):
+    for step in voters.transition_steps(sorted(before), sorted(after), heard):
         assert len(before ^ {*step}) == 1
         assert 0 < len(step) <= voters.VOTERS_MAX
         before = {*step}
@@ -153,5 +157,5 @@ def test_any_voters_are_reached_one_change_at_a_time(before, after, heard):
 
 def test_silent_voters_go_first_and_come_last():
     """Or the site would be without a majority on the way."""
-    found = voters.steps("abx", "acy", heard="abc")
+    found = voters.transition_steps("abx", "acy", online="abc")
     assert [*map("".join, found)] == ["abxc", "abc", "abcy", "acy"]

@@ -21,7 +21,7 @@ def fleet(*devices, uses=100):
 def refusal(ledger, name="n1", first_seen=None, now=a.NOW):
     """Return why a device is not approved in bulk."""
     device = next(each for each in approval.devices(ledger) if each.name == name)
-    return approval.refusal(device, ledger, first_seen or {}, now)
+    return approval.bulk_rejection_reason(device, ledger, first_seen or {}, now)
 
 
 def test_a_device_without_a_word_is_what_its_token_says():
@@ -77,7 +77,7 @@ def test_one_device_too_many_stops_them_all():
 def test_the_word_names_the_member_by_its_digest():
     """It is about these very keys."""
     (device,) = approval.devices(fleet(N1))
-    word = approval.word(device, 4, "", a.NOW)
+    word = approval.node_document(device, 4, "", a.NOW)
     assert word.member == a.digest(a.member(N1))
     assert (word.version, word.labels, word.scheduling) == (
         4,
@@ -91,14 +91,14 @@ def test_a_cordon_survives_the_next_word():
     ledger = fleet(N1)
     ledger.nodes[N1.id] = a.node(N1, scheduling="cordoned")
     (device,) = approval.devices(ledger)
-    assert approval.word(device, 2, "", a.NOW).scheduling == "cordoned"
-    assert approval.scheduled(a.node(N1), "drained").scheduling == "drained"
+    assert approval.node_document(device, 2, "", a.NOW).scheduling == "cordoned"
+    assert approval.with_scheduling(a.node(N1), "drained").scheduling == "drained"
 
 
 def test_labels_are_set_and_removed():
     """As kubectl does it."""
     word = a.node(N1, labels={"role": "sensor", "floor": "1"})
-    changed = approval.labelled(word, ("floor=2", "role-", "gone-"))
+    changed = approval.with_label_changes(word, ("floor=2", "role-", "gone-"))
     assert changed.labels == {"floor": "2"}
 
 
@@ -106,7 +106,7 @@ def test_labels_are_set_and_removed():
 def test_what_is_no_label_is_refused(text):
     """Facts are the device's own words."""
     with pytest.raises(ConfigError, match="cannot use the label"):
-        approval.labelled(a.node(N1), (text,))
+        approval.with_label_changes(a.node(N1), (text,))
 
 
 def test_a_label_given_twice_is_refused():

@@ -48,7 +48,7 @@ def replica(**changes):
 def test_site_and_labels_are_what_was_signed():
     """The hub cannot make a device eligible by saying so."""
     word = a.node(N1, labels={"role": "sensor"})
-    (view,) = device_rows.nodes([row()], ledger(word))
+    (view,) = device_rows.node_views([row()], ledger(word))
     assert (view.site, view.labels["role"], view.scheduling) == (
         "home",
         "sensor",
@@ -58,40 +58,42 @@ def test_site_and_labels_are_what_was_signed():
 
 def test_without_documents_the_hub_says_who_is_drained():
     """Most deploys fetch none, and nothing is to be foreseen there."""
-    (view,) = device_rows.nodes([row()], a.ledger_of((), counts_uses=False))
+    (view,) = device_rows.node_views([row()], a.ledger_of((), counts_uses=False))
     assert (view.site, view.scheduling) == ("elsewhere", "drained")
 
 
 def test_facts_are_the_devices_and_become_labels():
     """Memory, ports and architecture are for choosing."""
-    (view,) = device_rows.nodes([row()], ledger())
+    (view,) = device_rows.node_views([row()], ledger())
     assert (view.architecture, view.labels["fact.arch"]) == ("amd64", "amd64")
 
 
 def test_a_device_without_facts_is_unknown():
     """It never reported."""
-    (view,) = device_rows.nodes([row(facts=None)], ledger())
+    (view,) = device_rows.node_views([row(facts=None)], ledger())
     assert not view.is_known
 
 
 def test_a_revoked_device_is_not_there():
     """Nothing is planned for it."""
-    assert device_rows.nodes([row(state="revoked")], ledger()) == ()
+    assert device_rows.node_views([row(state="revoked")], ledger()) == ()
 
 
 def test_what_is_sealed_is_known_from_documents_and_from_the_hub():
     """A plan need not fetch every box."""
     held = a.secret("web/token", N1)
-    (view,) = device_rows.nodes([row(sealed=("web/other",))], ledger(held))
+    (view,) = device_rows.node_views([row(sealed=("web/other",))], ledger(held))
     assert view.sealed == {"web/token", "web/other"}
 
 
 def test_where_replicas_are_is_where_they_are_wanted():
     """One that is on its way out holds no place."""
     going = replica(slot="web/web.2", wanted=0)
-    current = device_rows.current([replica(), going], [a.deployment()])
+    current = device_rows.current_assignments([replica(), going], [a.deployment()])
     assert list(current) == ["web/web.1"]
-    places = device_rows.places([replica(), going, replica(deployment="x")], "web")
+    places = device_rows.deployment_assignments(
+        [replica(), going, replica(deployment="x")], "web"
+    )
     assert places == {Slot("web/web.1"): NodeName("n1")}
 
 
@@ -99,7 +101,7 @@ def test_free_disk_is_what_devices_said():
     """Who said nothing has no entry: nothing is claimed of it."""
     rows = [row(facts=a.facts(disk=7)), row(name="n2", facts=None)]
     rows.append(row(name="n3", facts=a.facts(disk=0)))
-    assert device_rows.disks(rows) == {"n1": 7}
+    assert device_rows.free_disk_space(rows) == {"n1": 7}
 
 
 def test_what_runs_at_an_older_version_is_known_by_its_content():
@@ -111,8 +113,8 @@ def test_what_runs_at_an_older_version_is_known_by_its_content():
         replica(slot="web/api.1", workload="api"),
         replica(slot="api/web.1", deployment="api"),
     ]
-    assert device_rows.running(rows, [old]) == {"web/web.1": old.workloads[0]}
-    assert device_rows.running(rows, []) == {}
+    assert device_rows.running_workloads(rows, [old]) == {"web/web.1": old.workloads[0]}
+    assert device_rows.running_workloads(rows, []) == {}
 
 
 def test_devices_are_found_by_all_their_labels():
@@ -120,7 +122,7 @@ def test_devices_are_found_by_all_their_labels():
     rows = [row(labels={"role": "vault", "floor": "2"}), row(name="n2", facts=None)]
 
     def found(*wanted):
-        return [each.name for each in device_rows.labelled(rows, wanted)]
+        return [each.name for each in device_rows.filter_by_labels(rows, wanted)]
 
     assert found(("role", "vault")) == ["n1", "n2"]
     assert found(("role", "vault"), ("floor", "2")) == ["n1"]

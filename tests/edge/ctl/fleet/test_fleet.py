@@ -3,10 +3,10 @@
 import pytest
 
 from edge.api.hub import HubWord
-from edge.ctl.fleet.fleet import open_fleet, refuse_unknown
-from edge.ctl.home import contexts, last_seen
+from edge.ctl.fleet.fleet import check_hub_supports, open_fleet
+from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
-from edge.documents.schemas import SINCE, Feature
+from edge.documents.schemas import FEATURE_SCHEMAS, SchemaFeature
 from edge.errors import ConfigError
 from edge.model import Workload
 from tests.support import builders as a
@@ -24,12 +24,12 @@ class FakeHub:
 
 def test_an_old_hub_is_told_before_a_number_is_used_up(monkeypatch):
     """It would refuse the whole document; what it knows still goes in."""
-    monkeypatch.setitem(SINCE, Feature(Workload, "stop_after"), 2)
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     newer = a.deployment(workloads=(a.workload(stop_after=3.0),))
     with pytest.raises(ConfigError, match=r"`stop_after`: .* upgrade edge-hub first"):
-        refuse_unknown((newer,), FakeHub(1))
-    refuse_unknown((newer,), FakeHub(2))
-    refuse_unknown((a.deployment(),), FakeHub(1))
+        check_hub_supports((newer,), FakeHub(1))
+    check_hub_supports((newer,), FakeHub(2))
+    check_hub_supports((a.deployment(),), FakeHub(1))
 
 
 @pytest.mark.parametrize(
@@ -44,10 +44,10 @@ def test_every_operator_follows_a_hub_that_moved(monkeypatch, tmp_path, typed, t
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     known = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor, hub=typed)
     folder = contexts.create_context("shop", known)
-    memory = last_seen.load(folder, known.fleet, known.anchor)
-    memory.take(a.signed(a.trusted()), a.NOW)
+    memory = trust_store.load(folder, known.fleet, known.anchor)
+    memory.verify_and_record(a.signed(a.trusted()), a.NOW)
     memory.save()
     moved = a.trusted(2, hubs=(a.hub_site(url="https://hub.example:8443"),))
     with open_fleet("shop") as opened:
-        opened.learn((a.signed(moved),))
+        opened.accept_trust((a.signed(moved),))
     assert contexts.get("shop")[1].hub == then

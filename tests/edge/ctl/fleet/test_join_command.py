@@ -17,7 +17,7 @@ HUB = "https://hub.example:8443"
 
 def test_digests_of_devices_packages_are_found():
     """Those of hub and edgectl are nobody's business on a device."""
-    assert join_command.packages(SUMS) == {
+    assert join_command.parse_checksums(SUMS) == {
         "arm64": ("tutti-node_1.0_arm64.deb", ARM),
         "amd64": ("tutti-node_1.0_amd64.deb", PC),
     }
@@ -25,7 +25,7 @@ def test_digests_of_devices_packages_are_found():
 
 def test_one_line_carries_join_file_and_digests():
     """What the hub hands out is checked by what this machine knew."""
-    line = join_command.render("seed = 1\n", HUB, join_command.packages(SUMS))
+    line = join_command.render("seed = 1\n", HUB, join_command.parse_checksums(SUMS))
     assert "\n" not in line
     packed = line.split()[1]
     assert gzip.decompress(base64.b64decode(packed)) == b"seed = 1\n"
@@ -51,9 +51,9 @@ def test_neither_package_nor_join_file_stays_on_the_device(tmp_path, is_installe
     }.items():
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")
         (programs / name).chmod(0o755)
-    line = join_command.render("seed = 1\n", HUB, join_command.packages(SUMS))
+    line = join_command.render("seed = 1\n", HUB, join_command.parse_checksums(SUMS))
     done = subprocess.run(
-        ["sh", "-c", line.replace(join_command.HELPER, "apt-helper")],
+        ["sh", "-c", line.replace(join_command.APT_HELPER, "apt-helper")],
         env={"PATH": f"{programs}:/usr/bin:/bin", "TMPDIR": str(temporary)},
         check=False,
     )
@@ -80,9 +80,9 @@ def test_the_shell_does_not_interpret_the_hub_address(tmp_path, hub):
     }.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
-    line = join_command.render("", hub, join_command.packages(SUMS))
+    line = join_command.render("", hub, join_command.parse_checksums(SUMS))
     done = subprocess.run(
-        ["sh", "-c", line.replace(join_command.HELPER, "apt-helper")],
+        ["sh", "-c", line.replace(join_command.APT_HELPER, "apt-helper")],
         env={"PATH": f"{tmp_path}:/usr/bin:/bin", "TMPDIR": str(tmp_path)},
         check=False,
         capture_output=True,

@@ -28,7 +28,7 @@ def fleet(*more):
 
 def test_all_that_a_key_signed_is_named():
     """With the command that ends it."""
-    found = leftovers.of(fleet(), ANNA.public)
+    found = leftovers.signed_by(fleet(), ANNA.public)
     assert found.tokens == {"v1": ("n1", "n2")}
     assert (found.approvals, found.deployments) == (("n1", "n2"), ("web",))
     assert any("edgectl token revoke v1" in line for line in found.lines())
@@ -37,14 +37,14 @@ def test_all_that_a_key_signed_is_named():
 def test_what_others_said_since_is_theirs():
     """An approval, and the next version of a deployment."""
     ledger = fleet(a.signed(a.node(N1, 2)), a.signed(a.deployment("web", 2)))
-    found = leftovers.of(ledger, ANNA.public)
+    found = leftovers.signed_by(ledger, ANNA.public)
     assert (found.approvals, found.deployments) == (("n2",), ())
 
 
 def test_what_was_revoked_is_over():
     """And its devices with it."""
     ledger = fleet(a.signed(a.revocation(vouchers=("v1",))))
-    found = leftovers.of(ledger, ANNA.public)
+    found = leftovers.signed_by(ledger, ANNA.public)
     assert (found.tokens, found.approvals) == ({}, ())
 
 
@@ -72,7 +72,7 @@ def test_what_was_allowed_once_is_named_with_its_field():
     for data in shown:
         ledger.record(trust.judge(data, ledger, None))
     unknown = a.signed(reaching("new", "/srv"), BOB)
-    found = leftovers.overreaching([*shown, unknown, b"{}"], ledger)
+    found = leftovers.deployments_beyond_scope([*shown, unknown, b"{}"], ledger)
     assert sorted(found) == ["panel", "peek"]
     assert "workload.peek.volumes asks for '/srv'" in found["peek"]
     assert "/run/podman" in found["panel"]

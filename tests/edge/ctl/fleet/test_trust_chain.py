@@ -16,7 +16,7 @@ OTHER = a.operator("anna")
 
 def test_the_first_document_names_one_operator_and_no_hub():
     """And everyone accepts it."""
-    made = trust_chain.first(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
+    made = trust_chain.initial_document(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
     assert (made.version, made.hubs) == (1, ())
     assert reason(made, a.empty_ledger()) == "accepted"
 
@@ -35,8 +35,8 @@ def test_the_hubs_keys_are_signed_along():
     first = trust_chain.with_keys(a.trusted(ca="PEM\n"), keys, 2, a.NOW)
     second = trust_chain.with_keys(first, keys, 3, a.NOW)
     for made in (first, second):
-        assert hubkeys.certificate(made.ca) == "PEM\n"
-        assert made.ca.count(hubkeys.BEGIN) == 1
+        assert hubkeys.ca_certificate(made.ca) == "PEM\n"
+        assert made.ca.count(hubkeys.PEM_BEGIN) == 1
         assert hubkeys.unseal(made.ca, a.ROOT) == keys
 
 
@@ -86,8 +86,10 @@ def row(name: str, schema: int, state: str = "ready") -> NodeRow:
 def test_reaching_the_host_waits_for_all_who_could_not_read_it():
     """They are named. Who is revoked needs no word of root."""
     others = [row("n1", 2), row("n2", 1, "revoked"), row("n3", 0)]
-    trust_chain.check_host(2, others)
+    trust_chain.check_host_scope_supported(2, others)
     with pytest.raises(ConfigError, match="--host: the hub would"):
-        trust_chain.check_host(1, others)
+        trust_chain.check_host_scope_supported(1, others)
     with pytest.raises(ConfigError, match="--host: n4, n5 would"):
-        trust_chain.check_host(2, [*others, row("n4", 1), row("n5", 1, "offline")])
+        trust_chain.check_host_scope_supported(
+            2, [*others, row("n4", 1), row("n5", 1, "offline")]
+        )

@@ -38,7 +38,7 @@ def test_a_device_is_shown_with_the_age_of_its_figures():
         "temp_c": 51.2,
     }
     speeds = {"net_rx_bytes": 1229.0, "net_tx_bytes": 0.0}
-    rows = [usage.device(figures("n1", latest=latest, speeds=speeds))]
+    rows = [usage.device_usage(figures("n1", latest=latest, speeds=speeds))]
     titles, line = usage.devices_table(rows, NOW).splitlines()
     assert titles.split()[:4] == ["NODE", "SITE", "CPU", "MEMORY"]
     said = "n1 shop 3.1 % 394 MiB of 2.0 GiB 28 GiB 51 °C 1.2 KiB/s 0 B/s 12s"
@@ -47,18 +47,18 @@ def test_a_device_is_shown_with_the_age_of_its_figures():
 
 def test_who_does_not_tell_is_named():
     """With its state, and no zeros in place of figures."""
-    rows = [usage.device(figures("n1", at=0.0, state="offline"))]
+    rows = [usage.device_usage(figures("n1", at=0.0, state="offline"))]
     line = usage.devices_table(rows, NOW).splitlines()[1]
     said = "n1 shop - - - - - - - offline, no metrics reported yet"
     assert " ".join(line.split()) == said
-    assert usage.data(rows[0])["cpu_percent"] is None
+    assert usage.row_data(rows[0])["cpu_percent"] is None
 
 
 def test_the_most_needy_come_first_and_who_does_not_tell_last():
     """Of disks that is the fullest, however large it is."""
     disks = {"n1": (50, 100), "n2": (90, 1000), "n3": (None, None)}
     rows = [
-        usage.device(
+        usage.device_usage(
             figures(
                 name,
                 latest={"disk_free_bytes": free, "disk_total_bytes": size}
@@ -68,21 +68,21 @@ def test_the_most_needy_come_first_and_who_does_not_tell_last():
         )
         for name, (free, size) in disks.items()
     ]
-    found = usage.ordered(reversed(rows), "disk")
+    found = usage.sort_rows(reversed(rows), "disk")
     assert [row.node for row in found] == ["n2", "n1", "n3"]
-    assert usage.ordered(rows, None) == rows
+    assert usage.sort_rows(rows, None) == rows
 
 
 def test_replicas_have_the_figures_of_their_workload_there():
     """A device tells one sum for its replicas of a workload, so they share a line."""
     rows = [replica(1, "n1"), replica(2, "n1", restarts=2), replica(3, "n2")]
-    assert usage.keys(rows) == [
+    assert usage.workload_metric_keys(rows) == [
         "web/web/cpu_percent",
         "web/web/mem_used_bytes",
         "web/web/probe_ms",
     ]
     told = [figures("n1", latest={"web/web/cpu_percent": 12.0, "cpu_percent": 99.0})]
-    first, second = usage.workloads(rows, told)
+    first, second = usage.workload_usage(rows, told)
     assert (first.replicas, first.cpu_percent) == (("web.1", "web.2"), 12.0)
     assert (first.restarts, first.state) == (2, "healthy")
     assert (second.node, second.cpu_percent, second.at) == ("n2", None, 0.0)
@@ -93,5 +93,5 @@ def test_replicas_have_the_figures_of_their_workload_there():
 def test_a_replica_that_is_not_well_says_so():
     """Its figures are of before."""
     rows = [replica(1, "n1", state="unknown", healthy=False)]
-    (found,) = usage.workloads(rows, [figures("n1")])
+    (found,) = usage.workload_usage(rows, [figures("n1")])
     assert found.state == "unknown"

@@ -6,7 +6,7 @@ import pytest
 
 from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
-from edge.ctl.output.exits import Ended
+from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, EdgeError, ManifestError, StoreError
 
 SHOP = Context(fleet="shop", anchor="sha256:" + "a" * 64)
@@ -23,9 +23,9 @@ def a_home(path, *names):
 def test_the_environment_chooses_the_home(monkeypatch, tmp_path):
     """EDGE_HOME goes before XDG_CONFIG_HOME."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    assert contexts.folder() == tmp_path / "config" / "tutti"
+    assert contexts.home_folder() == tmp_path / "config" / "tutti"
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
-    assert contexts.folder() == tmp_path
+    assert contexts.home_folder() == tmp_path
 
 
 def test_without_a_context_the_first_step_is_told(tmp_path):
@@ -41,7 +41,7 @@ def test_the_current_context_is_found_without_a_name(tmp_path):
 
 def test_an_unknown_context_is_not_found(tmp_path):
     """It ends with 3 and names those there are."""
-    with pytest.raises(Ended, match="available: shop") as caught:
+    with pytest.raises(CommandExit, match="available: shop") as caught:
         contexts.get("farm", a_home(tmp_path, "shop"))
     assert caught.value.code == 3
 
@@ -102,7 +102,7 @@ def test_a_folder_made_elsewhere_is_moved_in_whole(tmp_path):
     ready = tmp_path / ".new"
     ready.mkdir()
     (ready / "root.key").write_text("x")
-    contexts.place("shop", SHOP, ready, tmp_path)
+    contexts.install_context("shop", SHOP, ready, tmp_path)
     assert (contexts.context_folder("shop", tmp_path) / "root.key").exists()
     assert not ready.exists()
 
@@ -113,13 +113,13 @@ def test_a_folder_is_not_moved_over_another(tmp_path):
     ready = tmp_path / ".new"
     ready.mkdir()
     with pytest.raises(ConfigError, match="already exists"):
-        contexts.place("shop", SHOP, ready, tmp_path)
+        contexts.install_context("shop", SHOP, ready, tmp_path)
 
 
 def test_a_damaged_file_is_said_to_be(tmp_path):
     """Guessing would make another fleet current."""
     path = a_home(tmp_path, "shop")
-    (path / contexts.CONTEXTS).write_text("{")
+    (path / contexts.CONTEXTS_FILE).write_text("{")
     with pytest.raises(StoreError, match="cannot read"):
         contexts.load(path)
 
@@ -128,20 +128,20 @@ def test_nobody_else_reads_it(tmp_path):
     """The folder holds keys."""
     path = a_home(tmp_path / "new", "shop")
     assert stat.S_IMODE(path.stat().st_mode) == 0o700
-    assert stat.S_IMODE((path / contexts.CONTEXTS).stat().st_mode) == 0o600
+    assert stat.S_IMODE((path / contexts.CONTEXTS_FILE).stat().st_mode) == 0o600
 
 
 def test_a_text_is_read_without_its_mark(tmp_path):
     """Editors of Windows put three bytes first."""
     path = tmp_path / "a.toml"
     path.write_bytes(b"\xef\xbb\xbfname = 'a'\n")
-    assert contexts.read(path, 100) == "name = 'a'\n"
+    assert contexts.read_text(path, 100) == "name = 'a'\n"
 
 
 def test_a_missing_file_is_named(tmp_path):
     """With exit code 3, as everything that is not found."""
     with pytest.raises(EdgeError, match=r"cannot read .*no\.toml: there is no such"):
-        contexts.read(tmp_path / "no.toml", 100)
+        contexts.read_text(tmp_path / "no.toml", 100)
 
 
 def test_a_file_that_is_no_text_is_the_asker_s_error(tmp_path):
@@ -149,9 +149,9 @@ def test_a_file_that_is_no_text_is_the_asker_s_error(tmp_path):
     path = tmp_path / "a.toml"
     path.write_bytes(b"name\n\xff")
     with pytest.raises(ConfigError, match="it is not UTF-8 text"):
-        contexts.read(path, 100)
+        contexts.read_text(path, 100)
     with pytest.raises(ManifestError, match="it is not UTF-8 text"):
-        contexts.read(path, 100, ManifestError)
+        contexts.read_text(path, 100, ManifestError)
 
 
 def test_a_file_that_is_too_large_is_not_read(tmp_path):
@@ -159,7 +159,7 @@ def test_a_file_that_is_too_large_is_not_read(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text("#" * 101)
     with pytest.raises(EdgeError):
-        contexts.read(path, 100)
+        contexts.read_text(path, 100)
 
 
 def test_a_variable_chooses_for_one_shell(tmp_path, monkeypatch):
@@ -169,5 +169,7 @@ def test_a_variable_chooses_for_one_shell(tmp_path, monkeypatch):
     assert contexts.get(home=path)[0] == "shop"
     assert contexts.get("lab", path)[0] == "lab"
     monkeypatch.setenv("EDGE_CONTEXT", "farm")
-    with pytest.raises(Ended, match="'farm' of EDGE_CONTEXT; available: lab, shop"):
+    with pytest.raises(
+        CommandExit, match="'farm' of EDGE_CONTEXT; available: lab, shop"
+    ):
         contexts.get(home=path)

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from edge import envelope
-from edge.ctl.hub import api, paths, web
+from edge.ctl.hub import api, http_client, paths
 from edge.ctl.hub.session import Session
 from edge.errors import RequestError
 
@@ -44,19 +44,19 @@ def hub(folder, token):
     server = ThreadingHTTPServer(("127.0.0.1", 0), Answering)
     server.daemon_threads, server.asked = True, []
     threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-    at = web.address(f"http://127.0.0.1:{server.server_port}")
+    at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     session = folder / "session.json"
     kept = Session(hub=str(at), token=token, expires_at=100.0)
     session.write_bytes(msgspec.json.encode(kept))
-    asker = api.Asker(
+    asker = api.HubCredentials(
         fleet="shop",
         hubs=frozenset(),
         signer=lambda: pytest.fail("a kept session needs no key"),
         now=lambda: 0.0,
         session=session,
     )
-    with web.Connection(at, None) as connection:
-        yield api.Hub(connection, asker), server.asked
+    with http_client.HubConnection(at, None) as connection:
+        yield api.HubClient(connection, asker), server.asked
     server.shutdown()
     server.server_close()
 
@@ -64,11 +64,11 @@ def hub(folder, token):
 def test_a_plan_asks_nothing_twice(tmp_path):
     """Four answers come while it is loaded; it finds them, and goes on from there."""
     with hub(tmp_path, "good") as (found, asked):
-        found.ask_ahead(*paths.planning(3))
+        found.prefetch(*paths.deploy_prefetch_paths(3))
         assert found.trust_since(3) == ()
         assert list(found.documents("deployment/")) == []
         assert (found.nodes(), found.replicas()) == ((), ())
-        assert asked == list(paths.planning(3))
+        assert asked == list(paths.deploy_prefetch_paths(3))
         assert found.replicas() == ()
         assert asked[-1] == paths.replicas_path()
 
@@ -76,16 +76,16 @@ def test_a_plan_asks_nothing_twice(tmp_path):
 def test_a_call_asks_nothing_twice(tmp_path):
     """The same for logs of a replica, whose deployment comes first in its name."""
     with hub(tmp_path, "good") as (found, asked):
-        found.ask_ahead(*paths.reaching("web/web.2"))
+        found.prefetch(*paths.remote_prefetch_paths("web/web.2"))
         assert found.replicas("web") == ()
         assert [*found.documents("voucher/"), *found.documents("revocation")] == []
-        assert asked == list(paths.reaching("web/web.2"))
+        assert asked == list(paths.remote_prefetch_paths("web/web.2"))
 
 
 def test_a_refusal_is_no_answer(tmp_path):
     """It is asked again in front, where a refusal is told or a new session begun."""
     with hub(tmp_path, "old") as (found, asked):
-        found.ask_ahead(paths.NODES)
+        found.prefetch(paths.NODES_PATH)
         with pytest.raises(RequestError):
             found.nodes()
-        assert asked == [paths.NODES, paths.NODES]
+        assert asked == [paths.NODES_PATH, paths.NODES_PATH]

@@ -19,7 +19,7 @@ def choose(
         broker=broker or f"mqtts://{said}:8883",
     )
     at = f"https://{typed}:8443"
-    url, found = signed_address.choose(at, word, is_word_good=is_word_good)
+    url, found = signed_address.choose_urls(at, word, is_advertised_ok=is_word_good)
     return url.removeprefix("https://"), found.removeprefix("mqtts://")
 
 

@@ -8,7 +8,7 @@ import yaml
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow
 from edge.ctl.integrations import prometheus
-from edge.telemetry.keys import KEYS
+from edge.telemetry.keys import METRICS_BY_NAME
 from hub.integrations import metrics
 from hub.integrations.exposition import Exposition
 
@@ -19,10 +19,12 @@ def metric_names() -> set[str]:
     """Every name that a hub can expose."""
     found = Exposition()
     row = NodeRow(name="n1", id="d", site="s", labels={}, state="ready", last_seen=1.0)
-    latest = dict.fromkeys(KEYS, 1.0) | {f"a/b/{key}": 1.0 for key in KEYS}
-    metrics.node(found, row, latest, 1.0)
-    metrics.deployments(found, (DeploymentRow(name="a", version=1),))
-    metrics.hub(found, "1", {"a": 1})
+    latest = dict.fromkeys(METRICS_BY_NAME, 1.0) | {
+        f"a/b/{key}": 1.0 for key in METRICS_BY_NAME
+    }
+    metrics.add_node(found, row, latest, 1.0)
+    metrics.add_deployments(found, (DeploymentRow(name="a", version=1),))
+    metrics.add_hub(found, "1", {"a": 1})
     return set(found.metrics)
 
 
@@ -51,7 +53,7 @@ def test_the_dashboard_is_one() -> None:
 )
 def test_prometheus_is_told_where_the_hub_is(url: str, target: str) -> None:
     """Host and port are apart from the rest of the address there."""
-    found = yaml.safe_load(prometheus.config(url, "ca.crt"))
+    found = yaml.safe_load(prometheus.render_config(url, "ca.crt"))
     (job,) = found["scrape_configs"]
     assert job["static_configs"] == [{"targets": [target]}]
     assert job["tls_config"] == {"ca_file": "ca.crt"}

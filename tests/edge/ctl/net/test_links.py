@@ -20,10 +20,10 @@ TOLD = {
 
 def test_each_end_has_a_line():
     """One that never heard the other says so; an older device says nothing."""
-    first, second = links.rows(TOLD)
+    first, second = links.link_rows(TOLD)
     rest = {key: value for key, value in HEARD.items() if key != "node"}
     assert first == LinkRow(node="n1", peer="n2", **rest)
     assert second == LinkRow(node="n2", peer="n1")
-    shown = links.table([first, second]).splitlines()
+    shown = links.format_links([first, second]).splitlines()
     assert " ".join(shown[1].split()) == "n1 n2 10.0.0.2:8446 14 s ago 2.0 MiB 10 B"
     assert "never" in shown[2]

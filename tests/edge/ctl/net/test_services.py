@@ -28,7 +28,7 @@ def replica(number=1, **changes):
 def test_a_service_is_told_with_its_callers_and_devices():
     """Who only says so on one side is none."""
     replicas = [replica(1), replica(2, healthy=False)]
-    (found,) = services.rows(BOTH, replicas)
+    (found,) = services.service_rows(BOTH, replicas)
     assert (found.service, found.address) == ("shop/db", "241.126.82.38")
     assert (found.ports, found.callers) == (("5432",), ("shop/*", "reports/daily"))
     assert (found.healthy, found.replicas, found.nodes) == (1, 2, ("n1",))
@@ -36,7 +36,7 @@ def test_a_service_is_told_with_its_callers_and_devices():
 
 def test_a_replica_that_changes_hands_counts_once():
     """Two devices may tell of it for a while."""
-    (found,) = services.rows(BOTH, [replica(1), replica(1, node="n2", term=2)])
+    (found,) = services.service_rows(BOTH, [replica(1), replica(1, node="n2", term=2)])
     assert (found.healthy, found.replicas, found.nodes) == (1, 1, ("n1", "n2"))
 
 
@@ -45,31 +45,31 @@ def test_the_wide_table_leaves_nobody_out():
     callers = tuple(f"d{number}/web" for number in range(9))
     accepting = {"serves": SQL, "accepts": callers}
     others = {each[:2]: {"web": {"calls": ("shop/db",)}} for each in callers}
-    found = services.rows(fleet(shop={"db": accepting}, **others), [replica()])
-    assert "all of shop, d0/web, d1/web and 7 more" in services.table(found)
-    wide = services.table(found, is_wide=True)
+    found = services.service_rows(fleet(shop={"db": accepting}, **others), [replica()])
+    assert "all of shop, d0/web, d1/web and 7 more" in services.format_services(found)
+    wide = services.format_services(found, is_wide=True)
     assert all(each in wide for each in ("NODES", "n1", *callers))
 
 
 def test_a_service_is_found_by_whatever_people_have_of_it():
     """The address stands in logs of programs."""
-    (found,) = services.rows(BOTH, ())
+    (found,) = services.service_rows(BOTH, ())
     words = ("", "shop", "db", "shop/db", found.address)
-    assert all(services.is_meant(found, each) for each in words)
-    assert not services.is_meant(found, "reports")
+    assert all(services.matches_name(found, each) for each in words)
+    assert not services.matches_name(found, "reports")
 
 
 def test_a_name_without_a_service_is_answered_with_what_to_do():
     """It may be a slip, or a workload that serves nothing."""
-    assert services.missing(BOTH, "shop/bd").endswith("did you mean shop/db?")
-    assert "add `serves = [ … ]`" in services.missing(BOTH, "reports")
+    assert services.not_found_message(BOTH, "shop/bd").endswith("did you mean shop/db?")
+    assert "add `serves = [ … ]`" in services.not_found_message(BOTH, "reports")
 
 
 def test_a_function_is_told_with_its_ports_of_the_lan():
     """Whoever reaches them is a caller, too."""
     hook = {"run": POSTED, "ports": (Port(host=8096, container=8095),)}
-    (found,) = services.rows(fleet(shop={"hook": hook}), ())
+    (found,) = services.service_rows(fleet(shop={"hook": hook}), ())
     assert (found.ports, found.lan) == (("8095",), ("8096",))
-    assert "all of shop; the LAN on 8096" in services.table([found])
-    (found,) = services.rows(fleet(shop={"hook": {"run": POSTED_BEFORE}}), ())
+    assert "all of shop; the LAN on 8096" in services.format_services([found])
+    (found,) = services.service_rows(fleet(shop={"hook": {"run": POSTED_BEFORE}}), ())
     assert (found.callers, found.lan) == ((), ("8095",))

@@ -10,7 +10,7 @@ from msgspec import inspect
 from edge.api.alerts import Alerts
 from edge.api.hub import Event, HubWord
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.hub.answers import Stage
+from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output import scrub
 from edge.ctl.output.bundle_fields import FILES
 from edge.ctl.output.findings import Finding
@@ -52,7 +52,7 @@ SOURCES = {
     "nodes.json": marked(list[NodeRow]),
     "replicas.json": marked(list[ReplicaRow]),
     "deployments.json": marked(dict[str, Deployment]),
-    "rollouts.json": marked(dict[str, Stage]),
+    "rollouts.json": marked(dict[str, RolloutView]),
     "alerts.json": marked(Alerts),
     "events.json": marked(list[Event]),
     "devices.json": {

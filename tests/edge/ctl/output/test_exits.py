@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.output import exits
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import (
     ConfigError,
     KeyMissing,
@@ -34,8 +34,8 @@ from edge.errors import (
         (TrustError("fingerprint", "x"), 4),
         (KeyMissing("x"), 4),
         (Unreachable("x"), 5),
-        (Ended(Exit.ROLLOUT_FAILED, "x"), 6),
-        (Ended(Exit.TIMED_OUT, "x"), 7),
+        (CommandExit(ExitCode.ROLLOUT_FAILED, "x"), 6),
+        (CommandExit(ExitCode.TIMED_OUT, "x"), 7),
         (RequestError(409, "conflict", "x"), 8),
         (RequestError(400, "malformed", "x"), 1),
         (RequestError(500, "broken", "x"), 1),
@@ -43,18 +43,18 @@ from edge.errors import (
 )
 def test_an_error_ends_a_command_with_its_number(error, code):
     """The numbers are the issue's."""
-    assert exits.code_of(error) == code
+    assert exits.exit_code_for(error) == code
 
 
 def test_help_explains_every_number():
     """A person who sees `$? = 7` finds it."""
-    told = exits.epilogue()
-    assert all(f"{code.value} {exits.MEANINGS[code]}" in told for code in Exit)
+    told = exits.help_epilog()
+    assert all(f"{code.value} {exits.DESCRIPTIONS[code]}" in told for code in ExitCode)
 
 
 def test_an_address_that_was_just_typed_may_be_wrong():
     """No device plays on without a hub that was never there."""
     said = "check the address"
-    with pytest.raises(Ended, match=said) as caught, exits.first_call():
+    with pytest.raises(CommandExit, match=said) as caught, exits.hint_if_unreachable():
         raise Unreachable("cannot reach https://127.0.0.1:9")
-    assert caught.value.code is Exit.UNREACHABLE
+    assert caught.value.code is ExitCode.UNREACHABLE

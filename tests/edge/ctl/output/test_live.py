@@ -2,15 +2,15 @@
 
 import io
 
-from edge import legible
+from edge import text_utils
 from edge.ctl.output import live
-from edge.ctl.output.live import Log, Screen
+from edge.ctl.output.live import LogView, TerminalView
 
 
 def drawn(*pictures, size=(80, 24)):
     """Return what a terminal is sent for these pictures, one after the other."""
     out = io.StringIO()
-    screen = Screen(out, lambda: size)
+    screen = TerminalView(out, lambda: size)
     for each in pictures:
         screen.show(each, ())
     return out.getvalue()
@@ -32,18 +32,18 @@ def test_what_does_not_fit_is_counted():
     assert drawn(["a", "b", "c", "d"], size=(80, 4)) == (
         "\x1b[Ja\nb\n  and 2 more lines\n"
     )
-    assert list(live.fitted(["a", "b"], 0)) == ["a", "  and 1 more lines"]
+    assert list(live.fit_lines(["a", "b"], 0)) == ["a", "  and 1 more lines"]
 
 
 def test_what_others_wrote_moves_no_cursor():
     """A device's reason may hold anything."""
-    assert drawn(["x\x1b[2J"]) == f"\x1b[Jx{legible.INSTEAD}[2J\n"
+    assert drawn(["x\x1b[2J"]) == f"\x1b[Jx{text_utils.REPLACEMENT_CHARACTER}[2J\n"
 
 
 def test_a_log_says_what_is_new():
     """A line that stays is said once, one that comes again is said again."""
     told: list[str] = []
-    log = Log(told.append)
+    log = LogView(told.append)
     log.show((), ["a", "b"])
     log.show((), ["a", "c"])
     log.show((), ["b"])
@@ -53,7 +53,7 @@ def test_a_log_says_what_is_new():
 
 def test_without_a_terminal_it_is_a_log():
     """Under pytest nobody is at a terminal."""
-    assert isinstance(live.view(), Log)
+    assert isinstance(live.create_view(), LogView)
 
 
 def test_a_log_does_not_compare_each_line_with_all_others():
@@ -68,7 +68,7 @@ def test_a_log_does_not_compare_each_line_with_all_others():
             compared.append(other)
             return str.__eq__(self, other)
 
-    log = Log(lambda _: None)
+    log = LogView(lambda _: None)
     for _ in range(2):
         log.show((), [Line(each) for each in range(100)])
     assert len(compared) <= 100

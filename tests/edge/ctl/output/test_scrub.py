@@ -35,9 +35,9 @@ PLANTED = "hunter2"
 )
 def test_what_looks_like_a_secret_goes(said: str) -> None:
     """Wherever it stands."""
-    assert PLANTED not in scrub.text(said)
+    assert PLANTED not in scrub.redact(said)
     assert PLANTED not in json.dumps(scrub.select({"a": [said]}, {"a": scrub.keep}))
-    assert REMOVED in scrub.text(said)
+    assert REMOVED in scrub.redact(said)
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_what_looks_like_a_secret_goes(said: str) -> None:
 )
 def test_other_sentences_stay(said: str) -> None:
     """Or the report would help nobody."""
-    assert scrub.text(said) == said
+    assert scrub.redact(said) == said
 
 
 def test_a_deployment_keeps_its_shape_and_none_of_its_values() -> None:
@@ -75,11 +75,15 @@ def test_a_message_does_not_quote_what_was_removed_elsewhere() -> None:
     command = f"mysql -p{PLANTED}"
     workload = builders.workload("database", command=(command,), env={"A": "database"})
     quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
-    reason = scrub.select(f"database: cannot start {command}", scrub.Message(), quoted)
+    reason = scrub.select(
+        f"database: cannot start {command}", scrub.MessageRule(), quoted
+    )
     assert reason == f"database: cannot start {REMOVED}"
 
 
-@pytest.mark.parametrize("rule", [scrub.keep, scrub.Message(), {"name": scrub.keep}])
+@pytest.mark.parametrize(
+    "rule", [scrub.keep, scrub.MessageRule(), {"name": scrub.keep}]
+)
 def test_a_field_that_grew_into_an_object_is_removed(rule: scrub.Rule) -> None:
     """A newer device may send more under a name that is allowed."""
     assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))
@@ -89,4 +93,4 @@ def test_a_label_that_is_named_like_a_secret_is_removed() -> None:
     """Labels are filled into variables."""
     labels = {"api-token": PLANTED, "role": "till"}
     expected = {"api-token": REMOVED, "role": "till"}
-    assert scrub.select(labels, bundle_fields.NAMED) == expected
+    assert scrub.select(labels, bundle_fields.PLAIN_MAPPING) == expected

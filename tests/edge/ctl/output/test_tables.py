@@ -38,7 +38,7 @@ REPLICA = ReplicaRow(
 
 def test_ps_has_exactly_the_promised_fields():
     """The issue fixes them."""
-    assert list(tables.replica(REPLICA)) == [
+    assert list(tables.replica_data(REPLICA)) == [
         "deployment",
         "workload",
         "replica",
@@ -54,7 +54,7 @@ def test_ps_has_exactly_the_promised_fields():
 
 def test_get_nodes_has_exactly_the_promised_fields():
     """The issue fixes them."""
-    assert list(tables.picked(NODE, tables.NODE_FIELDS)) == [
+    assert list(tables.pick_fields(NODE, tables.NODE_FIELDS)) == [
         "name",
         "id",
         "site",
@@ -68,45 +68,45 @@ def test_get_nodes_has_exactly_the_promised_fields():
 
 def test_json_is_json():
     """Read back by anyone."""
-    text = tables.to_json([tables.picked(NODE, tables.NODE_FIELDS)])
+    text = tables.to_json([tables.pick_fields(NODE, tables.NODE_FIELDS)])
     assert json.loads(text)[0]["labels"] == {"role": "sensor"}
 
 
 def test_a_line_of_json_is_one_line():
     """A program reads one after the other."""
-    assert tables.to_line({"a": "x\ny"}) == '{"a":"x\\ny"}'
+    assert tables.to_json_line({"a": "x\ny"}) == '{"a":"x\\ny"}'
 
 
 def test_columns_stand_under_their_titles():
     """An empty cell is a dash, so that columns can be cut."""
-    text = tables.table(("A", "LONG"), [("xxx", "1"), ("", "22")])
+    text = tables.format_table(("A", "LONG"), [("xxx", "1"), ("", "22")])
     assert text.splitlines() == ["A    LONG", "xxx  1", "-    22"]
 
 
 def test_an_empty_list_is_its_titles():
     """Nobody wonders whether it worked."""
-    assert tables.table(("A", "B"), []) == "A  B"
+    assert tables.format_table(("A", "B"), []) == "A  B"
 
 
 def test_devices_are_listed_with_what_they_hold():
     """One line each."""
-    line = tables.nodes([NODE], a.NOW).splitlines()[1].split()
+    line = tables.format_nodes([NODE], a.NOW).splitlines()[1].split()
     assert line == ["n1", "ready", "home", "role=sensor", "web:2", "1m", "10.0.0.1"]
 
 
 def test_a_state_says_why_where_there_is_a_reason():
     """`offline` alone sends nobody to the right place."""
     row = msgspec.structs.replace(NODE, state="offline", reason="n2: silent for 9 s")
-    assert tables.nodes([row], a.NOW).endswith("10.0.0.1  n2: silent for 9 s")
+    assert tables.format_nodes([row], a.NOW).endswith("10.0.0.1  n2: silent for 9 s")
     full = FactsRow(architecture="arm64", memory=1, cpus=1, disk_total=10 * 2**30)
     row = msgspec.structs.replace(NODE, facts=full)
-    assert "its disk is full (0 MiB free)" in tables.nodes([row], a.NOW)
+    assert "its disk is full (0 MiB free)" in tables.format_nodes([row], a.NOW)
 
 
 def test_a_term_is_shown_where_work_changed_hands():
     """A second term is news, and the fencing token of what is strict."""
     moved = msgspec.structs.replace(REPLICA, term=3)
-    titles, line = tables.replicas([moved], a.NOW).splitlines()
+    titles, line = tables.format_replicas([moved], a.NOW).splitlines()
     assert titles.split()[:4] == ["REPLICA", "REVISION", "TERM", "NODE"]
     assert line.split()[:4] == ["web/web.1", "2", "3", "n1"]
 
@@ -124,7 +124,7 @@ def test_a_healthy_replica_is_called_so():
         healthy=False,
         reason="exit code 1",
     )
-    first, second = tables.replicas([REPLICA, ill], a.NOW).splitlines()[1:]
+    first, second = tables.format_replicas([REPLICA, ill], a.NOW).splitlines()[1:]
     assert first.split() == [
         "web/web.1",
         "2",
@@ -143,13 +143,13 @@ def test_a_healthy_replica_is_called_so():
 )
 def test_an_age_is_in_its_largest_unit(at, text):
     """A clock that is ahead is no negative age."""
-    assert tables.age(at, 100.0) == text
+    assert tables.format_age(at, 100.0) == text
 
 
 def test_an_event_is_one_line():
     """When, what, about whom, why."""
     event = Event(id=1, at=0.0, kind="refused", subject="member", text="forged")
-    assert tables.event(event).split() == [
+    assert tables.format_event(event).split() == [
         "1970-01-01",
         "00:00:00",
         "refused",
@@ -161,8 +161,8 @@ def test_an_event_is_one_line():
 def test_more_columns_tell_version_and_hardware():
     """`-o wide`: what an upgrade left behind is found by its version."""
     row = msgspec.structs.replace(NODE, version="0.2.0", reason="why")
-    titles, line = tables.nodes([row], a.NOW, is_wide=True).splitlines()
+    titles, line = tables.format_nodes([row], a.NOW, is_wide=True).splitlines()
     assert titles.split()[-3:] == ["VERSION", "HARDWARE", "ID"]
     assert line.split()[-4:] == ["0.2.0", "-", "d-1", "why"]
-    titles, line = tables.replicas([REPLICA], a.NOW, is_wide=True).splitlines()
+    titles, line = tables.format_replicas([REPLICA], a.NOW, is_wide=True).splitlines()
     assert dict(zip(titles.split(), line.split(), strict=True))["RESTARTS"] == "4"

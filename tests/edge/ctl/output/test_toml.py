@@ -17,12 +17,12 @@ VALUES = st.recursive(
 @given(st.dictionaries(TEXTS, VALUES))
 def test_a_table_is_the_same_table(table):
     """Whatever is in it, and however long its lines get."""
-    assert tomli.loads("\n".join(toml.lines(table))) == table
+    assert tomli.loads("\n".join(toml.table_lines(table))) == table
 
 
 def test_a_manifest_has_a_header_for_each_workload():
     """As people write them."""
     content = {"name": "a", "rollout": {"b": 1}, "workload": {"web": {"c": True}}}
-    assert toml.manifest(content) == (
+    assert toml.format_manifest(content) == (
         'name = "a"\n\n[workload.web]\nc = true\n\n[rollout]\nb = 1\n'
     )

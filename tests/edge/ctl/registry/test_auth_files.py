@@ -6,9 +6,9 @@ import json
 import pytest
 
 from edge.ctl.registry import auth_files
-from edge.ctl.registry.auth_files import Helper
+from edge.ctl.registry.auth_files import CredentialHelper
 from edge.errors import ConfigError
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 
 
 def login(name):
@@ -18,9 +18,13 @@ def login(name):
 
 def user(content, registry="quay.io", repository="shop/till"):
     """Whose login an image gets, "" for nobody's."""
-    file = auth_files.read(json.dumps(content).encode(), "auth.json")
-    found = auth_files.find(file, registry, repository)
-    return found.username if isinstance(found, Access) else (found and found.name) or ""
+    file = auth_files.parse_auth_file(json.dumps(content).encode(), "auth.json")
+    found = auth_files.find_login(file, registry, repository)
+    return (
+        found.username
+        if isinstance(found, RegistryAccess)
+        else (found and found.name) or ""
+    )
 
 
 def test_the_longest_name_wins():
@@ -68,19 +72,21 @@ def test_helpers_know_what_files_do_not():
     assert user(every) == "all"
     assert user(every, "ghcr.io") == "me"
     hub = {"credHelpers": {"docker.io": "one"}}
-    file = auth_files.read(json.dumps(hub).encode(), "auth.json")
-    found = auth_files.find(file, "docker.io", "library/nginx")
-    assert isinstance(found, Helper)
-    assert found.servers[0] == auth_files.HUB_KEY
+    file = auth_files.parse_auth_file(json.dumps(hub).encode(), "auth.json")
+    found = auth_files.find_login(file, "docker.io", "library/nginx")
+    assert isinstance(found, CredentialHelper)
+    assert found.servers[0] == auth_files.DOCKER_HUB_LEGACY_KEY
 
 
 def test_a_token_may_stand_for_a_password():
     """Some registries give one to keep; helpers have a word for it."""
-    file = auth_files.read(b'{"auths":{"a.b":{"identitytoken":"t"}}}', "auth.json")
-    assert auth_files.find(file, "a.b", "c") == Access(identity_token="t")
+    file = auth_files.parse_auth_file(
+        b'{"auths":{"a.b":{"identitytoken":"t"}}}', "auth.json"
+    )
+    assert auth_files.find_login(file, "a.b", "c") == RegistryAccess(identity_token="t")
     answer = b'{"ServerURL":"a.b","Username":"<token>","Secret":"t"}'
-    assert auth_files.given(answer) == Access(identity_token="t")
-    assert auth_files.given(b"credentials not found") is None
+    assert auth_files.parse_helper_output(answer) == RegistryAccess(identity_token="t")
+    assert auth_files.parse_helper_output(b"credentials not found") is None
 
 
 def test_null_is_nothing():
@@ -99,28 +105,28 @@ def test_a_damaged_entry_is_no_login():
 def test_a_damaged_file_is_named_and_not_quoted(content):
     """It is full of passwords."""
     with pytest.raises(ConfigError, match=r"logins in auth\.json") as caught:
-        auth_files.read(content, "auth.json")
+        auth_files.parse_auth_file(content, "auth.json")
     assert "secret" not in str(caught.value)
 
 
 def test_a_file_that_an_editor_marked_is_read():
     """Some put a mark before the text."""
     content = b"\xef\xbb\xbf" + json.dumps({"auths": {"quay.io": {}}}).encode()
-    assert auth_files.read(content, "auth.json").auths is not None
+    assert auth_files.parse_auth_file(content, "auth.json").auths is not None
 
 
 def test_where_the_files_are():
     """One that is named counts alone."""
     said = {"XDG_RUNTIME_DIR": "/run/user/7"}
-    assert auth_files.places(said, "/home/me", 7) == (
+    assert auth_files.auth_file_paths(said, "/home/me", 7) == (
         "/run/user/7/containers/auth.json",
         "/home/me/.config/containers/auth.json",
         "/home/me/.docker/config.json",
     )
     said = {"XDG_CONFIG_HOME": "/c", "DOCKER_CONFIG": "/d"}
-    assert auth_files.places(said, "/home/me", 7) == (
+    assert auth_files.auth_file_paths(said, "/home/me", 7) == (
         "/run/containers/7/auth.json",
         "/c/containers/auth.json",
         "/d/config.json",
     )
-    assert auth_files.places({"REGISTRY_AUTH_FILE": "/x"}, "/", 0) == ("/x",)
+    assert auth_files.auth_file_paths({"REGISTRY_AUTH_FILE": "/x"}, "/", 0) == ("/x",)

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from edge.ctl.registry import indexes
-from edge.ctl.registry.indexes import Entry, Platform
+from edge.ctl.registry.indexes import OciDescriptor, OciPlatform
 from edge.model import Image, PlatformImage, Serve
 from edge.placement import platforms
 
@@ -14,15 +14,17 @@ def entries(*names):
     found = []
     for name in names:
         architecture, _, variant = name.partition("/")
-        platform = Platform(architecture=architecture, variant=variant)
-        found.append(Entry(digest=name, platform=platform))
+        platform = OciPlatform(architecture=architecture, variant=variant)
+        found.append(OciDescriptor(digest=name, platform=platform))
     return found
 
 
 def chosen(names, *wanted):
     """What is chosen, by architecture."""
-    there = indexes.named(entries(*names))
-    return {name: there[name].digest for name in indexes.chosen(there, wanted)}
+    there = indexes.entries_by_architecture(entries(*names))
+    return {
+        name: there[name].digest for name in indexes.needed_architectures(there, wanted)
+    }
 
 
 def test_only_what_the_fleet_has():
@@ -78,30 +80,35 @@ def image(digest, *architectures):
 def test_what_was_signed_stays_signed():
     """The same manifest again changes nothing, whoever looked it up."""
     before = image("1", "amd64", "s390x")
-    assert indexes.merged(image("1", "amd64"), [image("2", "386"), before]) == before
-    assert indexes.merged(image("2", "amd64"), [before]) == image("2", "amd64")
+    assert (
+        indexes.merge_with_signed(image("1", "amd64"), [image("2", "386"), before])
+        == before
+    )
+    assert indexes.merge_with_signed(image("2", "amd64"), [before]) == image(
+        "2", "amd64"
+    )
 
 
 def test_what_was_signed_for_later_serves_when_its_device_is_here():
     """A device that is too old for that needs another version."""
     before = pinned(image("1", "amd64"), "arm64", "s390x")
     now = pinned(image("1", "arm64"), "amd64", "s390x")
-    assert indexes.merged(now, [before]) == before
-    found = indexes.merged(now, [before], old={"arm64"})
+    assert indexes.merge_with_signed(now, [before]) == before
+    found = indexes.merge_with_signed(now, [before], old={"arm64"})
     assert found == pinned(image("1", "amd64", "arm64"), "s390x")
 
 
 def pinned(found, *architectures):
     """An image with further architectures that nobody has read."""
-    more = [platforms.unread(each, each) for each in architectures]
-    every = indexes.ordered([*found.platforms, *more])
+    more = [platforms.unresolved_platform(each, each) for each in architectures]
+    every = indexes.sort_platforms([*found.platforms, *more])
     return msgspec.structs.replace(found, platforms=every)
 
 
 def test_an_image_names_its_ports():
     """What is said already stays first; nobody can serve what is no port."""
     names = ("53/udp", "80/tcp", "9000-9001/tcp", "99999/tcp")
-    found = indexes.served([Serve(port=80), Serve(port=8080)], names)
+    found = indexes.with_exposed_ports([Serve(port=80), Serve(port=8080)], names)
     assert found == (Serve(port=80), Serve(port=8080), Serve(port=53, protocol="udp"))
-    many = indexes.served((), (f"{port}/tcp" for port in range(1, 1000)))
+    many = indexes.with_exposed_ports((), (f"{port}/tcp" for port in range(1, 1000)))
     assert len(many) == indexes.SERVED_MAX

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from edge.ctl.registry.logins import Logins
-from edge.registry.access import ANYBODY, Access
+from edge.ctl.registry.logins import LocalLogins
+from edge.registry.access import ANONYMOUS, RegistryAccess
 
 HELPER = """#!/bin/sh
 read -r server
@@ -32,14 +32,14 @@ def logins(home, **content):
         "DOCKER_CONFIG": str(home),
         "PATH": f"{home}:/usr/bin:/bin",
     }
-    return Logins({**said, "XDG_RUNTIME_DIR": str(home)})
+    return LocalLogins({**said, "XDG_RUNTIME_DIR": str(home)})
 
 
 def test_a_helper_is_asked_once(home):
     """It may ask a person to unlock something."""
     known = logins(home, credsStore="vault")
     for repository in ("a", "b"):
-        assert known.find("quay.io", repository) == Access(
+        assert known.find("quay.io", repository) == RegistryAccess(
             username="me", password="hidden"
         )
     assert (home / "asked").read_text() == "quay.io\n"
@@ -47,13 +47,13 @@ def test_a_helper_is_asked_once(home):
 
 def test_a_helper_may_know_nothing(home):
     """Then the image is asked for as anybody does."""
-    assert logins(home, credsStore="vault").find("ghcr.io", "a") == ANYBODY
+    assert logins(home, credsStore="vault").find("ghcr.io", "a") == ANONYMOUS
 
 
 def test_a_helper_that_is_missing_is_named(home, capsys):
     """A public image needs none, and many a file names one that is gone."""
     found = logins(home, credHelpers={"quay.io": "nope"}).find("quay.io", "a")
-    assert found == ANYBODY
+    assert found == ANONYMOUS
     assert "docker-credential-nope" in capsys.readouterr().err
 
 
@@ -69,7 +69,7 @@ def test_a_damaged_file_is_named_and_the_next_one_counts(home, capsys):
 def test_a_machine_without_logins(tmp_path):
     """Most have none."""
     said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert Logins(said).find("quay.io", "a") == ANYBODY
+    assert LocalLogins(said).find("quay.io", "a") == ANONYMOUS
 
 
 def test_a_registrys_own_authority_is_where_podman_has_it(tmp_path):
@@ -78,5 +78,5 @@ def test_a_registrys_own_authority_is_where_podman_has_it(tmp_path):
     folder.mkdir(parents=True)
     (folder / "ca.crt").write_text("PEM")
     said = {"HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}
-    assert Logins(said).find("quay.io:5000", "a") == Access(ca="PEM")
-    assert Logins(said).find("quay.io", "a") == ANYBODY
+    assert LocalLogins(said).find("quay.io:5000", "a") == RegistryAccess(ca="PEM")
+    assert LocalLogins(said).find("quay.io", "a") == ANONYMOUS

@@ -6,16 +6,16 @@ import pytest
 
 from edge import manifest
 from edge.ctl.registry import indexes
-from edge.ctl.registry.indexes import USUAL
-from edge.ctl.registry.lookup import Lookup, NoEntry
-from edge.ctl.registry.remembered import Remembered
+from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
+from edge.ctl.registry.lookup import ImageLookup, RegistryAccessError
+from edge.ctl.registry.manifest_cache import ManifestCache
 from edge.errors import ManifestError, TemporaryError, WireError
 from edge.placement import platforms
-from edge.registry.access import Access
+from edge.registry.access import RegistryAccess
 from tests.support.odd_registry import Said, odd
 
 OCI = "application/vnd.oci.image."
-KNOWN = Access(username="till", password="secret", is_plain=True)
+KNOWN = RegistryAccess(username="till", password="secret", is_plain=True)
 
 
 class Shelf(dict):
@@ -24,7 +24,7 @@ class Shelf(dict):
     def add(self, content, kind="manifest.v1", tag="", **platform):
         """Put a document in, as an entry for a platform if one is given."""
         body = content if isinstance(content, bytes) else json.dumps(content).encode()
-        digest = indexes.digest(body)
+        digest = indexes.content_digest(body)
         self[digest] = body
         if tag:
             self[tag] = body
@@ -52,7 +52,7 @@ class Shelf(dict):
         body = self.get(question.path.rpartition("/")[2])
         if body is None:
             return Said(404, b"{}")
-        headers = (("Docker-Content-Digest", indexes.digest(body)),)
+        headers = (("Docker-Content-Digest", indexes.content_digest(body)),)
         return Said(200, body, headers)
 
 
@@ -66,10 +66,10 @@ def shelf():
 def look(tmp_path):
     """Looks an image up as one command does; the next one remembers."""
 
-    def look(server, name="web:1", wanted=USUAL, access=KNOWN):
-        lookup = Lookup(lambda *_: access, Remembered(tmp_path))
+    def look(server, name="web:1", wanted=DEFAULT_ARCHITECTURES, access=KNOWN):
+        lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
         try:
-            return lookup.image(manifest.reference(f"{server.name}/{name}"), wanted)
+            return lookup.resolve(manifest.reference(f"{server.name}/{name}"), wanted)
         finally:
             lookup.close()
 
@@ -78,7 +78,7 @@ def look(tmp_path):
 
 def ids(image):
     """Image IDs by architecture, of those that were read."""
-    read = [each for each in image.platforms if not platforms.is_unread(each)]
+    read = [each for each in image.platforms if not platforms.is_unresolved(each)]
     return {each.architecture: each.image_id for each in read}
 
 
@@ -118,7 +118,7 @@ def test_an_image_for_devices_that_are_still_to_come(shelf, look):
     shelf.index("1", shelf.image(architecture="arm64"))
     with odd(shelf.rule) as server:
         (only,) = look(server, wanted={"amd64"}).platforms
-    assert platforms.is_unread(only)
+    assert platforms.is_unresolved(only)
 
 
 def test_a_tag_that_moved_is_noticed(shelf, look):
@@ -174,10 +174,10 @@ def test_a_registry_that_wants_a_login(shelf, look):
     with odd(rule) as server:
         assert look(server)
         advice = f"`edgectl registry login {server.name}`"
-        with pytest.raises(NoEntry, match=advice):
-            look(server, "web:2", access=Access(is_plain=True))
-        with pytest.raises(NoEntry, match="--plain-http"):
-            look(server, access=Access())
+        with pytest.raises(RegistryAccessError, match=advice):
+            look(server, "web:2", access=RegistryAccess(is_plain=True))
+        with pytest.raises(RegistryAccessError, match="--plain-http"):
+            look(server, access=RegistryAccess())
 
 
 def test_too_many_questions_are_said_in_the_registrys_words(look):
@@ -260,8 +260,8 @@ def test_a_mirror_is_asked_first(shelf, look, capsys):
     other.image("1", word="own")
     other.image("2", word="own")
     with odd(other.rule) as server, odd(shelf.rule) as cache:
-        mirror = Access(registry=f"{cache.name}/hub", is_plain=True)
-        access = Access(is_plain=True, mirror=mirror)
+        mirror = RegistryAccess(registry=f"{cache.name}/hub", is_plain=True)
+        access = RegistryAccess(is_plain=True, mirror=mirror)
         found = look(server, access=access)
         assert found.reference == f"{server.name}/web"
         assert (cache.paths()[0], server.paths()) == ("/v2/hub/web/manifests/1", [])
@@ -273,12 +273,12 @@ def test_a_mirror_that_is_away_is_named_once(shelf, tmp_path, capsys):
     """And the registry itself answers."""
     shelf.image("1")
     with odd(lambda _: Said(503)) as cache, odd(shelf.rule) as server:
-        mirror = Access(registry=cache.name, is_plain=True)
-        access = Access(is_plain=True, mirror=mirror)
-        lookup = Lookup(lambda *_: access, Remembered(tmp_path))
+        mirror = RegistryAccess(registry=cache.name, is_plain=True)
+        access = RegistryAccess(is_plain=True, mirror=mirror)
+        lookup = ImageLookup(lambda *_: access, ManifestCache(tmp_path))
         reference = manifest.reference(f"{server.name}/web:1")
         for _ in range(2):
-            assert lookup.image(reference, USUAL)
+            assert lookup.resolve(reference, DEFAULT_ARCHITECTURES)
         lookup.close()
     said = capsys.readouterr().err
     assert said.count(f"cannot use the mirror of {server.name}") == 1
@@ -288,9 +288,9 @@ def test_an_image_says_which_ports_it_has(shelf, tmp_path):
     """In its configuration, which is asked for once."""
     config = shelf.add({"config": {"ExposedPorts": {"80/tcp": {}, "53/udp": {}}}})
     with odd(shelf.rule) as server:
-        lookup = Lookup(lambda *_: KNOWN, Remembered(tmp_path))
+        lookup = ImageLookup(lambda *_: KNOWN, ManifestCache(tmp_path))
         name = f"{server.name}/web"
-        assert lookup.exposed(name, config["digest"]) == ("53/udp", "80/tcp")
+        assert lookup.exposed_ports(name, config["digest"]) == ("53/udp", "80/tcp")
         shelf.clear()
-        assert lookup.exposed(name, config["digest"]) == ("53/udp", "80/tcp")
+        assert lookup.exposed_ports(name, config["digest"]) == ("53/udp", "80/tcp")
         lookup.close()

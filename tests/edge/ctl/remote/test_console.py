@@ -26,13 +26,13 @@ def test_a_character_may_be_cut(text, at):
     whole, parts = OutputSanitizer(), OutputSanitizer()
     if "\r\n" in text:
         return
-    found = parts.clean(content[:at]) + parts.clean(content[at:]) + parts.rest()
-    assert found == whole.clean(content) + whole.rest()
+    found = parts.clean(content[:at]) + parts.clean(content[at:]) + parts.flush()
+    assert found == whole.clean(content) + whole.flush()
 
 
 @given(st.binary())
 def test_nothing_that_acts_is_left(content):
     """Whatever a stranger thinks of."""
     cleaner = OutputSanitizer()
-    shown = (cleaner.clean(content) + cleaner.rest()).decode()
+    shown = (cleaner.clean(content) + cleaner.flush()).decode()
     assert all(each.isprintable() or each in ALLOWED_CONTROLS for each in shown)

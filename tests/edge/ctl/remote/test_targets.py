@@ -3,7 +3,7 @@
 import pytest
 
 from edge.api.nodes import ReplicaRow
-from edge.ctl.output.exits import Ended, Exit
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import targets
 
 
@@ -47,25 +47,25 @@ ROWS = (
 )
 def test_a_name_stands_for_replicas(text, slots):
     """By all names that `edgectl ps` shows."""
-    assert [each.slot for each in targets.matching(ROWS, text)] == slots
+    assert [each.slot for each in targets.matching_replicas(ROWS, text)] == slots
 
 
 @pytest.mark.parametrize("text", ["", "lost", "web.9", "Web", "n1"])
 def test_a_name_that_nobody_has_is_not_found(text):
     """What has no place runs nowhere."""
-    with pytest.raises(Ended) as ended:
-        targets.matching(ROWS, text)
-    assert ended.value.code is Exit.NOT_FOUND
+    with pytest.raises(CommandExit) as ended:
+        targets.matching_replicas(ROWS, text)
+    assert ended.value.code is ExitCode.NOT_FOUND
 
 
 def test_one_that_works_is_taken_where_several_do_the_same():
     """Unless one is named."""
-    assert targets.one(ROWS, "web").slot == "web/web.2"
-    assert targets.one(ROWS, "web.1").slot == "web/web.1"
+    assert targets.pick_replica(ROWS, "web").slot == "web/web.2"
+    assert targets.pick_replica(ROWS, "web.1").slot == "web/web.1"
 
 
 def test_nobody_guesses_between_different_workloads():
     """A command in the wrong one may do harm."""
-    with pytest.raises(Ended, match="shop/till") as ended:
-        targets.one(ROWS, "shop")
-    assert ended.value.code is Exit.USAGE
+    with pytest.raises(CommandExit, match="shop/till") as ended:
+        targets.pick_replica(ROWS, "shop")
+    assert ended.value.code is ExitCode.USAGE

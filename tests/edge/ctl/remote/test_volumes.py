@@ -2,34 +2,34 @@
 
 import pytest
 
-from edge.ctl.output.exits import Ended
+from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import volumes
-from edge.ctl.remote.inquiry import Inquiry
-from edge.remote.bodies import OfVolume
+from edge.ctl.remote.fanout import FanoutResult
+from edge.remote.bodies import VolumeRequest
 from edge.trust import Ledger
 
-DATA = OfVolume(deployment="shop", volume="data")
+DATA = VolumeRequest(deployment="shop", volume="data")
 HAS = {"volumes": [{"deployment": "shop", "volume": "data"}]}
 
 
 def stock(told, away=(), **missing):
     """Return what answers come to, in a fleet without deployments."""
-    heard = Inquiry(told=told, missing=missing)
-    return volumes.stock(heard, away, Ledger(fleet="f", anchor=""))
+    heard = FanoutResult(responses=told, errors=missing)
+    return volumes.build_listing(heard, away, Ledger(fleet="f", anchor=""))
 
 
 def test_a_name_may_have_a_device_and_the_word_of_cp():
     """A deployment may be called so, too."""
-    assert volumes.named("shop/data") == (DATA, "")
-    assert volumes.named("volume/shop/data@n1") == (DATA, "n1")
-    assert volumes.named("volume/data")[0].deployment == "volume"
+    assert volumes.parse_reference("shop/data") == (DATA, "")
+    assert volumes.parse_reference("volume/shop/data@n1") == (DATA, "n1")
+    assert volumes.parse_reference("volume/data")[0].deployment == "volume"
 
 
 @pytest.mark.parametrize("text", ["data", "shop/data@", "a/b/c", "shop/../x", ""])
 def test_what_is_no_name_is_refused(text):
     """With the way to write one."""
-    with pytest.raises(Ended, match="DEPLOYMENT/VOLUME@NODE"):
-        volumes.named(text)
+    with pytest.raises(CommandExit, match="DEPLOYMENT/VOLUME@NODE"):
+        volumes.parse_reference(text)
 
 
 def test_devices_that_tell_nothing_are_named_beside_the_rest():
@@ -39,7 +39,7 @@ def test_devices_that_tell_nothing_are_named_beside_the_rest():
     assert found.unheard["n2"] == "it is offline"
     assert found.unheard["n3"] == "this device's edge-node is too old"
     assert "cannot parse" in found.unheard["n4"]
-    assert "not counted" in volumes.table(found)
+    assert "not counted" in volumes.format_volumes(found)
 
 
 @pytest.mark.parametrize(
@@ -53,5 +53,5 @@ def test_devices_that_tell_nothing_are_named_beside_the_rest():
 )
 def test_no_device_is_guessed(found, said):
     """The one that is away may have the data of today."""
-    with pytest.raises(Ended, match=said):
-        volumes.one(found, DATA)
+    with pytest.raises(CommandExit, match=said):
+        volumes.find_volume(found, DATA)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.rollout.rollout_text import advice
+from edge.ctl.rollout.rollout_text import hints_from_log
 
 
 @pytest.mark.parametrize(
@@ -23,10 +23,10 @@ from edge.ctl.rollout.rollout_text import advice
 )
 def test_a_complaint_has_its_advice(line, word):
     """And what the program itself got wrong has none."""
-    found = advice(["starting", line])
+    found = hints_from_log(["starting", line])
     assert [word in each for each in found] == ([True] if word else [])
 
 
 def test_the_same_advice_is_given_once():
     """However often the script was started."""
-    assert len(advice(["chown: x: Operation not permitted"] * 9)) == 1
+    assert len(hints_from_log(["chown: x: Operation not permitted"] * 9)) == 1

@@ -4,7 +4,7 @@ import pytest
 
 from edge.api.deployments import Revision
 from edge.ctl.rollout import rollout_text
-from edge.ctl.rollout.rollout_text import Tally
+from edge.ctl.rollout.rollout_text import WaveCounts
 from tests.support import builders as a
 from tests.support.stages import bad, proved, stage, unit, word
 
@@ -22,14 +22,14 @@ HALF = stage(
 def test_the_title_says_the_whole():
     """Version, kind, phase, wave."""
     assert (
-        rollout_text.title(HALF)
+        rollout_text.format_summary(HALF)
         == "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
 
 
 def test_the_clock_says_what_is_left():
     """Of the limit, and of the time."""
-    assert rollout_text.clock(HALF, a.NOW) == (
+    assert rollout_text.format_countdown(HALF, a.NOW) == (
         "1 unavailable, 1 allowed, 3 min 20 s left to become healthy"
     )
 
@@ -38,7 +38,7 @@ def test_the_clock_says_what_is_left():
 def test_no_deadline_is_no_time_left(deadline):
     """Nor is one that passed: the verdict is about to come."""
     assert (
-        rollout_text.clock(stage(deadline=deadline), a.NOW)
+        rollout_text.format_countdown(stage(deadline=deadline), a.NOW)
         == "0 unavailable, 1 allowed"
     )
 
@@ -46,20 +46,26 @@ def test_no_deadline_is_no_time_left(deadline):
 def test_a_closed_window_says_when_it_opens():
     """A night may be long."""
     shut = stage(phase="waiting", deadline=a.NOW + 9000)
-    assert rollout_text.clock(shut, a.NOW) == "it opens in 2 h 30 min"
-    assert rollout_text.clock(stage(phase="waiting"), a.NOW) == ""
+    assert rollout_text.format_countdown(shut, a.NOW) == "it opens in 2 h 30 min"
+    assert rollout_text.format_countdown(stage(phase="waiting"), a.NOW) == ""
 
 
 def test_what_is_over_has_no_clock():
     """Nothing is left to wait for."""
-    assert rollout_text.clock(stage(phase="done", deadline=a.NOW + 9), a.NOW) == ""
+    assert (
+        rollout_text.format_countdown(stage(phase="done", deadline=a.NOW + 9), a.NOW)
+        == ""
+    )
 
 
 def test_a_pause_by_hand_needs_no_reason():
     """The hub would only say it again."""
     held = stage(phase="paused", control=word("pause"), reason="the operator paused it")
-    assert rollout_text.reason(held) == ""
-    assert rollout_text.reason(stage(phase="paused", reason="no proof")) == "no proof"
+    assert rollout_text.phase_reason(held) == ""
+    assert (
+        rollout_text.phase_reason(stage(phase="paused", reason="no proof"))
+        == "no proof"
+    )
 
 
 @pytest.mark.parametrize(
@@ -79,15 +85,15 @@ def test_a_pause_by_hand_needs_no_reason():
 )
 def test_every_phase_has_words(changes, said):
     """A phase of a newer hub is shown as it is."""
-    assert said in rollout_text.title(stage(**changes))
+    assert said in rollout_text.format_summary(stage(**changes))
 
 
 def test_a_wave_is_counted():
     """Each device once, by what counts most."""
-    assert rollout_text.tally(HALF, 1) == Tally(
+    assert rollout_text.count_wave(HALF, 1) == WaveCounts(
         total=1, proved=1, changing=0, failed=0, offline=0
     )
-    assert rollout_text.waves(HALF) == (
+    assert rollout_text.format_waves(HALF) == (
         "wave 1 of 2: 1 of 1 verified",
         "wave 2 of 2: 0 of 3 verified, 1 updating, 1 offline",
     )
@@ -95,7 +101,7 @@ def test_a_wave_is_counted():
 
 def test_a_wave_nobody_is_in_says_so():
     """0 of 0 proved would sound finished."""
-    assert rollout_text.waves(stage(unit(2))) == (
+    assert rollout_text.format_waves(stage(unit(2))) == (
         "wave 1 of 2: empty",
         "wave 2 of 2: 0 of 1 verified",
     )
@@ -112,7 +118,7 @@ def test_failures_come_first_and_what_is_quiet_is_left_out():
         unit(6, version=0, wanted=2, state="", healthy=False),
         unit(7, online=False),
     )
-    assert rollout_text.devices(found) == (
+    assert rollout_text.format_replicas(found) == (
         "web.1 on n1: failed (exit code 1), at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
@@ -124,7 +130,7 @@ def test_failures_come_first_and_what_is_quiet_is_left_out():
 def test_the_way_back_is_shown():
     """Who is not there yet."""
     found = stage(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
-    assert rollout_text.devices(found) == (
+    assert rollout_text.format_replicas(found) == (
         "web.1 on n1: failed (exit code 1), at revision 1",
         "web.2 on n2: rolling back to revision 1",
     )
@@ -132,10 +138,10 @@ def test_the_way_back_is_shown():
 
 def test_a_log_has_nothing_that_changes_every_second():
     """Or it would never end."""
-    assert rollout_text.news(HALF)[0] == (
+    assert rollout_text.log_lines(HALF)[0] == (
         "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
-    assert rollout_text.news(HALF)[-2:] == (
+    assert rollout_text.log_lines(HALF)[-2:] == (
         "web.2 on n2: updating from revision 1 (12 MB)",
         "web.3 on n3: offline at revision 1; updates to 2 on reconnecting",
     )
@@ -143,12 +149,14 @@ def test_a_log_has_nothing_that_changes_every_second():
 
 def test_a_picture_is_all_of_it():
     """Waves and devices stand under the heading."""
-    lines = rollout_text.picture(HALF, a.NOW)
-    assert lines[0] == rollout_text.title(HALF)
-    assert lines[1] == f"  {rollout_text.clock(HALF, a.NOW)}"
+    lines = rollout_text.screen_lines(HALF, a.NOW)
+    assert lines[0] == rollout_text.format_summary(HALF)
+    assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
-    failed = rollout_text.picture(stage(bad(1), phase="failed", reason="n1"), a.NOW)
+    failed = rollout_text.screen_lines(
+        stage(bad(1), phase="failed", reason="n1"), a.NOW
+    )
     assert failed[1] == "  n1"
 
 
@@ -156,15 +164,15 @@ def test_who_needs_the_operators_word_is_named_with_it():
     """In the picture and in the log."""
     found = stage(phase="done", stranded=("n2", "n3"))
     line = "no health proofs remain for n2, n3: `edgectl rollout promote web`"
-    assert f"  {line}" in rollout_text.picture(found, a.NOW)
-    assert line in rollout_text.news(found)
+    assert f"  {line}" in rollout_text.screen_lines(found, a.NOW)
+    assert line in rollout_text.log_lines(found)
     back = stage(phase="failed", stranded=("n2",))
-    assert "rollout abort web" in rollout_text.stranded(back)[0]
+    assert "rollout abort web" in rollout_text.stranded_hint(back)[0]
 
 
 def test_a_log_has_the_reason_behind_the_title():
     """In one line."""
-    lines = rollout_text.news(stage(phase="paused", reason="no proof"))
+    lines = rollout_text.log_lines(stage(phase="paused", reason="no proof"))
     assert (
         lines[0]
         == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
@@ -174,30 +182,34 @@ def test_a_log_has_the_reason_behind_the_title():
 def test_one_that_starts_is_told_by_its_state():
     """Until it is healthy."""
     starting = unit(1, version=2, wanted=2, state="", healthy=False, reason="404")
-    assert rollout_text.devices(stage(starting)) == ("web.1 on n1: starting (404)",)
+    assert rollout_text.format_replicas(stage(starting)) == (
+        "web.1 on n1: starting (404)",
+    )
 
 
 def test_trouble_has_the_reason_and_the_last_lines():
     """What a person needs at 3 a.m."""
-    assert rollout_text.trouble(stage(bad(1), unit(2))) == (
+    assert rollout_text.format_failures(stage(bad(1), unit(2))) == (
         "web.1 on n1 failed: exit code 1",
         "  boot",
         "  no such table",
     )
-    assert rollout_text.trouble(stage(unit(1))) == ()
+    assert rollout_text.format_failures(stage(unit(1))) == ()
 
 
 def test_a_long_log_is_its_end():
     """And a device without any says so."""
     log = tuple(f"line {number}" for number in range(50))
-    lines = rollout_text.trouble(stage(bad(1, last_lines=log, reason="")))
+    lines = rollout_text.format_failures(stage(bad(1, last_lines=log, reason="")))
     assert lines[0] == "web.1 on n1 failed: no reason given"
     assert lines[1:] == tuple(f"  line {number}" for number in range(30, 50))
 
 
 def test_many_failures_are_counted():
     """Three logs are enough."""
-    lines = rollout_text.trouble(stage(*(bad(number) for number in range(1, 6))))
+    lines = rollout_text.format_failures(
+        stage(*(bad(number) for number in range(1, 6)))
+    )
     assert lines[-1] == "and 2 more failed, on n4, n5"
     assert len(lines) == 3 * 3 + 1
 
@@ -209,7 +221,9 @@ def test_history_is_newest_first():
         Revision(version=2, issued_at=60.0, deleted=True),
         Revision(version=3, issued_at=120.0, workloads=1, is_newest=True),
     )
-    assert [line.split() for line in rollout_text.history(rows).splitlines()] == [
+    assert [
+        line.split() for line in rollout_text.format_history(rows).splitlines()
+    ] == [
         ["REVISION", "SIGNED", "WORKLOADS"],
         ["3", "1970-01-01", "00:02:00", "1", "newest"],
         ["2", "1970-01-01", "00:01:00", "-", "deleted"],
@@ -220,26 +234,29 @@ def test_history_is_newest_first():
 def test_an_ended_deployment_says_so_in_its_history():
     """Its newest version is the end."""
     rows = (Revision(version=2, deleted=True, is_newest=True),)
-    assert rollout_text.history(rows).endswith("deleted, newest")
+    assert rollout_text.format_history(rows).endswith("deleted, newest")
 
 
 def test_two_sets_have_nobody_away():
     """The old one serves until the promote."""
     found = stage(strategy="blue-green", deadline=a.NOW + 200)
-    assert rollout_text.clock(found, a.NOW) == "3 min 20 s left to become healthy"
-    assert rollout_text.clock(stage(strategy="blue-green"), a.NOW) == ""
+    assert (
+        rollout_text.format_countdown(found, a.NOW)
+        == "3 min 20 s left to become healthy"
+    )
+    assert rollout_text.format_countdown(stage(strategy="blue-green"), a.NOW) == ""
 
 
 def test_a_wave_whose_devices_are_offline_names_the_promote():
     """Nothing else would move it before they are back."""
     found = stage(unit(1, online=False), unit(2))
-    (line,) = rollout_text.absent(found)
+    (line,) = rollout_text.offline_hint(found)
     assert line.endswith("`edgectl rollout promote web` continues without them")
-    assert line in rollout_text.news(found)
+    assert line in rollout_text.log_lines(found)
     for other in (
         stage(),
         stage(proved(1, online=False), unit(2)),
         stage(unit(1, online=False), wave=2),
         stage(unit(1, online=False), phase="paused"),
     ):
-        assert rollout_text.absent(other) == ()
+        assert rollout_text.offline_hint(other) == ()

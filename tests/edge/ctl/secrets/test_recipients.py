@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.secrets import recipients
-from edge.ctl.secrets.recipients import Sites
+from edge.ctl.secrets.recipients import RecipientCandidates
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import Held, NodeView
 from tests.support import builders as a
@@ -26,8 +26,8 @@ def deployment(**changes):
 
 def found(asked, *nodes, current=None):
     """Return who gets the token."""
-    return recipients.recipients(
-        asked, "token", Sites(nodes=nodes, current=current or {})
+    return recipients.choose_recipients(
+        asked, "token", RecipientCandidates(nodes=nodes, current=current or {})
     )
 
 
@@ -64,19 +64,19 @@ def test_a_fact_selects_no_secret():
     """A device says of itself what it likes."""
     asked = deployment(every="fact.arch=arm64")
     assert found(asked, view("n1", labels={"fact.arch": "arm64"})) == ()
-    (said,) = recipients.obstacles(asked)
+    (said,) = recipients.fact_selector_problems(asked)
     assert "requires fact.arch" in said
 
 
 def test_a_fact_in_require_is_said_too():
     """Both ways to ask for a fact are explained."""
-    (said,) = recipients.obstacles(deployment(require={"fact.cpus": "4"}))
+    (said,) = recipients.fact_selector_problems(deployment(require={"fact.cpus": "4"}))
     assert "requires fact.cpus" in said
 
 
 def test_without_facts_nothing_is_in_the_way():
     """No note where there is nothing to note."""
-    assert recipients.obstacles(deployment()) == ()
+    assert recipients.fact_selector_problems(deployment()) == ()
 
 
 def test_another_sites_device_gets_nothing():
@@ -101,7 +101,7 @@ def test_the_names_a_deployment_uses_are_listed_once():
         a.workload(name, secrets={"token": "/t", name: "/n"}) for name in ("api", "web")
     )
     asked = a.deployment(workloads=both)
-    assert recipients.wanted(asked) == ("api", "token", "web")
+    assert recipients.secret_names(asked) == ("api", "token", "web")
 
 
 @given(

@@ -5,21 +5,21 @@ import pytest
 
 from edge import sealing, trust
 from edge.ctl.secrets import sealed
-from edge.ctl.secrets.sealed import Value
+from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Scope
 from edge.errors import ConfigError, TrustError
 from tests.support import builders as a
 
 N1, N2 = a.Device("n1"), a.Device("n2")
-VALUE = Value(fleet=a.FLEET, name="web/token", version=3, content=b"hunter2")
+VALUE = PlainSecret(fleet=a.FLEET, name="web/token", version=3, content=b"hunter2")
 ME = f"operator:{a.OPERATOR.public}"
 
 
 def copies(value=VALUE, *devices):
     """Return the documents for devices and operators."""
     keys = {each.id: each.seal.public for each in devices}
-    keys |= sealed.operators(a.trusted(), "", a.NOW)
-    return sealed.seal(value, keys, a.OPERATOR, a.NOW)
+    keys |= sealed.operator_keys(a.trusted(), "", a.NOW)
+    return sealed.seal_secret(value, keys, a.OPERATOR, a.NOW)
 
 
 def test_each_recipient_opens_its_own_copy():
@@ -57,8 +57,11 @@ def test_all_copies_carry_one_version_and_are_accepted():
 
 def test_the_largest_value_fits_a_document():
     """64 KiB, in base64 three times."""
-    large = Value(
-        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.VALUE_MAX
+    large = PlainSecret(
+        fleet=a.FLEET,
+        name="web/token",
+        version=1,
+        content=b"x" * sealed.MAX_VALUE_BYTES,
     )
     assert all(a.signed(each) for each in copies(large))
 
@@ -74,31 +77,31 @@ def test_the_plain_value_is_in_no_document():
 def test_who_lacks_the_newest_is_known():
     """A newcomer, and one that holds an older value."""
     heads = {ME: 3, N1.id: 3, N2.id: 2}
-    assert sealed.newest(heads) == 3
-    assert sealed.lacking(heads, 3, [N1.id, N2.id, "d-new"]) == tuple(
+    assert sealed.newest_version(heads) == 3
+    assert sealed.recipients_without(heads, 3, [N1.id, N2.id, "d-new"]) == tuple(
         sorted([N2.id, "d-new"])
     )
 
 
 def test_a_secret_that_was_never_set_has_no_version():
     """What devices hold alone does not count: nobody could open it here."""
-    assert sealed.newest({}) == 0
-    assert sealed.newest({N1.id: 4}) == 0
+    assert sealed.newest_version({}) == 0
+    assert sealed.newest_version({N1.id: 4}) == 0
 
 
 @pytest.mark.parametrize("name", ["token", "web/", "/token", "web/a/b", "Web/token"])
 def test_what_is_no_name_is_refused(name):
     """With an example of one."""
     with pytest.raises(ConfigError, match="such as sensor/token"):
-        sealed.check_name(name)
+        sealed.split_secret_name(name)
 
 
 def test_a_name_has_two_parts():
     """Deployment and short name."""
-    assert sealed.check_name("sensor/token") == ("sensor", "token")
+    assert sealed.split_secret_name("sensor/token") == ("sensor", "token")
 
 
-@pytest.mark.parametrize("content", [b"", b"x" * (sealed.VALUE_MAX + 1)])
+@pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_VALUE_BYTES + 1)])
 def test_an_empty_or_large_value_is_refused(content):
     """An empty file is a slip of the shell, not a secret."""
     with pytest.raises(ConfigError):
@@ -117,9 +120,9 @@ def test_a_scopes_operator_gets_its_own_secrets_alone():
     )
     seven = f"operator:{a.signing_key('seven').public}"
     fleets = f"operator:{a.OPERATOR.public}"
-    assert set(sealed.operators(trusted, "", a.NOW)) == {fleets}
-    assert set(sealed.operators(trusted, "seven", a.NOW)) == {fleets, seven}
-    assert set(sealed.operators(trusted, "eight", a.NOW)) == {fleets}
+    assert set(sealed.operator_keys(trusted, "", a.NOW)) == {fleets}
+    assert set(sealed.operator_keys(trusted, "seven", a.NOW)) == {fleets, seven}
+    assert set(sealed.operator_keys(trusted, "eight", a.NOW)) == {fleets}
 
 
 def test_a_copy_belongs_to_the_scope_it_was_set_in():
@@ -128,5 +131,5 @@ def test_a_copy_belongs_to_the_scope_it_was_set_in():
     ledger = a.ledger_of([a.signed(a.trusted(operators=(a.operator(), seven)))])
     for each in copies():
         ledger.record(trust.judge(a.signed(each), ledger, a.NOW))
-    assert sealed.copies(ledger, "web/token", "") == {ME: 3}
-    assert sealed.copies(ledger, "web/token", "seven") == {}
+    assert sealed.copy_versions(ledger, "web/token", "") == {ME: 3}
+    assert sealed.copy_versions(ledger, "web/token", "seven") == {}

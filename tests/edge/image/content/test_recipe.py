@@ -7,7 +7,7 @@ import pytest
 
 from edge.errors import ImageError
 from edge.image.content import recipe
-from edge.image.content.parts import Wishes
+from edge.image.content.parts import BuildOptions
 
 OURS = Path(__file__).parents[4] / "firmware-images"
 GOOD = """\
@@ -32,31 +32,37 @@ def made(folder: Path, text: str) -> Path:
 
 def test_ours_are_named():
     """`common` is no recipe."""
-    assert recipe.names(OURS) == ["debian-amd64", "debian-arm64"]
+    assert recipe.list_recipes(OURS) == ["debian-amd64", "debian-arm64"]
 
 
-@pytest.mark.parametrize("name", recipe.names(OURS))
+@pytest.mark.parametrize("name", recipe.list_recipes(OURS))
 def test_ours_can_be_read(name):
     """And each installs a kernel, Podman and Python."""
     of = recipe.read(OURS, name)
-    installed = recipe.packages(of, Wishes())
+    installed = recipe.debian_packages(of, BuildOptions())
     assert {"podman", "python3", f"linux-image-{of.architecture}"} <= set(installed)
-    assert recipe.SSH not in installed
-    assert "root=PARTLABEL=tutti-root-a" in recipe.options(of)
+    assert recipe.SSH_PACKAGE not in installed
+    assert "root=PARTLABEL=tutti-root-a" in recipe.kernel_cmdline(of)
 
 
 def test_wishes_add_packages(tmp_path):
     """SSH and firmware are there for whoever asked."""
     of = recipe.read(made(tmp_path, GOOD), "test")
-    assert recipe.packages(of, Wishes()) == ("linux-image-amd64", "nftables", "podman")
-    everything = recipe.packages(of, Wishes(ssh_key="ssh-ed25519 A", has_firmware=True))
+    assert recipe.debian_packages(of, BuildOptions()) == (
+        "linux-image-amd64",
+        "nftables",
+        "podman",
+    )
+    everything = recipe.debian_packages(
+        of, BuildOptions(ssh_key="ssh-ed25519 A", has_firmware=True)
+    )
     assert {"openssh-server", "firmware-iwlwifi"} <= set(everything)
 
 
 def test_exclusions_keep_their_order(tmp_path):
     """For dpkg the last match counts."""
     of = recipe.read(made(tmp_path, GOOD), "test")
-    assert recipe.excludes(of) == (
+    assert recipe.dpkg_path_filters(of) == (
         "path-exclude=/usr/share/doc/*",
         "path-include=/usr/share/doc/c",
     )
@@ -78,7 +84,7 @@ def test_exclusions_keep_their_order(tmp_path):
 def test_drivers_stay_for_devices_that_containers_ask_for(module, stays):
     """Our pages name /dev/snd and /dev/dri; as dpkg matches, a "*" takes slashes."""
     file, is_there = f"/lib/modules/6.1.0-9-amd64/kernel/{module}", True
-    for rule in recipe.excludes(recipe.read(OURS, "debian-amd64")):
+    for rule in recipe.dpkg_path_filters(recipe.read(OURS, "debian-amd64")):
         kind, _, pattern = rule.partition("=")
         if fnmatchcase(file, pattern):
             is_there = kind == "path-include"

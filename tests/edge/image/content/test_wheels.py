@@ -22,20 +22,20 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     text = (ROOT / "requirements.lock").read_text()
     start = text.index("ifaddr==")
     lock.write_text(text[start : text.index("\nimport-linter==", start)])
-    wheels.install(ROOT, lock, "arm64", folder)
-    return folder / wheels.HOME
+    wheels.create_venv(ROOT, lock, "arm64", folder)
+    return folder / wheels.VENV_DIR
 
 
 def test_what_a_device_runs_is_there(made):
     """The daemon and what it imports, ours and others'."""
     for name in ("node/cli.py", "edge/trust", "netmesh", "ifaddr"):
-        assert (made / wheels.PACKAGES / name).exists()
+        assert (made / wheels.SITE_PACKAGES / name).exists()
 
 
 def test_what_only_operators_and_hubs_use_is_not(made):
     """Less to attack, less to store."""
     for name in NOT_ON_DEVICES:
-        assert not (made / wheels.PACKAGES / name).exists()
+        assert not (made / wheels.SITE_PACKAGES / name).exists()
 
 
 def test_nothing_tells_where_it_was_built(made):
@@ -60,16 +60,16 @@ def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
     with zipfile.ZipFile(wheels.build(ROOT, tmp_path)) as wheel:
         wheel.extractall(installed)
-    wheels.add_ours(installed, target)
+    wheels.install_tutti(installed, target)
     pruning.prune(target, "node")
     assert (target / "node" / "cli.py").read_bytes() == (
         ROOT / "node" / "cli.py"
     ).read_bytes()
     assert list(target.glob("tutti_edge-*.dist-info/METADATA"))
     assert not any((target / each).exists() for each in NOT_ON_DEVICES)
-    assert recipe.names(installed / "edge" / "image" / "recipes") == recipe.names(
-        ROOT / "firmware-images"
-    )
+    assert recipe.list_recipes(
+        installed / "edge" / "image" / "recipes"
+    ) == recipe.list_recipes(ROOT / "firmware-images")
 
 
 def test_a_wheel_that_is_too_large_is_refused(tmp_path, monkeypatch):

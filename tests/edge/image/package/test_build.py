@@ -10,21 +10,23 @@ from pathlib import Path
 import pytest
 
 from edge import __version__
-from edge.ctl.standby import client
+from edge.ctl.command_server import client
 from edge.image.content import wheels
 from edge.image.package import build, debian
-from edge.image.package.debian import EDGECTL, HUB, NODE
+from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE
 from edge.install import apparmor, packages, steps
-from edge.install.steps import File, Needs, Present
+from edge.install.steps import FileSpec, Requirements, SystemState
 
 
-@pytest.fixture(params=[NODE, HUB], ids=lambda each: each.name)
-def installed(request, tmp_path) -> tuple[debian.Package, Path]:
+@pytest.fixture(params=[NODE_PACKAGE, HUB_PACKAGE], ids=lambda each: each.name)
+def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
     """Return a package, and the root file system where dpkg unpacked it."""
     package, root, made = request.param, tmp_path / "root", tmp_path / "made.deb"
-    (root / package.home[1:]).mkdir(parents=True)
-    build.add_system(package, root)
-    build.add_control(package, root, debian.control(package, "1.0", "amd64", 1))
+    (root / package.venv[1:]).mkdir(parents=True)
+    build.add_system_files(package, root)
+    build.add_control_files(
+        package, root, debian.render_control(package, "1.0", "amd64", 1)
+    )
     done = tmp_path / "done"
     for words in (("--build", root, made), ("--raw-extract", made, done)):
         subprocess.run(["dpkg-deb", *words], check=True, capture_output=True)
@@ -34,16 +36,17 @@ def installed(request, tmp_path) -> tuple[debian.Package, Path]:
 def test_units_start_the_program_of_the_package(installed):
     """So that `install` needs to copy none, and an upgrade brings new ones."""
     package, root = installed
-    folder = build.SOURCE / package.source / "systemd"
+    folder = build.SOURCE_ROOT / package.source / "systemd"
     for unit in package.units:
-        text = (root / steps.PACKAGED[1:] / unit).read_text()
-        assert f"ExecStart={package.home}/bin/{package.program}" in text
-        wanted = File(
-            path=unit, text=steps.placed((folder / unit).read_text(), package.home)
+        text = (root / steps.PACKAGE_UNIT_DIR[1:] / unit).read_text()
+        assert f"ExecStart={package.venv}/bin/{package.program}" in text
+        wanted = FileSpec(
+            path=unit,
+            text=steps.relocate_unit((folder / unit).read_text(), package.venv),
         )
-        path = f"{steps.PACKAGED}/{unit}"
-        there = Present(files={path: File(path=path, text=text)})
-        assert steps.plan(Needs(packages={}, units=(wanted,)), there) == ()
+        path = f"{steps.PACKAGE_UNIT_DIR}/{unit}"
+        there = SystemState(files={path: FileSpec(path=path, text=text)})
+        assert steps.plan(Requirements(packages={}, units=(wanted,)), there) == ()
 
 
 def test_the_command_is_where_people_look(installed):
@@ -51,7 +54,7 @@ def test_the_command_is_where_people_look(installed):
     package, root = installed
     link = root / "usr" / "bin" / package.program
     assert (link.parent / link.readlink()).resolve() == (
-        root / package.home[1:] / "bin" / package.program
+        root / package.venv[1:] / "bin" / package.program
     )
 
 
@@ -59,7 +62,11 @@ def test_settings_of_the_machine_s_owner_survive_an_upgrade(installed):
     """Dpkg asks before it replaces a conffile."""
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
-    paths = (apparmor.RULES.path, packages.PODMAN.path) if package is NODE else ()
+    paths = (
+        (apparmor.RULES_FILE.path, packages.PODMAN_CONFIG.path)
+        if package is NODE_PACKAGE
+        else ()
+    )
     expected = "".join(f"{path}\n" for path in paths)
     assert (listed.read_text() if listed.exists() else "") == expected
 
@@ -67,7 +74,7 @@ def test_settings_of_the_machine_s_owner_survive_an_upgrade(installed):
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory) -> Path:
     """Return the wheel of this checkout."""
-    return wheels.build(build.SOURCE, tmp_path_factory.mktemp("wheel"))
+    return wheels.build(build.SOURCE_ROOT, tmp_path_factory.mktemp("wheel"))
 
 
 def start(package, wheel, home, *words) -> subprocess.Popen[str]:
@@ -75,7 +82,11 @@ def start(package, wheel, home, *words) -> subprocess.Popen[str]:
     build.add_program(package, wheel, home)
     return subprocess.Popen(
         [sys.executable, home / "bin" / package.program, *words],
-        env={**os.environ, "PYTHONPATH": str(home / build.SITE), "EDGE_HOME": "."},
+        env={
+            **os.environ,
+            "PYTHONPATH": str(home / build.SITE_PACKAGES),
+            "EDGE_HOME": ".",
+        },
         cwd=home,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
@@ -85,7 +96,9 @@ def start(package, wheel, home, *words) -> subprocess.Popen[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("package", [NODE, HUB, EDGECTL], ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "package", [NODE_PACKAGE, HUB_PACKAGE, EDGECTL_PACKAGE], ids=lambda each: each.name
+)
 def test_the_built_command_runs(package, wheel, tmp_path):
     """Each package lacks some modules, but none that its entry point imports."""
     with start(package, wheel, tmp_path, "--version") as command:
@@ -111,11 +124,13 @@ PUBLIC = (
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("package", [NODE, HUB, EDGECTL], ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "package", [NODE_PACKAGE, HUB_PACKAGE, EDGECTL_PACKAGE], ids=lambda each: each.name
+)
 def test_a_package_can_import_its_modules_and_the_public_ones(package, wheel, tmp_path):
     """``-IS`` hides this checkout, which would supply a module that was left out."""
     build.add_program(package, wheel, tmp_path)
-    paths = (tmp_path / build.SITE, sysconfig.get_path("purelib"))
+    paths = (tmp_path / build.SITE_PACKAGES, sysconfig.get_path("purelib"))
     subprocess.run(
         [sys.executable, "-IS", "-c", IMPORT_ALL, *paths, *PUBLIC], check=True
     )
@@ -137,10 +152,10 @@ def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch)
         server.listen()
         server.settimeout(30)
         with (
-            start(EDGECTL, wheel, tmp_path, "ps") as command,
+            start(EDGECTL_PACKAGE, wheel, tmp_path, "ps") as command,
             server.accept()[0] as peer,
         ):
-            peer.sendall(client.TAKES + bytes([42]))
+            peer.sendall(client.ACCEPTED + bytes([42]))
             assert command.wait() == 42
 
 
@@ -148,7 +163,7 @@ def test_sums_are_what_sha256sum_reads(tmp_path):
     """And what an operator's machine compares a device's package with."""
     (tmp_path / "a.deb").write_bytes(b"a")
     (tmp_path / "b.deb").write_bytes(b"b")
-    text = build.sums(tmp_path)
+    text = build.render_checksums(tmp_path)
     done = subprocess.run(
         ["sha256sum", "--check"], input=text, cwd=tmp_path, text=True, check=True
     )

@@ -22,7 +22,9 @@ screen==3.0 \\
 
 def needed(extra):
     """Return what our distribution needs with an extra."""
-    return locks.needed("us", extra, lambda name: REQUIRED.get(name, ()))
+    return locks.transitive_dependencies(
+        "us", extra, lambda name: REQUIRED.get(name, ())
+    )
 
 
 def test_what_an_extra_needs_is_found_through_others():
@@ -33,7 +35,7 @@ def test_what_an_extra_needs_is_found_through_others():
 
 def test_entries_keep_their_hashes():
     """What was reviewed is what gets installed."""
-    assert locks.part(LOCK, frozenset({"loop"})) == (
+    assert locks.filter_lock(LOCK, frozenset({"loop"})) == (
         "loop==2.0 ; sys_platform != 'win32' \\\n    --hash=sha256:bb\n"
     )
-    assert locks.part(LOCK, frozenset({"crypto", "loop", "screen"})) == LOCK
+    assert locks.filter_lock(LOCK, frozenset({"crypto", "loop", "screen"})) == LOCK

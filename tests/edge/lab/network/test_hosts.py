@@ -8,8 +8,8 @@ OWN = "127.0.0.1 localhost\n# printer\n10.0.0.9\tprinter\n"
 
 def lab(name: str, hubs: int):
     """A lab with so many hubs."""
-    places, more = layout.parse_places(1, None), layout.parse_servers(hubs, None, None)
-    return layout.plan(name, "10.90.0.0/24", places, Path("/labs"), more)
+    places, more = layout.parse_nodes(1, None), layout.parse_servers(hubs, None, None)
+    return layout.plan_lab(name, "10.90.0.0/24", places, Path("/labs"), more)
 
 
 def test_labs_leave_the_file_as_they_found_it(tmp_path: Path) -> None:
@@ -17,7 +17,7 @@ def test_labs_leave_the_file_as_they_found_it(tmp_path: Path) -> None:
     path = tmp_path / "hosts"
     path.write_text(OWN)
     for name in ("a", "ab", "ab"):
-        hosts.enter(lab(name, 2), path)
+        hosts.add_entries(lab(name, 2), path)
     hosts.remove(lab("a", 1), path)
     lines = [e.split()[:2] for e in path.read_text().removeprefix(OWN).splitlines()]
     assert lines == [[f"10.90.0.{n}", "hub.ab.tutti.test"] for n in (2, 5)]
@@ -27,5 +27,5 @@ def test_labs_leave_the_file_as_they_found_it(tmp_path: Path) -> None:
 
 def test_an_ordinary_lab_needs_no_such_file(tmp_path: Path) -> None:
     """One hub is known by its address."""
-    hosts.enter(lab("a", 1), tmp_path / "hosts")
+    hosts.add_entries(lab("a", 1), tmp_path / "hosts")
     assert not [*tmp_path.iterdir()]

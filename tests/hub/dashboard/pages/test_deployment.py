@@ -1,18 +1,18 @@
 import pytest
 
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.pages import deployment
 from hub.dashboard.pages.deployment import DeploymentPage
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop
+from hub.dashboard.parts.times import TimeFormatter
 from tests.support import builders, staged
 from tests.support.staged import N1, Hub
 
 
 def page(hub: Hub, name: str = "web") -> DeploymentPage:
     """A deployment's page."""
-    seen = picture.fold(hub.state, Backdrop(), hub.now)
-    found = deployment.page(seen, name, HubClock(now=hub.now))
+    seen = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
+    found = deployment.build_page(seen, name, TimeFormatter(now=hub.now))
     assert found is not None
     return found
 
@@ -81,8 +81,8 @@ def test_versions_are_there_to_go_back_to() -> None:
 def test_there_is_no_page_of_no_deployment() -> None:
     """The address may be an old one."""
     hub = Hub()
-    seen = picture.fold(hub.state, Backdrop(), hub.now)
-    assert deployment.page(seen, "nope", HubClock(now=hub.now)) is None
+    seen = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
+    assert deployment.build_page(seen, "nope", TimeFormatter(now=hub.now)) is None
 
 
 def test_virtual_machines_are_named_for_their_consoles() -> None:

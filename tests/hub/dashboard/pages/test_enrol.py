@@ -1,8 +1,8 @@
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.pages import enrol, filters
 from hub.dashboard.pages.enrol import EnrolPage
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop
+from hub.dashboard.parts.times import TimeFormatter
 from tests.support import corner_shops
 from tests.support.corner_shops import NOW, Shops
 
@@ -11,8 +11,8 @@ NAMES = "store-45-camera-1 store-45-till-1 store-45-till-2"
 
 def page(shops: Shops, query: str = "") -> EnrolPage:
     """The page of new devices."""
-    seen = picture.fold(shops.state, Backdrop(), NOW)
-    return enrol.page(seen, filters.parse(query), HubClock(now=NOW))
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW)
+    return enrol.build_page(seen, filters.parse(query), TimeFormatter(now=NOW))
 
 
 def test_devices_that_wait_are_shown_with_their_fingerprints() -> None:

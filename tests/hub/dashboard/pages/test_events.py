@@ -1,7 +1,7 @@
 from edge.api.hub import Event
 from hub.dashboard.pages import events, filters
 from hub.dashboard.pages.events import EventsPage
-from hub.dashboard.parts.times import DAY, HubClock
+from hub.dashboard.parts.times import DAY, TimeFormatter
 from tests.support import corner_shops
 from tests.support.corner_shops import NOW
 
@@ -10,7 +10,7 @@ TOLD = corner_shops.happened()
 
 def page(query: str = "", told: tuple[Event, ...] = TOLD) -> EventsPage:
     """The page of events."""
-    return events.page(told, filters.parse(query), HubClock(now=NOW))
+    return events.build_page(told, filters.parse(query), TimeFormatter(now=NOW))
 
 
 def sizes(found: EventsPage) -> list[int]:

@@ -1,23 +1,25 @@
 import pytest
 
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.pages import filters, fleet
 from hub.dashboard.pages.fleet import FleetPage
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
+from hub.dashboard.parts.times import TimeFormatter
 from tests.support import builders, corner_shops
 
 
 @pytest.fixture(scope="module")
-def seen() -> Picture:
+def seen() -> DashboardSnapshot:
     """The afternoon of the design."""
     shops = corner_shops.troubled()
-    return picture.fold(shops.state, Backdrop(), shops.now)
+    return snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
 
 
-def page(seen: Picture, query: str = "") -> FleetPage:
+def page(seen: DashboardSnapshot, query: str = "") -> FleetPage:
     """The first page, as it is asked for."""
-    return fleet.page(seen, filters.parse(query), HubClock(now=seen.folded_at))
+    return fleet.build_page(
+        seen, filters.parse(query), TimeFormatter(now=seen.taken_at)
+    )
 
 
 def test_sites_keep_their_places_and_say_what_is_wrong(seen) -> None:
@@ -40,8 +42,8 @@ def test_a_site_at_which_somebody_works_is_calm() -> None:
     """Whoever pulled the plug knows."""
     shops = corner_shops.troubled()
     until = corner_shops.NOW + 60
-    shops.take(builders.maintenance(site="store-7", until=until))
-    seen = picture.fold(shops.state, Backdrop(), shops.now)
+    shops.add_document(builders.maintenance(site="store-7", until=until))
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     (tile,) = (each for each in page(seen).tiles if each.name == "store-7")
     assert (tile.tint, tile.badge, tile.state) == (
         "tint-muted",
@@ -70,8 +72,8 @@ def test_of_many_sites_only_those_with_a_doubt_are_drawn() -> None:
     shops = corner_shops.Shops()
     for number in range(fleet.SITES_MAX + 1):
         shops.site(f"store-{number}", ["gate"])
-    shops.settle().silence("store-200-gate", shops.now)
-    seen = picture.fold(shops.state, Backdrop(), shops.now)
+    shops.expire().silence("store-200-gate", shops.now)
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     whole = page(seen)
     assert [each.name for each in whole.tiles] == ["store-200"]
     assert whole.more_sites == fleet.SITES_MAX
@@ -82,5 +84,7 @@ def test_a_large_site_shows_numbers() -> None:
     """Nobody counts forty dots."""
     shops = corner_shops.Shops()
     shops.site("depot", [f"gate-{number}" for number in range(40)])
-    (tile,) = page(picture.fold(shops.settle().state, Backdrop(), shops.now)).tiles
+    (tile,) = page(
+        snapshot.take_snapshot(shops.expire().state, SnapshotExtras(), shops.now)
+    ).tiles
     assert (tile.badges, tile.counts) == ((), {"ok": 40})

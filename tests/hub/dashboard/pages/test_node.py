@@ -2,27 +2,29 @@ from typing import Any
 
 import pytest
 
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.pages import node
 from hub.dashboard.pages.node import NodePage
-from hub.dashboard.parts.times import HubClock
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
+from hub.dashboard.parts.times import TimeFormatter
 from tests.support import corner_shops
 from tests.support.corner_shops import NOW
 
-CLOCK = HubClock(now=NOW)
+CLOCK = TimeFormatter(now=NOW)
 
 
 @pytest.fixture(scope="module")
-def seen() -> Picture:
+def seen() -> DashboardSnapshot:
     """The afternoon of the design."""
     shops = corner_shops.troubled()
-    return picture.fold(shops.state, Backdrop(events=shops.events), shops.now)
+    return snapshot.take_snapshot(
+        shops.state, SnapshotExtras(events=shops.events), shops.now
+    )
 
 
-def page(seen: Picture, name: str) -> NodePage:
+def page(seen: DashboardSnapshot, name: str) -> NodePage:
     """A device's page."""
-    found = node.page(seen, name, CLOCK)
+    found = node.build_page(seen, name, CLOCK)
     assert found is not None
     return found
 
@@ -63,8 +65,10 @@ def test_a_device_that_was_set_aside_can_come_back() -> None:
     """By the command that does it."""
     shops = corner_shops.well(1)
     shops.join("store-1-spare", "store-1", scheduling="drained")
-    shops.hear("store-1-spare", shops.now)
-    found = page(picture.fold(shops.state, Backdrop(), NOW), "store-1-spare")
+    shops.add_report("store-1-spare", shops.now)
+    found = page(
+        snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare"
+    )
     assert found.title == "store-1-spare is drained."
     assert found.steps[0].command == "edgectl node uncordon store-1-spare"
 
@@ -77,9 +81,12 @@ def test_a_device_says_what_it_is(seen) -> None:
     assert told["Size"] == "4 cores, 3.7 GiB memory"
     assert told["Disk"] == "9.1 of 29 GiB free"
     assert told["Labels"] == "role=till"
-    assert node.spelled("d-94806dc476ac2f3f0689c973") == "9480 6dc4 76ac 2f3f 0689 c973"
+    assert (
+        node.format_fingerprint("d-94806dc476ac2f3f0689c973")
+        == "9480 6dc4 76ac 2f3f 0689 c973"
+    )
 
 
 def test_there_is_no_page_of_nobody(seen) -> None:
     """The address may be an old one."""
-    assert node.page(seen, "store-77", CLOCK) is None
+    assert node.build_page(seen, "store-77", CLOCK) is None

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event
-from hub.dashboard.pages import show
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.pages import render_page
 from tests.support import builders, corner_shops
 from tests.support.corner_shops import NOW, Shops
 
@@ -26,7 +26,7 @@ ODD = {
 }
 
 
-def fleet(text: str) -> Picture:
+def fleet(text: str) -> DashboardSnapshot:
     """A fleet in which everything is called so, and says so."""
     shops = Shops()
     site, till, gate = f"store{text}", f"till{text}", f"gate{text}"
@@ -37,13 +37,13 @@ def fleet(text: str) -> Picture:
     shops.run(gate, "web/web.1")
     for version in (1, 2):
         web = builders.workload("web", every="*", env={text: f"{text}{version}"})
-        shops.take(builders.deployment("web", version, workloads=(web,)))
-    shops.settle().queue(f"new{text}", site)
+        shops.add_document(builders.deployment("web", version, workloads=(web,)))
+    shops.expire().queue(f"new{text}", site)
     shops.relay(gate, NOW)
-    heard = shops.state.heard[corner_shops.print_of(till)]
+    heard = shops.state.reports[corner_shops.print_of(till)]
     facts = replace(corner_shops.BOARD, model=text, serial=text)
     said = replace(heard.report, seq=99, facts=facts, address=text)
-    shops.state.hear(said, NOW, None)
+    shops.state.add_report(said, NOW, None)
     parts = {"subject": f"{till} {text}", "text": text, "node": till, "site": site}
     told = Event(id=1, at=NOW, kind="alarm", **parts)
     alert = AlertRow(
@@ -53,10 +53,10 @@ def fleet(text: str) -> Picture:
         began_at=NOW,
         subjects=(gate,),
     )
-    backdrop = Backdrop(
+    backdrop = SnapshotExtras(
         version=text, url="https://h:1", events=(told,), alerts=(alert,)
     )
-    return replace(picture.fold(shops.state, backdrop, NOW), fleet=text)
+    return replace(snapshot.take_snapshot(shops.state, backdrop, NOW), fleet=text)
 
 
 class Skeleton(HTMLParser):
@@ -88,8 +88,8 @@ def test_a_text_changes_nothing_but_itself(path: str, text: str) -> None:
     """It adds no element, turns nothing around, and ends no event of the stream."""
     is_named = path.count("/") > 1 and "web" not in path
     query = "q=&state=" if path == "/" else ""
-    plain = show(f"{path}{'x' if is_named else ''}", query, fleet("x"), NOW)
-    odd = show(f"{path}{text if is_named else ''}", query, fleet(text), NOW)
+    plain = render_page(f"{path}{'x' if is_named else ''}", query, fleet("x"), NOW)
+    odd = render_page(f"{path}{text if is_named else ''}", query, fleet(text), NOW)
     assert plain is not None
     assert odd is not None
     assert odd.status == plain.status == 200

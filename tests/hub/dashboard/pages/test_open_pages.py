@@ -11,10 +11,10 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from hub.dashboard.pages import Shown, show
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
-from hub.telemetry.history import History
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.pages import RenderedPage, render_page
+from hub.telemetry.history import MetricsHistory
 from tests.support import corner_shops, figures, staged
 from tests.support.corner_shops import FLEET, NOW, Shops
 from tests.support.staged import Hub
@@ -28,16 +28,16 @@ def first(*, is_let_in: bool) -> Shops:
     shops = Shops()
     if is_let_in:
         shops.site("store-7", ["till-2"])
-        return shops.settle()
+        return shops.expire()
     shops.queue("store-7-till-2", "store-7")
     return shops
 
 
-def measured() -> Picture:
+def measured() -> DashboardSnapshot:
     """The afternoon of the design, with events and figures of each kind."""
-    shops, history = corner_shops.troubled(), History()
+    shops, history = corner_shops.troubled(), MetricsHistory()
     told = figures.told({"cpu_percent": 12.0, "temp_c": 41.0}, NOW - 60)
-    history.take("store-7-till-2", told, NOW)
+    history.record("store-7-till-2", told, NOW)
     lost = "store-7-till-2"
     alert = AlertRow(
         id="a",
@@ -46,14 +46,14 @@ def measured() -> Picture:
         began_at=NOW,
         subjects=(lost,),
     )
-    backdrop = Backdrop(
-        events=shops.events, measurements=history, url="https://hub:1", alerts=(alert,)
+    backdrop = SnapshotExtras(
+        events=shops.events, metrics=history, url="https://hub:1", alerts=(alert,)
     )
-    return picture.fold(shops.state, backdrop, NOW)
+    return snapshot.take_snapshot(shops.state, backdrop, NOW)
 
 
 @cache
-def states() -> tuple[Picture, ...]:
+def states() -> tuple[DashboardSnapshot, ...]:
     """Fleets in which nothing is there yet, something, or all of it."""
     shops = (
         Shops(),
@@ -63,20 +63,20 @@ def states() -> tuple[Picture, ...]:
         corner_shops.well(),
     )
     rollouts = (Hub(), staged.rolling(), staged.opened(), staged.failed())
-    backdrop = Backdrop(url="https://hub:1")
+    backdrop = SnapshotExtras(url="https://hub:1")
     return (
         measured(),
-        *(picture.fold(each.state, backdrop, NOW) for each in shops),
+        *(snapshot.take_snapshot(each.state, backdrop, NOW) for each in shops),
         *(
-            replace(picture.fold(each.state, backdrop, each.now), fleet=FLEET)
+            replace(snapshot.take_snapshot(each.state, backdrop, each.now), fleet=FLEET)
             for each in rollouts
         ),
     )
 
 
-def pages(path: str, query: str) -> list[Shown]:
+def pages(path: str, query: str) -> list[RenderedPage]:
     """The page at an address in every state in which it is there."""
-    found = (show(path, query, seen, seen.folded_at) for seen in states())
+    found = (render_page(path, query, seen, seen.taken_at) for seen in states())
     return [each for each in found if each is not None and each.status == 200]
 
 
@@ -101,7 +101,7 @@ def test_an_open_page_becomes_what_a_new_one_would_be(path: str) -> None:
         assert len({CLOCK.sub("", rest(each)) for each in found}) == 1
 
 
-def rest(shown: Shown) -> str:
+def rest(shown: RenderedPage) -> str:
     """What the stream cannot change on a page: all but its parts, which have places."""
     page = shown.page
     for name, part in shown.parts.items():

@@ -1,10 +1,14 @@
-from hub.dashboard.pages import addresses, rendering
-from hub.dashboard.parts.times import HubClock
+from hub.dashboard.pages import rendering, router
+from hub.dashboard.parts.times import TimeFormatter
 
 
-def missing(name: str) -> rendering.Shown:
+def missing(name: str) -> rendering.RenderedPage:
     """A small page with a name on it."""
-    around = {**addresses.FRAME, "clock": HubClock(now=1.0), "title": "none"}
+    around = {
+        **router.LAYOUT_DEFAULTS,
+        "clock": TimeFormatter(now=1.0),
+        "title": "none",
+    }
     values = {**around, "name": name, "suggestion": "", "kind": "nodes"}
     return rendering.render("not_found.html", values, rendering.NOT_FOUND)
 

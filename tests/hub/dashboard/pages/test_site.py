@@ -1,18 +1,18 @@
 import pytest
 
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.pages import site
-from hub.dashboard.pages.filters import Asked
+from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.site import SitePage
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop
 from tests.support import builders, corner_shops
 from tests.support.corner_shops import Shops, at
 
 
 def page(shops: Shops, name: str) -> SitePage:
     """A site's page."""
-    seen = picture.fold(shops.state, Backdrop(), shops.now)
-    found = site.page(seen, name, Asked())
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+    found = site.build_page(seen, name, PageFilters())
     assert found is not None
     return found
 
@@ -45,7 +45,7 @@ def test_who_was_revoked_is_no_longer_of_the_site() -> None:
     """Or it would count as one that plays."""
     shops = corner_shops.well(2)
     gone = corner_shops.print_of("store-1-gate")
-    shops.take(builders.revocation(devices=(gone,)))
+    shops.add_document(builders.revocation(devices=(gone,)))
     assert page(shops, "store-1").online_text == "6 of 6 devices online"
 
 
@@ -61,7 +61,7 @@ def test_one_more_loss_is_thought_through() -> None:
     lone.site("kiosk", ["till-1"])
     lone.run("kiosk-till-1", "prices/prices.1")
     corner_shops.deployments(lone)
-    outlook = page(lone.settle(), "kiosk").outlook
+    outlook = page(lone.expire(), "kiosk").outlook
     assert (outlook.badge, outlook.text) == (
         "warning",
         (
@@ -76,7 +76,7 @@ def test_voters_that_are_missing_are_told() -> None:
     shops = corner_shops.well(2)
     names = ["store-1-till-1", "store-1-till-2", "store-1-till-3"]
     ids = tuple(map(corner_shops.print_of, names))
-    shops.take(builders.voters(site="store-1", voters=ids))
+    shops.add_document(builders.voters(site="store-1", voters=ids))
     shops.silence("store-1-till-3", at("14:00"))
     assert page(shops, "store-1").outlook.voters == (
         "Strict failover needs 2 of 3 voters. "
@@ -86,5 +86,7 @@ def test_voters_that_are_missing_are_told() -> None:
 
 def test_there_is_no_page_of_no_site() -> None:
     """Nobody is there."""
-    seen = picture.fold(corner_shops.well(1).state, Backdrop(), corner_shops.NOW)
-    assert site.page(seen, "store-77", Asked()) is None
+    seen = snapshot.take_snapshot(
+        corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW
+    )
+    assert site.build_page(seen, "store-77", PageFilters()) is None

@@ -1,7 +1,7 @@
 from hub.dashboard.parts import charts
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.times import DAY
-from hub.telemetry.history import History
+from hub.telemetry.history import MetricsHistory
 from tests.support.figures import told
 
 NOW = 500_000 * 3600.0
@@ -10,11 +10,11 @@ STEP = 300.0
 
 def of(*readings: dict[str, float], ago: float = 0.0) -> tuple[Chart, ...]:
     """The charts of a device that measured every five minutes until some time ago."""
-    history = History()
+    history = MetricsHistory()
     for number, values in enumerate(reversed(readings)):
         at = NOW - ago - STEP * number
-        history.take("n1", told(values, at), NOW)
-    return charts.of(history, "n1", NOW)
+        history.record("n1", told(values, at), NOW)
+    return charts.device_charts(history, "n1", NOW)
 
 
 def drawn(*readings: dict[str, float]) -> dict[str, str]:
@@ -30,7 +30,7 @@ def test_a_chart_is_there_where_something_was_measured() -> None:
         "CPU": "12 %",
         "Memory": "1,024 MiB",
     }
-    assert charts.of(None, "n1", NOW) == ()
+    assert charts.device_charts(None, "n1", NOW) == ()
     assert of() == ()
 
 
@@ -43,10 +43,10 @@ def test_network_is_both_ways_a_second() -> None:
 
 def test_a_line_stops_where_nothing_was_heard() -> None:
     """What is not known is not drawn."""
-    history = History()
+    history = MetricsHistory()
     for ago in (DAY / 2, DAY / 2 - STEP, 2 * STEP, STEP):
-        history.take("n1", told({"temp_c": 40.0}, NOW - ago), NOW)
-    (chart,) = charts.of(history, "n1", NOW)
+        history.record("n1", told({"temp_c": 40.0}, NOW - ago), NOW)
+    (chart,) = charts.device_charts(history, "n1", NOW)
     assert chart.line.count("M") == 2
     assert chart.line.startswith("M144.0 ")
 

@@ -11,7 +11,7 @@ def test_what_changed_is_told_as_it_is_written() -> None:
         env={"LOGO": "winter"},
         resources=Resources(memory=64 * MIB),
     )
-    found = differences.of(
+    found = differences.diff_rows(
         builders.deployment(workloads=(old,)), builders.deployment(workloads=(new,))
     )
     assert [(each.field, each.before, each.after) for each in found] == [
@@ -28,7 +28,7 @@ def test_a_difference_is_seen_at_the_end_of_a_long_value() -> None:
         builders.deployment(workloads=(builders.workload(env={"ALL": each}),))
         for each in (shops, f"{shops},shop-100")
     )
-    (found,) = differences.of(old, new)
+    (found,) = differences.diff_rows(old, new)
     assert (found.before, found.after) == (
         "…p-97,shop-98,shop-99",
         "…p-97,shop-98,shop-99,shop-100",
@@ -38,12 +38,12 @@ def test_a_difference_is_seen_at_the_end_of_a_long_value() -> None:
 def test_the_same_has_no_differences() -> None:
     """Another number alone is nothing new."""
     versions = (builders.deployment(), builders.deployment(version=2))
-    assert differences.of(*versions) == ()
+    assert differences.diff_rows(*versions) == ()
 
 
 def test_a_new_workload_is_told_whole() -> None:
     """As far as somebody wrote it."""
     both = builders.deployment(workloads=(builders.workload(), builders.workload("b")))
-    found = differences.of(builders.deployment(), both)
+    found = differences.diff_rows(builders.deployment(), both)
     assert {each.workload for each in found} == {"b"}
     assert {each.before for each in found} == {""}

@@ -1,20 +1,20 @@
 from math import inf
 
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
 from hub.dashboard.parts import headline
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop, Picture
 from tests.support import corner_shops
 from tests.support.corner_shops import Shops
 
 
-def seen(shops: Shops) -> Picture:
+def seen(shops: Shops) -> DashboardSnapshot:
     """The picture of some shops."""
-    return picture.fold(shops.state, Backdrop(), shops.now)
+    return snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
 
 
 def title(shops: Shops) -> str:
     """The fleet in one sentence."""
-    return headline.of(seen(shops)).title
+    return headline.fleet_headline(seen(shops)).title
 
 
 def test_the_fleet_is_one_sentence() -> None:
@@ -30,23 +30,26 @@ def test_the_fleet_is_one_sentence() -> None:
 def test_a_hub_that_hears_nobody_says_so() -> None:
     """It does not say that nobody plays."""
     shops = corner_shops.well()
-    shops.state.listens_since = inf
+    shops.state.subscribed_since = inf
     assert title(shops) == "All devices are offline."
 
 
 def test_the_numbers_add_up() -> None:
     """Each replica is healthy, unheard, on the way or down."""
-    assert headline.of(seen(corner_shops.troubled())).text == (
+    assert headline.fleet_headline(seen(corner_shops.troubled())).text == (
         "55 of 66 replicas are healthy. 9 are on unreachable devices, 2 are down."
     )
-    assert headline.of(seen(corner_shops.well())).text == "All 66 replicas are healthy."
+    assert (
+        headline.fleet_headline(seen(corner_shops.well())).text
+        == "All 66 replicas are healthy."
+    )
 
 
 def test_a_hub_that_just_started_says_what_it_does_not_know() -> None:
     """Else a quiet page would look like a quiet fleet."""
     shops = corner_shops.well()
     assert headline.notices(seen(shops), shops.now) == ()
-    shops.state.listens_since = shops.now - 20
+    shops.state.subscribed_since = shops.now - 20
     (notice,) = headline.notices(seen(shops), shops.now)
     assert notice.title == "The hub started 20 s ago."
     assert notice.text == "All states are known in 40 s."

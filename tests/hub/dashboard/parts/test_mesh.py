@@ -1,16 +1,16 @@
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.parts import mesh
-from hub.dashboard.parts.mesh import Mesh
-from hub.dashboard.seen import picture
-from hub.dashboard.seen.picture import Backdrop
+from hub.dashboard.parts.mesh import MeshDiagram
 from tests.support import corner_shops
 
 
-def drawn(site: str) -> Mesh | None:
+def drawn(site: str) -> MeshDiagram | None:
     """Who hears whom at a site."""
     shops = corner_shops.troubled()
-    seen = picture.fold(shops.state, Backdrop(), shops.now)
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     here = [each for each in seen.devices.values() if each.site == site]
-    return mesh.of(here, seen.rollouts.fleet.standings)
+    return mesh.build_mesh(here, seen.rollouts.fleet.statuses)
 
 
 def test_a_device_that_nobody_hears_is_on_top() -> None:
@@ -35,10 +35,12 @@ def test_the_table_says_the_same() -> None:
 def test_an_arrow_leads_to_who_took_the_work() -> None:
     """Outside the ring of names, from the lost device on."""
     shops = corner_shops.troubled()
-    seen = picture.fold(shops.state, Backdrop(events=shops.events), shops.now)
+    seen = snapshot.take_snapshot(
+        shops.state, SnapshotExtras(events=shops.events), shops.now
+    )
     here = [each for each in seen.devices.values() if each.site == "store-7"]
-    (loss,) = seen.losses
-    found = mesh.of(here, seen.rollouts.fleet.standings, loss)
+    (loss,) = seen.failures
+    found = mesh.build_mesh(here, seen.rollouts.fleet.statuses, loss)
     assert [each.text for each in found.arrows] == ["queue.7", "prices.7"]
     assert all(each.line.startswith("M") for each in found.arrows)
 

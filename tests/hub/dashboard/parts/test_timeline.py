@@ -1,14 +1,14 @@
+from hub.dashboard.model import failures
+from hub.dashboard.model.failures import DeviceFailure, ReplicaTakeover
 from hub.dashboard.parts import timeline
-from hub.dashboard.parts.timeline import Score
-from hub.dashboard.seen import losses
-from hub.dashboard.seen.losses import Loss, Move
+from hub.dashboard.parts.timeline import FailoverTimeline
 from tests.support import corner_shops
 
 
-def drawn() -> Score:
+def drawn() -> FailoverTimeline:
     """The score of the loss in the design."""
-    (loss,) = losses.fold(corner_shops.happened())
-    found = timeline.of(loss, ["till"])
+    (loss,) = failures.find_failures(corner_shops.happened())
+    found = timeline.build_timeline(loss, ["till"])
     assert found is not None
     return found
 
@@ -45,24 +45,26 @@ def test_what_cannot_move_is_down_until_the_device_is_back() -> None:
 
 def test_without_seconds_there_is_no_score() -> None:
     """Devices of older releases tell none, and nothing is guessed."""
-    loss = Loss(peer="n1", site="home", at=1.0, dead_after=0.0, reason="")
-    assert timeline.of(loss, ["web"]) is None
+    loss = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=0.0, reason="")
+    assert timeline.build_timeline(loss, ["web"]) is None
 
 
 def test_what_does_not_answer_yet_is_not_green() -> None:
     """Its new device may have taken it over in vain."""
-    loss = Loss(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
-    loss.moves["web/web.1"] = Move(slot="web/web.1", node="n2", taken_after=1.0)
-    before, after = timeline.of(loss, []).bars
+    loss = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
+    loss.moves["web/web.1"] = ReplicaTakeover(
+        slot="web/web.1", node="n2", taken_after=1.0
+    )
+    before, after = timeline.build_timeline(loss, []).bars
     assert (before.kind, after.kind) == ("movable", "fixed")
 
 
 def test_a_slow_takeover_fits() -> None:
     """The score is as long as it has to be."""
-    loss = Loss(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
-    loss.moves["web/web.1"] = Move(
+    loss = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
+    loss.moves["web/web.1"] = ReplicaTakeover(
         slot="web/web.1", node="n2", taken_after=1.0, served_after=50.0
     )
-    found = timeline.of(loss, [])
+    found = timeline.build_timeline(loss, [])
     assert found.until == 60.0
     assert max(each.place for each in found.steps) < 100

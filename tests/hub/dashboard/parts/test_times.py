@@ -1,10 +1,10 @@
 from datetime import timedelta, timezone
 
 from hub.dashboard.parts import times
-from hub.dashboard.parts.times import DAY, HubClock
+from hub.dashboard.parts.times import DAY, TimeFormatter
 from tests.support.corner_shops import NOW, at
 
-CLOCK = HubClock(now=NOW)
+CLOCK = TimeFormatter(now=NOW)
 
 
 def test_an_instant_is_told_as_short_as_it_can_be() -> None:
@@ -19,7 +19,7 @@ def test_an_instant_is_told_as_short_as_it_can_be() -> None:
 
 def test_time_is_the_hubs() -> None:
     """Whoever looks may be elsewhere."""
-    there = HubClock(now=NOW, zone=timezone(timedelta(hours=1)))
+    there = TimeFormatter(now=NOW, zone=timezone(timedelta(hours=1)))
     assert there.short_time(at("14:02")) == "15:02"
     assert there.iso(at("14:02")) == "2026-12-17T15:02:00"
     assert not there.is_today(at("14:02") - DAY)
@@ -28,5 +28,10 @@ def test_time_is_the_hubs() -> None:
 def test_a_stretch_is_told_in_the_unit_people_would_use() -> None:
     """Nobody divides by 3,600."""
     stretches = [48.0, 240.0, 3 * 3600.0, 3 * DAY]
-    assert [times.lasted(e) for e in stretches] == ["48 s", "4 min", "3 h", "3 days"]
+    assert [times.format_duration(e) for e in stretches] == [
+        "48 s",
+        "4 min",
+        "3 h",
+        "3 days",
+    ]
     assert CLOCK.age(NOW + 5) == "0 s"

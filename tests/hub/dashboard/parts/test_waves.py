@@ -7,8 +7,10 @@ from tests.support.staged import LIMITS, N2, Hub
 
 def seen(hub: Hub) -> tuple[WaveView, ...]:
     """The waves of a hub's rollout."""
-    row = rollout_rows.rollout(rollout_rows.view(hub.state, hub.now), "web")
-    return waves.of(row, LIMITS)
+    row = rollout_rows.rollout_row(
+        rollout_rows.take_snapshot(hub.state, hub.now), "web"
+    )
+    return waves.rollout_waves(row, LIMITS)
 
 
 def test_each_wave_shows_its_devices() -> None:

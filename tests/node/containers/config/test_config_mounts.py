@@ -8,7 +8,7 @@ TEXTS = {"/etc/b": "2", "/etc/a": "1"}
 
 def test_each_file_has_a_place_of_its_own():
     """Whatever it is called in the container."""
-    found = config_mounts.places("/state/files", "web_r1", TEXTS)
+    found = config_mounts.host_paths("/state/files", "web_r1", TEXTS)
     assert found == {
         "/etc/a": "/state/files/web_r1/0",
         "/etc/b": "/state/files/web_r1/1",
@@ -19,14 +19,14 @@ def test_files_go_with_their_container(tmp_path):
     """Those of one that is just being made stay, though nobody has seen it yet."""
     kept = ConfigFiles(str(tmp_path))
     kept.write("tutti-old", TEXTS)
-    kept.only(["tutti-old"])
+    kept.prune(["tutti-old"])
     kept.write("tutti-new", TEXTS)
-    kept.only(["tutti-old"])
+    kept.prune(["tutti-old"])
     assert (tmp_path / "tutti-new" / "0").read_text() == "1"
-    kept.only(["tutti-new"])
+    kept.prune(["tutti-new"])
     assert [each.name for each in tmp_path.iterdir()] == ["tutti-new"]
     later = ConfigFiles(str(tmp_path))
-    later.only([])
+    later.prune([])
     assert list(tmp_path.iterdir()) == []
 
 
@@ -40,16 +40,16 @@ def test_a_file_that_is_there_gets_other_contents(tmp_path):
     kept.write("web", TEXTS)
     place = tmp_path / "web" / "0"
     before = place.stat().st_ino
-    assert kept.digest("web") == config_mounts.digest(TEXTS)
+    assert kept.loaded_digest("web") == config_mounts.digest(TEXTS)
     other = {**TEXTS, "/etc/a": ""}
     kept.rewrite("web", other)
     assert (place.read_text(), place.stat().st_ino) == ("", before)
     for each in (kept, ConfigFiles(str(tmp_path))):
-        assert each.digest("web") == ""
-    kept.told("web", other)
+        assert each.loaded_digest("web") == ""
+    kept.mark_loaded("web", other)
     for each in (kept, ConfigFiles(str(tmp_path))):
-        assert each.digest("web") == config_mounts.digest(other)
-    assert kept.digest("none") == config_mounts.digest({}) == ""
+        assert each.loaded_digest("web") == config_mounts.digest(other)
+    assert kept.loaded_digest("none") == config_mounts.digest({}) == ""
 
 
 def test_nothing_else_is_removed(tmp_path, monkeypatch):
@@ -57,7 +57,7 @@ def test_nothing_else_is_removed(tmp_path, monkeypatch):
     (tmp_path / "own").mkdir()
     (tmp_path / "tutti-gone").mkdir()
     monkeypatch.chdir(tmp_path)
-    ConfigFiles("").only([])
+    ConfigFiles("").prune([])
     assert (tmp_path / "tutti-gone").is_dir()
-    ConfigFiles(str(tmp_path)).only([])
+    ConfigFiles(str(tmp_path)).prune([])
     assert [each.name for each in tmp_path.iterdir()] == ["own"]

@@ -6,11 +6,11 @@ import subprocess
 from msgspec.structs import replace
 
 from node.containers.config import run_files, run_mounts
-from node.containers.replica import Attempt
+from node.containers.replica import JobAttempt
 from tests.support.replicas import a_replica
 
 STEP = replace(
-    a_replica(), attempt=Attempt(run="web/web@r1", number=1), inputs=("collect",)
+    a_replica(), attempt=JobAttempt(run="web/web@r1", number=1), inputs=("collect",)
 )
 
 
@@ -18,14 +18,14 @@ def test_an_attempt_begins_with_an_empty_output(tmp_path):
     """What comes in stays as it is; any user may write."""
     root = str(tmp_path)
     run_files.prepare(root, STEP)
-    places = run_mounts.places(root, STEP)
+    places = run_mounts.host_paths(root, STEP)
     for place, _ in places.values():
         (tmp_path / place / "file").write_text("x")
     run_files.prepare(root, STEP)
     (out, _), (came, _) = places.values()
     assert not (tmp_path / out / "file").exists()
     assert (tmp_path / came / "file").exists()
-    assert (tmp_path / out).stat().st_mode & 0o7777 == run_files.ANYBODY
+    assert (tmp_path / out).stat().st_mode & 0o7777 == run_files.OUTPUT_MODE
 
 
 def test_what_is_handed_on_is_counted_to_its_limit(tmp_path):
@@ -33,18 +33,20 @@ def test_what_is_handed_on_is_counted_to_its_limit(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "file").write_bytes(b"12345")
     (tmp_path / "a" / "link").symlink_to("/usr")
-    assert run_files.size(str(tmp_path)) == 4 * run_files.BLOCK  # folders count, too
+    assert (
+        run_files.folder_size(str(tmp_path)) == 4 * run_files.MIN_FILE_BYTES
+    )  # folders count, too
     with (tmp_path / "large").open("wb") as file:
-        file.truncate(run_mounts.HANDED_MAX + 1)
-    assert run_files.size(str(tmp_path)) > run_mounts.HANDED_MAX
+        file.truncate(run_mounts.MAX_OUTPUT_BYTES + 1)
+    assert run_files.folder_size(str(tmp_path)) > run_mounts.MAX_OUTPUT_BYTES
 
 
 def test_only_the_last_runs_keep_theirs(tmp_path):
     """Of this deployment."""
     for name in ("web/r1", "web/r2", "other/r1"):
         (tmp_path / name).mkdir(parents=True)
-    run_files.keep_only(str(tmp_path), "web", ["web/web@r2"])
-    run_files.keep_only(str(tmp_path), "none", [])
+    run_files.prune(str(tmp_path), "web", ["web/web@r2"])
+    run_files.prune(str(tmp_path), "none", [])
     assert sorted(str(e.relative_to(tmp_path)) for e in tmp_path.glob("*/*")) == [
         "other/r1",
         "web/r2",
@@ -62,7 +64,7 @@ def test_no_folder_is_too_deep_to_be_counted_and_removed(tmp_path):
         os.close(above)
     os.close(here)
     try:
-        assert run_files.size(str(out)) == 1100 * run_files.BLOCK
+        assert run_files.folder_size(str(out)) == 1100 * run_files.MIN_FILE_BYTES
         run_files.remove(str(out))
         assert not out.exists()
     finally:  # pytest could not
@@ -75,4 +77,4 @@ def test_only_a_file_is_an_answer(tmp_path):
     (tmp_path / "web/m2/web").mkdir(parents=True)
     (tmp_path / "web/m2/web/answer").symlink_to(__file__)
     for run in ("web/web@m1", "web/web@m2"):
-        assert not run_files.answer(str(tmp_path), "web", run, "web")
+        assert not run_files.read_response(str(tmp_path), "web", run, "web")

@@ -5,17 +5,19 @@ from pathlib import Path
 
 import pytest
 
-from netmesh.addresses import Interface, Machine, Owned
+from netmesh.addresses import Interface, InterfaceAddress, NetworkState
 from node.containers.network import ipv6
 
 ((LOOPBACK, NAME), *_) = socket.if_nameindex()
 
 
-def machine(*own: str) -> Machine:
+def machine(*own: str) -> NetworkState:
     """One with these addresses, on an interface that is here."""
-    return Machine(
+    return NetworkState(
         interfaces=(Interface(index=LOOPBACK),),
-        addresses=tuple(Owned(address=each, interface=LOOPBACK) for each in own),
+        addresses=tuple(
+            InterfaceAddress(address=each, interface=LOOPBACK) for each in own
+        ),
     )
 
 
@@ -31,7 +33,7 @@ def machine(*own: str) -> Machine:
 )
 def test_only_without_ipv4(own, is_needed):
     """Which a machine may have given to itself, for want of a server."""
-    assert ipv6.is_needed(machine(*own)) == is_needed
+    assert ipv6.is_ipv6_only(machine(*own)) == is_needed
 
 
 @pytest.mark.parametrize(
@@ -48,9 +50,9 @@ def test_no_container_costs_the_device_its_own_address(
     ):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / name).write_text(f"{value}\n")
-    assert ipv6.would_forget(machine("fd00::5"), tmp_path) == would_forget
+    assert ipv6.forwarding_drops_addresses(machine("fd00::5"), tmp_path) == would_forget
 
 
 def test_a_machine_without_ipv6_has_no_such_settings(tmp_path):
     """It is asked all the same, at its first container."""
-    assert not ipv6.would_forget(machine("fd00::5"), tmp_path)
+    assert not ipv6.forwarding_drops_addresses(machine("fd00::5"), tmp_path)

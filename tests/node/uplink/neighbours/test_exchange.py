@@ -6,12 +6,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import envelope
-from edge.sim.device.disk import Disk, Log
-from netmesh.view import Peer, View
+from edge.sim.device.disk import SimDisk, SimJournal
+from netmesh.view import MeshView, Peer
 from node.desired.agent import Agent
 from node.device.device import Device
 from node.device.identity import Identity
-from node.uplink.neighbours.exchange import Exchange
+from node.uplink.neighbours.exchange import DocumentSync
 from tests.support import builders as a
 
 N1, N2, N3 = (a.Device(f"n{number}") for number in (1, 2, 3))
@@ -33,7 +33,7 @@ NEWS = (
 
 def member(device: a.Device, *envelopes: bytes) -> Agent:
     """A device of the site with these documents on its disk."""
-    ledger, disk = a.empty_ledger(me=device.id, counts_uses=False), Disk(Random(1))
+    ledger, disk = a.empty_ledger(me=device.id, counts_uses=False), SimDisk(Random(1))
     keys = Identity(
         sign=device.sign,
         seal=device.seal,
@@ -43,7 +43,7 @@ def member(device: a.Device, *envelopes: bytes) -> Agent:
     )
     made = Agent(
         device=Device(identity=keys, store=disk, ledger=ledger, clock=lambda: a.NOW),
-        journal=Log(lambda _: None),
+        journal=SimJournal(lambda _: None),
         facts=a.facts(),
     )
     for each in (a.signed(a.trusted()), a.signed(a.voucher()), *envelopes):
@@ -56,7 +56,7 @@ def joined(device: a.Device, *others: bytes) -> Agent:
     verdicts = [a.trust.judge(a.signed(a.member(device)), _ledger(), a.NOW)]
     made = member(device)
     made.ledger.record(verdicts[0])
-    made.device.store.keep(verdicts, made.ledger)
+    made.device.store.save_documents(verdicts, made.ledger)
     neighbour = N2 if device is N1 else N1
     first = (a.member(neighbour), a.deployment("web"), a.deployment("old"))
     known = [*map(a.signed, first), a.signed(a.plan(N1, N2)), *others]
@@ -78,13 +78,13 @@ class Site:
         self.parts = {}
         for each in agents:
             me = each.device.identity.device
-            self.parts[me] = Exchange(
+            self.parts[me] = DocumentSync(
                 agent=each,
                 mesh=Wire(self, me),
                 rng=Random(1),
                 clock=lambda: self.now,
-                later=self.later,
-                learn=each.receive,
+                call_later=self.later,
+                on_bundle=each.receive,
             )
 
     def later(self, seconds: float, action: object) -> None:
@@ -95,7 +95,7 @@ class Site:
         """Let a device look every ten seconds, as its daemon does."""
         part = self.parts[who.device.identity.device]
         for second in range(0, lasts, 10):
-            self.later(second, lambda: part.look(has_hub=has_hub))
+            self.later(second, lambda: part.tick(has_hub=has_hub))
         while self.calendar:
             self.calendar.sort(reverse=True)
             self.now, _, action = self.calendar.pop()
@@ -109,20 +109,20 @@ class Wire:
         self.site, self.me = site, me
 
     @property
-    def view(self) -> View:
+    def view(self) -> MeshView:
         """All others are alive."""
         others = [each for each in self.site.parts if each != self.me]
-        return View(
+        return MeshView(
             at=0.0, peers={e: Peer(device=e, name=e, state="alive") for e in others}
         )
 
-    def tell(self, device: str, body: bytes) -> None:
+    def send_message(self, device: str, body: bytes) -> None:
         """Bring a message, unless it gets lost."""
         self.site.said += 1
         is_lost = self.site.luck.random() < self.site.loss
         if not is_lost and device not in self.site.deaf:
             part = self.site.parts[device]
-            self.site.later(0.001, lambda: part.take(self.me, body))
+            self.site.later(0.001, lambda: part.handle_message(self.me, body))
 
 
 def heads(who: Agent) -> dict[str, tuple[int, ...]]:
@@ -137,7 +137,7 @@ def test_who_was_away_believes_in_the_end_what_the_neighbour_does(loss, seed):
     Site(behind, ahead, loss=loss, seed=seed).play(behind)
     assert heads(behind) == heads(ahead)
     assert behind.ledger.trust == MOVED
-    assert behind.standing().scheduling == "cordoned"
+    assert behind.device_status().scheduling == "cordoned"
     assert list(behind.ledger.deployments) == ["web"]
     assert not behind.intake.refusals
 
@@ -163,4 +163,4 @@ def test_who_has_all_says_little():
 def test_other_messages_are_left_to_others():
     """Leases and permits take the same way."""
     site = Site(joined(N1))
-    assert not site.parts[N1.id].take(N2.id, b"\x91\xa1r")
+    assert not site.parts[N1.id].handle_message(N2.id, b"\x91\xa1r")

@@ -1,0 +1,240 @@
+"""Compares a folder of manifests with the fleet, submits the changes, watches them.
+
+Everything is read and planned before anything is signed, and all documents are
+submitted together, so one invalid file changes nothing. If the hub rejects a document
+because another operator was faster, the run stops there; the next `apply` does the
+rest.
+"""
+
+import sys
+from collections.abc import Sequence
+
+import click
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.ctl.apply import fleet_file, voter_changes
+from edge.ctl.apply.folder import ManifestFolder
+from edge.ctl.apply.voter_changes import VoterChange
+from edge.ctl.compose.service import syntax
+from edge.ctl.deploy import images, manifests, planner, watch
+from edge.ctl.deploy.planner import DeployDraft
+from edge.ctl.failover import initial_voters
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.secrets import approval_prompt
+from edge.documents import Document, Node, Tombstone
+from edge.errors import ConfigError
+from edge.text_utils import join_some, pluralise
+
+
+class ChangeSet(Struct, frozen=True, kw_only=True):
+    """The documents that applying a folder would sign."""
+
+    drafts: tuple[DeployDraft, ...]
+    """One draft per manifest, including the unchanged ones."""
+    nodes: tuple[Node, ...] = ()
+    """Node documents for the devices whose labels change."""
+    voter_changes: tuple[VoterChange, ...] = ()
+    deletions: tuple[Tombstone, ...] = ()
+
+    @property
+    def changed_drafts(self) -> tuple[DeployDraft, ...]:
+        """Return the drafts that change something."""
+        return tuple(
+            each
+            for each in self.drafts
+            if each.plan.is_new_version or each.voters or each.changed_secrets
+        )
+
+    @property
+    def count(self) -> int:
+        """Return the total number of changes."""
+        return (
+            len(self.changed_drafts)
+            + len(self.nodes)
+            + len(self.voter_changes)
+            + len(self.deletions)
+        )
+
+
+def compute_changes(
+    opened: Fleet,
+    folder: ManifestFolder,
+    *,
+    is_pruned: bool = False,
+    is_dry: bool = False,
+    is_yes: bool = False,
+) -> ChangeSet:
+    """Return the changes that would make the fleet match a folder."""
+    fleet = opened.context.fleet
+    fleet_file.check_fleet(folder.fleet, fleet, file=folder.path)
+    if is_pruned and not folder.fleet.set:
+        problem = "cannot tell which deployments belong to this folder"
+        advice = (
+            f'write set = "shops" into its {fleet_file.FILE_NAME}, and apply it once'
+        )
+        raise ConfigError(f"{problem}: {advice}")
+    lookups = [images.ManifestImages(opened, each) for each in folder.manifests]
+    opened.sync_trust()
+    rows = planner.fetch_fleet_state_for_all(
+        opened,
+        {e.name: [draft.template for draft in e.workloads] for e in folder.manifests},
+    )
+    rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
+    nodes = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
+    elections = tuple(
+        voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes)
+    )
+    resolved = [each.resolve_workloads(rows.nodes) for each in lookups]
+    set_name = folder.fleet.set
+    drafts = []
+    for written, workloads, lookup in zip(
+        folder.manifests, resolved, lookups, strict=True
+    ):
+        content = manifests.build_request(
+            written, workloads, lookup.declared_volumes, set_name
+        )
+        drafts.append(
+            manifests.draft_from_request(
+                opened, content, rows, is_dry=is_dry, is_yes=is_yes
+            )
+        )
+    return ChangeSet(
+        drafts=tuple(drafts),
+        nodes=nodes,
+        voter_changes=elections,
+        deletions=_pruned(opened, folder) if is_pruned else (),
+    )
+
+
+def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
+    """Return tombstones for deployments of this set that have left the folder."""
+    in_folder = {each.name for each in folder.manifests}
+    known, set_name = opened.ledger.deployments, folder.fleet.set
+    signed = {name for name, each in known.items() if each.set == set_name}
+    if signed and signed.isdisjoint(in_folder):
+        problem = f"cannot prune all of set {set_name!r} ({join_some(sorted(signed))})"
+        advice = "if this is the right folder, apply it without --prune first"
+        raise ConfigError(f"{problem}: {folder.path} has none of them; {advice}")
+    for file in folder.other_yaml:
+        if (name := syntax.to_name(file.partition(".")[0])) in signed - in_folder:
+            problem = f"cannot delete {name}: {file} exists but is not a Compose file"
+            raise ConfigError(f"{problem}; fix it, or remove it from {folder.path}")
+    return tuple(map(opened.tombstone, sorted(signed - in_folder)))
+
+
+def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
+    """Return a message if the folder would change another set's deployments, or ""."""
+    conflicts = join_some(
+        f"{each.before.name} belongs to set {each.before.set!r}"
+        for each in change.changed_drafts
+        if each.before and each.before.set not in {"", folder.fleet.set}
+    )
+    return conflicts and f"{conflicts}; to take them over, apply with --adopt"
+
+
+def setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
+    """Return the changes caused by ``fleet.toml`` as (object, setting, value) rows."""
+    rows = [
+        (f"node/{e.name}", "label", tables.format_labels(e.labels))
+        for e in change.nodes
+    ]
+    for election in change.voter_changes:
+        before, after = ", ".join(election.before) or "none", ", ".join(election.after)
+        rows.append((f"site/{election.site}", "voters", f"{before} → {after}"))
+    return rows
+
+
+def format_changes(change: ChangeSet) -> str:
+    """Return the changes as a table for the user."""
+    if not change.count:
+        return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
+    rows = setting_changes(change)
+    rows += [(e.plan.name, _verb(e), _details(e)) for e in change.changed_drafts]
+    rows += [
+        (each.name, "delete", "no longer in the folder") for each in change.deletions
+    ]
+    return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
+
+
+def _verb(draft: DeployDraft) -> str:
+    return "create" if draft.before is None else "update"
+
+
+def _details(draft: DeployDraft) -> str:
+    secrets = join_some(f"secret {name}" for name in draft.changed_secrets)
+    if not draft.plan.is_new_version:
+        return secrets or f"revision {draft.plan.version}"
+    problems = (
+        *draft.plan.unplaced,
+        *(f"security: {e}" for e in draft.plan.new_weakenings),
+    )
+    changed = join_some(each.name for each in draft.plan.parts)
+    return "; ".join(filter(None, (changed, secrets, *problems)))
+
+
+def confirm(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
+    """Ask for confirmation on a terminal; without one, deletions require ``--yes``."""
+    if is_yes or not change.count:
+        return
+    if sys.stdin.isatty():
+        question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
+        click.confirm(question, abort=True, err=True)
+    elif change.deletions:
+        problem = (
+            f"cannot delete {join_some(e.name for e in change.deletions)} unconfirmed"
+        )
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
+
+
+def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> None:
+    """Sign and submit all documents at once, labels first: placement depends on them.
+
+    Several manifests may need the same device or site document; it is submitted once.
+    Only the later steps of a voter change are submitted separately.
+    """
+    time_limit = watch.DEFAULT_TIMEOUT if timeout is None else timeout
+    documents: list[Document] = [*change.nodes]
+    for election in change.voter_changes:
+        voter_changes.wait_for_majority(opened, election.site, time_limit)
+        documents.append(
+            initial_voters.next_voters_document(
+                opened, election.site, election.steps[0]
+            )
+        )
+    for draft in change.drafts:
+        documents += [*draft.secret_changes.documents, *draft.voters]
+        documents += [draft.deployment] if draft.plan.is_new_version else []
+    by_stream: dict[str, Document] = {}
+    for document in (*documents, *change.deletions):
+        by_stream.setdefault(document.stream, document)
+    if by_stream:
+        opened.submit(*by_stream.values())
+    for election in change.voter_changes:
+        voter_changes.submit_remaining_steps(opened, election, time_limit)
+
+
+def watch_deployments(
+    opened: Fleet,
+    drafts: Sequence[DeployDraft],
+    timeout: float | None,
+    *,
+    allow_unplaced: bool,
+) -> None:
+    """Watch each deployment to its end; then raise if any of them failed."""
+    failed: list[CommandExit] = []
+    for draft in drafts:
+        try:
+            watch.wait_until_deployed(
+                opened, draft.deployment, timeout, allow_unplaced=allow_unplaced
+            )
+        except CommandExit as error:
+            if error.code == ExitCode.INTERRUPTED:
+                raise
+            terminal.print_message(str(error))
+            failed.append(error)
+    if failed:
+        problem = f"{len(failed)} of {len(drafts)} deployments failed"
+        raise CommandExit(failed[0].code, problem)

@@ -1,0 +1,148 @@
+"""Converts a signed deployment back into a manifest, for `edgectl show`.
+
+Images are written with their digests, so applying the result changes nothing. Rollout
+waves hold device names after signing; they are written as counts.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from edge import revision_diff
+from edge.ctl.output import toml
+from edge.documents import Deployment
+from edge.model import MIB, Image, Port, Tmpfs, Workload
+from edge.placement import ports, slot_kinds
+from edge.rollout import strategies
+from edge.rollout.shapes import WHOLE, Rollout, Wave
+
+LEADING_KEYS = ("image", "disk", "qemu", "replicas", "every", "failover")
+"""Keys that are written first; the rest follow in the order of the reference."""
+
+
+class ExportedManifest(Struct, frozen=True, kw_only=True):
+    """A manifest's text and the files that belong next to it."""
+
+    text: str
+    files: Mapping[str, str]
+    """Name → content."""
+
+
+def export_manifest(deployment: Deployment) -> ExportedManifest:
+    """Return a manifest that would produce this deployment."""
+    lines, files = [f"name = {toml.format_value(deployment.name)}"], dict[str, str]()
+    if deployment.together:
+        lines.append("together = true")
+    for workload in deployment.workloads:
+        names = _file_names(deployment.name, workload)
+        files |= {names[target]: text for target, text in workload.files.items()}
+        lines += [
+            "",
+            f"[workload.{workload.name}]",
+            *toml.table_lines(_workload(workload, names)),
+        ]
+    if deployment.rollout is not None:
+        lines += ["", "[rollout]", *toml.table_lines(_rollout(deployment.rollout))]
+    return ExportedManifest(text="\n".join([*lines, ""]), files=files)
+
+
+def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
+    """Return a unique local file name for each of a workload's files."""
+    names: dict[str, str] = {}
+    for target in sorted(workload.files):
+        name = f"{deployment}-{workload.name}-{target.rpartition('/')[2]}"
+        while name in names.values():
+            name = f"more-{name}"
+        names[target] = name
+    return names
+
+
+def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
+    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(
+        workload
+    )
+    for name in ("name", "values"):
+        table.pop(name, None)
+    table["image"] = _image(workload.image)
+    if workload.disk:
+        table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")
+        table.pop("security", None)
+        table["stop_after"] = (
+            workload.stop_after
+        )  # a VM's default differs from a container's
+        if workload.health:
+            table["health"]["start_period"] = workload.health.start_period
+    if workload.run:
+        table["run"].pop("http_private", None)
+    published = dict.fromkeys((*workload.ports, *ports.function_ports(workload)))
+    if workload.every:
+        table.pop("replicas", None)
+        if slot_kinds.is_per_device(workload):
+            table.pop("failover", None)
+    elif workload.scale:
+        limits = {"min": workload.replicas, "max": table.pop("scale")["max"]}
+        table["replicas"] = limits | {"cpu": f"{workload.scale.cpu}%"}
+    else:
+        table["replicas"] = workload.replicas
+    formatted: dict[str, Any] = {
+        "ports": [_port(each) for each in published],
+        "volumes": [revision_diff.format_volume(each) for each in workload.volumes],
+        "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
+        "serves": [revision_diff.format_served_port(each) for each in workload.serves],
+        "files": dict(names),
+        "env": workload.env if workload.values else _escaped(workload.env),
+    }
+    table |= {key: value for key, value in formatted.items() if value}
+    return {key: table[key] for key in (*LEADING_KEYS, *table) if key in table}
+
+
+def _escaped(texts: Mapping[str, str]) -> dict[str, str]:
+    """Escape ``@{`` in values signed by a release without label placeholders."""
+    return {name: text.replace("@{", "@@{") for name, text in texts.items()}
+
+
+def _image(image: Image) -> str:
+    tag = f":{image.tag}" if image.tag else ""
+    return f"{image.reference}{tag}@{image.digest}"
+
+
+def _port(port: Port) -> str:
+    address = f"[{port.address}]" if ":" in port.address else port.address
+    return revision_diff.format_port(msgspec.structs.replace(port, address=address))
+
+
+def _tmpfs(mount: Tmpfs) -> str:
+    size = [f"size={_size(mount.size)}"] if mount.size else []
+    mode = [f"mode={mount.mode:o}"] if mount.mode else []
+    options = ",".join([*size, *mode, *(["exec"] if mount.exec else [])])
+    return f"{mount.target}:{options}" if options else mount.target
+
+
+def _size(count: int) -> str:
+    """Format a byte count in manifest syntax, without rounding."""
+    if count % MIB == 0:
+        return f"{count // MIB}MiB"
+    return f"{count // 1000}.{count % 1000:03}KB"
+
+
+def _rollout(rollout: Rollout) -> dict[str, Any]:
+    table: dict[str, Any] = msgspec.to_builtins(rollout)
+    limit = rollout.max_unavailable
+    if not strategies.get_strategy(rollout.strategy).is_limited:
+        for name in ("max_unavailable", "group_by", "waves"):
+            table.pop(name, None)
+        return table
+    if "max_unavailable" in table:
+        table["max_unavailable"] = (
+            revision_diff.format_limit(limit) if limit.share else limit.count
+        )
+    return table | {"waves": [*_waves(rollout.waves)]}
+
+
+def _waves(waves: Iterable[Wave]) -> Iterable[str]:
+    count = 0
+    for wave in waves:
+        count += len(wave.nodes)
+        yield f"{wave.share * 100 / WHOLE:g}%" if wave.share else str(count)

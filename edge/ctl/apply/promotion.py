@@ -1,0 +1,70 @@
+"""Image promotion: pins a folder to the images that run healthily in staging."""
+
+from pathlib import Path
+
+from edge import files, names
+from edge.ctl.apply import fleet_file, folder, pins
+from edge.ctl.apply.folder import ManifestFolder
+from edge.ctl.apply.pins import ImagePins
+from edge.ctl.deploy import watch
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.documents import Deployment
+from edge.errors import ConfigError
+
+LOCK_FILE_MODE = 0o644  # like other files in git
+
+
+def pin_images(opened: Fleet, path: Path) -> ImagePins:
+    """Write and return a folder's pins; ``opened`` is the staging fleet."""
+    target = folder.read_unpinned(path)
+    if not target.fleet.images_from:
+        advice = f'write images_from = "../staging" into its {fleet_file.FILE_NAME}'
+        raise ConfigError(f"cannot find the staging folder for {path}: {advice}")
+    source = folder.read_unpinned(path / target.fleet.images_from)
+    fleet_file.check_fleet(source.fleet, opened.context.fleet, file=source.path)
+    opened.sync_trust()
+    opened.fetch("deployment/")
+    opened.print_warnings()
+    staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
+    digests = pins.pins_from_deployments(target.manifests, staged)
+    files.write(
+        path / pins.FILE_NAME,
+        pins.format_lock_file(digests).encode(),
+        mode=LOCK_FILE_MODE,
+    )
+    return digests
+
+
+def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deployment:
+    """Return the signed deployment; raise unless it is healthy everywhere."""
+    deployment = opened.ledger.deployments.get(name)
+    problem = f"cannot take images from {name}"
+    if deployment is None or source.fleet.set not in {"", deployment.set}:
+        where = f"fleet {opened.context.fleet!r}"
+        raise not_found(f"{problem}: {source.path} was not applied to {where}")
+    if not _is_healthy(opened, deployment):
+        why = f"revision {deployment.version} is not healthy everywhere"
+        raise CommandExit(
+            ExitCode.ROLLOUT_FAILED, f"{problem}: {why}; see `edgectl ps {name}`"
+        )
+    return deployment
+
+
+def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
+    """Return whether the rollout is done and every workload runs healthily."""
+    now, _ = watch.all_at_once_poller(
+        opened.hub, deployment.name, deployment.workloads
+    )("", 0.0)
+    waves = (
+        opened.hub.rollout(deployment.name)[0]
+        if watch.has_staged_rollout(deployment)
+        else now
+    )
+    if now is None or waves is None:
+        return False
+    ran = {names.workload_of(each.slot) for each in now.units if each.proved}
+    is_done = all(
+        (e.version, e.phase) == (deployment.version, "done") for e in (now, waves)
+    )
+    return is_done and all(each.name in ran for each in deployment.workloads)

@@ -1,0 +1,99 @@
+"""Changes each site's lease voters to those in ``fleet.toml``, one voter at a time."""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import NodeRow
+from edge.ctl.failover import initial_voters, voter_status, voters
+from edge.ctl.failover.voters import VoterRequest
+from edge.ctl.fleet import approval
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.documents import Node
+from edge.trust import authority
+
+POLL_INTERVAL = 0.5  # seconds; a device reports within about one
+
+
+class VoterChange(Struct, frozen=True, kw_only=True):
+    """The steps that change the voters of one site."""
+
+    site: str
+    before: tuple[str, ...]
+    after: tuple[str, ...]
+    """Device names, as in `before`."""
+    steps: tuple[tuple[str, ...], ...]
+    """The voters' device ids in each version that has to be signed."""
+
+
+def plan_voter_changes(
+    opened: Fleet,
+    wanted: Mapping[str, tuple[str, ...]],
+    rows: Sequence[NodeRow],
+    approvals: Sequence[Node],
+) -> Iterator[VoterChange]:
+    """Yield a change for each site whose voters differ from ``wanted``.
+
+    ``approvals`` are node documents that are submitted together with the change.
+    """
+    if not wanted:
+        return
+    opened.fetch(*DEVICE_STREAMS, "voters/")
+    opened.print_warnings()
+    ledger, new = opened.ledger, {each.device for each in approvals}
+    approved = [
+        e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)
+    ]
+    reporting = {each.id for each in rows if each.reporting}
+    for site, names in sorted(wanted.items()):
+        at_site = [each for each in approved if each.site == site]
+        after = voters.resolve_voters(
+            None, VoterRequest(named=names), site, at_site, {}
+        )
+        current = ledger.voters.get(site)
+        steps = voters.transition_steps(
+            current.voters if current else (), after, reporting
+        )
+        if not steps:
+            continue
+        if not authority.covers_device(opened.own_operator.scope, site, {}):
+            problem = (
+                f"cannot set the voters of site {site!r}: it is outside your scope"
+            )
+            raise CommandExit(ExitCode.NOT_ALLOWED, problem)
+        before = voter_status.site_voter_status(ledger, site).voters
+        yield VoterChange(site=site, before=before, after=names, steps=steps)
+
+
+def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
+    """Wait until a majority holds the current voter list, so the next may be signed."""
+    deadline, last_reason = time.monotonic() + timeout, ""
+    while why := voter_status.pending_reason(
+        voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
+    ):
+        if time.monotonic() > deadline:
+            problem = f"cannot change the voters of site {site!r} yet: {why}"
+            raise CommandExit(
+                ExitCode.TIMED_OUT, f"{problem}; run apply again to continue"
+            )
+        if why != last_reason:
+            terminal.print_message(f"  voters of {site}: {why}")
+            last_reason = why
+        time.sleep(POLL_INTERVAL)
+
+
+def submit_remaining_steps(
+    opened: Fleet, election: VoterChange, timeout: float
+) -> None:
+    """Submit the steps after the first, each once a majority holds the previous one."""
+    for step in election.steps[1:]:
+        wait_for_majority(opened, election.site, timeout)
+        opened.submit(initial_voters.next_voters_document(opened, election.site, step))
+    terminal.print_message(
+        voter_status.describe_quorum(
+            voter_status.site_voter_status(opened.ledger, election.site)
+        )
+    )

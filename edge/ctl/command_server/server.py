@@ -1,0 +1,227 @@
+"""The command server: a preloaded `edgectl` that forks for each command.
+
+`edge.ctl.home.agent` starts it with a socket that already listens, and it lives as long
+as the key agent. It exits if a file that it imported has changed.
+"""
+
+import gc
+import os
+import select
+import signal
+import socket
+import sys
+import time
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+from typing import TextIO, cast
+
+from msgspec import Struct
+
+from edge.ctl import startup
+from edge.ctl.command_server import client
+from edge.ctl.home import agent
+from edge.ctl.output.exits import ExitCode
+from edge.errors import ConfigError
+
+COMMANDS = ("deploy", "describe", "plan", "show", "why")
+PRELOADED_MODULES = (
+    *(f"edge.ctl.commands.{name}" for name in COMMANDS),
+    # Modules that a deploy otherwise imports while it waits for the hub.
+    "edge.ctl.deploy.submission",
+    "edge.ctl.deploy.manifests",
+    "edge.ctl.deploy.watch",
+)
+AGENT_CHECK_INTERVAL = 60.0
+"""Seconds between checks that the key agent is still running."""
+REQUEST_TIMEOUT = 5.0  # seconds
+EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
+REQUEST_MAX = 4 << 20
+"""Bytes; Linux limits arguments and environment to about 2 MiB."""
+STREAMS = 3
+
+
+class CommandRequest(Struct, frozen=True, kw_only=True):
+    """A command line with the context that it was typed in."""
+
+    fingerprint: str
+    """The client's startup attributes (`client.process_fingerprint`)."""
+    umask: int
+    streams: tuple[str, ...]
+    """The encoding and error handler of stdin, stdout and stderr."""
+    arguments: tuple[str, ...]
+    environment: dict[bytes, bytes]
+
+
+def start() -> None:
+    """Start the command server, which runs while the agent holds a key."""
+    address = Path(client.socket_path())
+    if not agent.is_listening(address):
+        with suppress(ConfigError):  # unlocking the key has succeeded anyway
+            agent.start(__name__, address)
+
+
+def stop() -> None:
+    """Wait for the agent to exit, then wake the server so that it exits too."""
+    until = time.monotonic() + EXIT_TIMEOUT
+    while agent.socket_path().exists() and time.monotonic() < until:
+        time.sleep(EXIT_POLL)
+    agent.is_listening(Path(client.socket_path()))
+
+
+def parse_request(data: bytes) -> CommandRequest:
+    """Parse a request from `client`; raise `ValueError` if it is malformed."""
+    fingerprint, umask, first, second, third, count, *rest = data.split(b"\0")
+    size = int(count)
+    return CommandRequest(
+        fingerprint=os.fsdecode(fingerprint),
+        umask=int(umask),
+        streams=tuple(each.decode() for each in (first, second, third)),
+        arguments=tuple(map(os.fsdecode, rest[:size])),
+        environment=dict(_pair(each) for each in rest[size:]),
+    )
+
+
+def _pair(entry: bytes) -> tuple[bytes, bytes]:
+    key, _, value = entry.partition(b"=")
+    return key, value
+
+
+def main(arguments: list[str]) -> None:
+    """Fork a child that serves on the inherited socket, and exit at once."""
+    if os.fork():
+        os._exit(0)
+    with socket.socket(fileno=int(arguments[0])) as listener:
+        try:
+            _serve(listener)
+        finally:
+            with suppress(OSError):
+                Path(client.socket_path()).unlink()
+
+
+def _serve(listener: socket.socket) -> None:
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap children automatically
+    for name in PRELOADED_MODULES:
+        import_module(name)
+    gc.collect()
+    gc.freeze()
+    files = _module_mtimes()
+    listener.settimeout(AGENT_CHECK_INTERVAL)
+    while agent.is_listening(agent.socket_path()) and files == _module_mtimes(files):
+        with suppress(TimeoutError):
+            peer, _ = listener.accept()
+            if not agent.socket_path().exists() or files != _module_mtimes(files):
+                return
+            if not os.fork():
+                listener.close()
+                _handle_connection(peer)
+            peer.close()
+
+
+def _module_mtimes(known: dict[str, int] | None = None) -> dict[str, int]:
+    """Return the modification time of each imported file."""
+    names = known or {
+        str(each.__file__): 0 for each in list(sys.modules.values()) if _has_file(each)
+    }
+    mtimes = {}
+    for name in names:
+        with suppress(OSError):
+            mtimes[name] = Path(name).stat().st_mtime_ns
+    return mtimes
+
+
+def _has_file(module: object) -> bool:
+    return isinstance(getattr(module, "__file__", None), str)
+
+
+def _handle_connection(peer: socket.socket) -> None:
+    """Run one command and send its exit code; never return."""
+    code = 1
+    try:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        peer.settimeout(REQUEST_TIMEOUT)
+        request = _receive(peer) if agent.is_same_user(peer) else None
+        if request is not None:
+            peer.sendall(client.ACCEPTED)
+            if child := os.fork():
+                peer.sendall(bytes([wait_for_child(peer, child)]))
+            else:
+                _run_command(*request)
+        code = 0
+    except KeyboardInterrupt:  # before the command began
+        code = ExitCode.INTERRUPTED
+    finally:
+        os._exit(code)
+
+
+def _receive(peer: socket.socket) -> tuple[CommandRequest, list[int]] | None:
+    """Return a request and its descriptors, or None if the client must run it."""
+    size, descriptors, _, _ = socket.recv_fds(peer, client.LENGTH_BYTES, STREAMS + 1)
+    length = int.from_bytes(size, "big")
+    if len(descriptors) != STREAMS + 1 or length > REQUEST_MAX:
+        return None
+    data = b""
+    while len(data) < length:
+        if not (piece := peer.recv(length - len(data))):
+            return None
+        data += piece
+    request = parse_request(data)
+    is_compatible = request.fingerprint == client.process_fingerprint()
+    return (request, descriptors) if is_compatible else None
+
+
+def wait_for_child(peer: socket.socket, child: int) -> int:
+    """Return the command's exit code, forwarding the client's signals to it."""
+    pidfd = os.pidfd_open(child)
+    watched = select.poll()
+    watched.register(pidfd, select.POLLIN)
+    watched.register(peer, select.POLLIN)
+    while True:
+        ready = {number for number, _ in watched.poll()}
+        if pidfd in ready:
+            _, status = os.waitpid(child, 0)
+            code = os.waitstatus_to_exitcode(status)
+            return code if code >= 0 else client.SIGNAL_EXIT_BASE - code
+        received = peer.recv(1)
+        os.kill(child, received[0] if received else signal.SIGTERM)
+        if not received:
+            watched.unregister(peer)
+
+
+def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
+    """Take on the client's context and run the command; never return."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    for number, descriptor in enumerate(descriptors[:STREAMS]):
+        os.dup2(descriptor, number)
+    os.fchdir(descriptors[STREAMS])
+    for descriptor in descriptors:
+        os.close(descriptor)
+    os.umask(request.umask)
+    os.environb.clear()
+    os.environb.update(request.environment)
+    time.tzset()
+    sys.argv = ["edgectl", *request.arguments]
+    first, second, third = request.streams
+    sys.stdin = _stream(0, "r", first)
+    sys.stdout, sys.stderr = _stream(1, "w", second), _stream(2, "w", third)
+    startup.run_command()
+
+
+def _stream(number: int, mode: str, codec: str) -> TextIO:
+    """Open a standard stream the way Python does at startup."""
+    encoding, errors = codec.split()
+    has_lines = number == STREAMS - 1 or os.isatty(number)
+    stream = open(  # noqa: SIM115 - open until exit
+        number,
+        mode,
+        buffering=1 if has_lines else -1,
+        encoding=encoding,
+        errors=errors,
+        closefd=False,
+    )
+    return cast("TextIO", stream)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

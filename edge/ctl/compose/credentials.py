@@ -1,0 +1,142 @@
+"""Heuristics that recognise credentials in variables, files and command lines.
+
+They are wider than `is_secret` in `service.passwords`, whose variables are
+always sealed. A false positive costs little: the program gets the same value.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable
+
+MIN_SECRET_CHARS = 6
+"""A shorter value may occur in any text by chance."""
+DISTINCTIVE_CHARS = 16
+"""A value of this length is unlikely to be an ordinary word."""
+WORKING_DIR_VARIABLES = frozenset({"PWD", "OLDPWD"})
+_KEYWORD = re.compile(
+    r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)"
+)
+_LAST_KEYWORD = re.compile(
+    r"(?:PASS(?:WORD|WD|PHRASE)?|PWD?|TOKEN|SECRET|KEY|PSK|SALT|MASTERAUTH)\d*$"
+)
+_LOOKALIKE = re.compile(
+    r"(?:MON|DON|TUR|WHIS|HOT|PUB|PUBLIC_?)KEYS?|BYPASS|COMPASS"
+    r"|^(?:PROXY|FASTCGI|UWSGI|SCGI|GRPC)_PASS$"  # directives of nginx
+)
+_LOCATION = re.compile(r"_(?:FILE|PATH|DIR)$")
+_ATTRIBUTE = re.compile(r"_(?:ID|NAME|USER|LENGTH|EXPIRY)$")
+_WORD_BREAK = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|[^A-Za-z0-9]+")
+_SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|0|1")
+_SMALL_NUMBER = re.compile(r"\d{1,3}")
+_PATH = re.compile(r"/(?:run|etc|var)/[\w./-]*|\.{0,2}/[\w./-]*\.[a-z]{2,8}")
+_PLACEHOLDER = re.compile(r"\$[{(]|\$[A-Z0-9_]+$|\{\{|%\(|!secret|!env|[{\[]$")
+_PRIVATE_KEY = re.compile(r"PRIVATE KEY|OpenVPN Static key|AGE-SECRET-KEY-")
+_LOGIN = re.compile(
+    r"://[^/@:\s]*:(?!\$[{A-Z])[^/@\s]+@|://\w{16,}@|:[^\s:@]+@(?:tcp|unix)\("
+)
+_NAME = r"(?<![\w.-])(?P<name>[\w.-]{2,100})"
+_VALUE = r"""(?=["']?(?P<value>[^\s"',;&]{1,200}))"""
+_ASSIGNMENT = re.compile(rf"""{_NAME}["']?[ \t]*(?:=>?|:)[ \t]*{_VALUE}""")
+_DIRECTIVE = re.compile(
+    rf"^[ \t]*{_NAME}[ \t]+(?![ \t=:]|\S+[ \t]+\S){_VALUE}", re.MULTILINE
+)
+_OPTION = re.compile(rf"(?<!\S)(?P<name>--[\w-]{{2,100}})[ \t]+(?!-){_VALUE}")
+_CALL = re.compile(rf"""\([ \t]*["']{_NAME}["'][ \t]*,[ \t]*{_VALUE}""")
+_ELEMENT = re.compile(r"<(?P<name>[\w.-]{2,100})>(?P<value>[^\s<]{1,200})</")
+_NETRC = re.compile(r"\blogin\s+\S+\s+password\s+\S")
+_HEADER = re.compile(r"\b(?:Bearer|Authorization:[ \t]*Basic)[ \t]+[\w.~+/=-]{8,}")
+_PASSWORD_HASH = re.compile(r"^[^\s:]+:\$(?:\d[aby]?|apr1|y|argon2\w*)\$", re.MULTILINE)
+_WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN)$")
+_COMMENT = re.compile(r"^[ \t]*(?:#|;|//).*", re.MULTILINE)
+_ENV_FILE = re.compile(r"\.env(?:\.|$)")
+
+
+def is_credential(name: str, value: str) -> bool:
+    """Return whether a variable's name suggests that its value is a credential."""
+    words = _normalized(name)
+    if name in WORKING_DIR_VARIABLES:
+        return False
+    if _LOCATION.search(words) or _ATTRIBUTE.search(words) or _is_harmless(value):
+        return False
+    if _SMALL_NUMBER.fullmatch(value):  # TOKEN_TTL=60, but not DB_PASSWORD=123
+        return _LAST_KEYWORD.search(words) is not None
+    if _WEAK_KEYWORD.search(words) and len(value) >= MIN_SECRET_CHARS:
+        return True  # but not SMTP_AUTH=plain
+    return _KEYWORD.search(words) is not None
+
+
+def may_be_credential(name: str, value: str) -> bool:
+    """Return whether a variable is named like an attribute of a credential.
+
+    An example is ``AWS_ACCESS_KEY_ID``. Paths and small numbers never count.
+    """
+    words = _normalized(name)
+    if (
+        name in WORKING_DIR_VARIABLES
+        or _is_harmless(value)
+        or _SMALL_NUMBER.fullmatch(value)
+    ):
+        return False
+    if _LOCATION.search(words) and value.startswith(("/", "./")):
+        return False
+    return _KEYWORD.search(words) is not None
+
+
+def is_credential_file(path: str) -> bool:
+    """Return whether a file's name suggests that it holds credentials."""
+    name = posixpath.basename(path)
+    if name == "passwd":  # the list of accounts, which the runtime reads
+        return False
+    names = (_normalized(name), _normalized(name.removesuffix(".txt")))
+    return bool(_ENV_FILE.search(name) or any(map(_LAST_KEYWORD.search, names)))
+
+
+def contains_credential(text: str) -> bool:
+    """Return whether a text has a private key, a login, or a ``password=…`` in it.
+
+    Comments count only for keys: default configurations are full of sample passwords.
+    """
+    if _PRIVATE_KEY.search(text):
+        return True
+    text = _COMMENT.sub("", text)
+    if any(each.search(text) for each in (_LOGIN, _NETRC, _HEADER, _PASSWORD_HASH)):
+        return True
+    patterns = (_ASSIGNMENT, _DIRECTIVE, _OPTION, _CALL, _ELEMENT)
+    matches = (match for pattern in patterns for match in pattern.finditer(text))
+    return any(_is_credential_setting(each["name"], each["value"]) for each in matches)
+
+
+def contains_value(text: str, values: Iterable[str]) -> bool:
+    """Return whether a text has one of the secret values in it.
+
+    A short value may occur by chance, so it has to be a whole word, or the whole text.
+    """
+    return any(_contains(text, value) for value in values if value in text)
+
+
+def _contains(text: str, value: str) -> bool:
+    if len(value) >= DISTINCTIVE_CHARS:
+        return True
+    if len(value) < MIN_SECRET_CHARS:
+        return text == value and not (_is_harmless(value) or value.isdecimal())
+    word = rf"(?<![A-Za-z0-9]){re.escape(value)}(?![A-Za-z0-9])"
+    return re.search(word, text) is not None
+
+
+def _is_credential_setting(name: str, value: str) -> bool:
+    words = _normalized(name)
+    if _is_harmless(value) or _PLACEHOLDER.match(value):
+        return False
+    if words == "KEY":  # usually the key of a map
+        return len(value) >= DISTINCTIVE_CHARS
+    is_variable = name.isupper() and is_credential(name, value)
+    return is_variable or _LAST_KEYWORD.search(words) is not None
+
+
+def _is_harmless(value: str) -> bool:
+    return bool(_SWITCH.fullmatch(value) or _PATH.fullmatch(value))
+
+
+def _normalized(name: str) -> str:
+    """Return ``db.apiKey`` as ``DB_API_KEY``, without words such as ``MONKEY``."""
+    return _LOOKALIKE.sub("X", _WORD_BREAK.sub("_", name).upper().strip("_"))

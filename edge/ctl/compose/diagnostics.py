@@ -1,0 +1,111 @@
+"""Formats the errors and notices of a Compose conversion for the user."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from edge import text_utils
+from edge.ctl.compose.document.nodes import ScalarNode, UnsetVariable, YamlCursor
+from edge.ctl.compose.models import (
+    ComposeNotice,
+    IgnoredKey,
+    TranslationOutcome,
+    VolumeMapping,
+)
+from edge.ctl.compose.service import keys
+from edge.errors import ManifestError
+
+MAX_ERRORS_SHOWN = 10
+MAX_SCANNED_NODES = 10_000
+NOT_COLOCATED_NOTICE = (
+    "the services differ in replicas or failover, so they may run on different"
+    " devices: depends_on is ignored and volumes are not shared between devices;"
+    " add `x-edge: { together: true }` at the top to keep them on one device"
+)
+IGNORED_VARIABLES = {
+    "COMPOSE_FILE": "list further files under `include`",
+    "COMPOSE_PROFILES": "choose them with --profile",
+    "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
+}
+"""Variables that configure Compose itself, each with its replacement here."""
+
+
+def unset_variable_errors(
+    services: Mapping[str, YamlCursor],
+) -> Iterator[ManifestError]:
+    """Yield an error for each unset variable, located at its first use."""
+    seen: set[str] = set()
+    for at in services.values():
+        for key, field in at.fields().items() if at.is_map else ():
+            if key in keys.IGNORED_KEYS or key in keys.PREPROCESSED_KEYS:
+                continue
+            for node in field.walk(MAX_SCANNED_NODES):
+                unset = (
+                    node.node.unset_variables
+                    if isinstance(node.node, ScalarNode)
+                    else ()
+                )
+                yield from (_unset_error(node, e) for e in unset if e.name not in seen)
+                seen |= {lack.name for lack in unset}
+
+
+def _unset_error(at: YamlCursor, variable: UnsetVariable) -> ManifestError:
+    message = f" ({variable.problem})" if variable.problem else ""
+    advice = f"add {variable.name}=… to the .env file next to the Compose file"
+    return at.error(f"variable {variable.name} is not set{message}: {advice}")
+
+
+def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestError]:
+    """Yield an error for each pair of volumes that map to the same name."""
+    first: dict[str, str] = {}
+    for volume in volumes:
+        if first.setdefault(volume.name, volume.source) != volume.source:
+            both = f"{first[volume.name]} and {volume.source}"
+            yield volume.at.error(f"{both} get the same volume name: rename one")
+
+
+def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
+    """Return one error that lists all the given errors."""
+    if len(errors) == 1:
+        return errors[0]
+    lines = list(dict.fromkeys(str(each) for each in errors))
+    more = (
+        [f"and {len(lines) - MAX_ERRORS_SHOWN} more"]
+        if len(lines) > MAX_ERRORS_SHOWN
+        else []
+    )
+    return ManifestError("\n".join([*lines[:MAX_ERRORS_SHOWN], *more]))
+
+
+def format_notices(
+    outcomes: Iterable[tuple[str, TranslationOutcome]],
+) -> tuple[str, ...]:
+    """Return the distinct notices in file order, followed by the ignored keys."""
+    notices: set[tuple[str, int, str]] = set()
+    ignored: dict[tuple[str, str], list[str]] = {}
+    for name, item in outcomes:
+        if isinstance(item, ComposeNotice):
+            notices.add((item.at.node.file, item.at.node.line, f"{name}: {item.text}"))
+        elif isinstance(item, IgnoredKey):
+            ignored.setdefault((item.key, item.why), []).append(name)
+    lines = [_format_notice(*notice) for notice in sorted(notices)]
+    unexplained = sorted(key for key, why in ignored if not why)
+    lines += [f"ignored: {', '.join(unexplained)}"] if unexplained else []
+    for (key, why), names in ignored.items():
+        lines += (
+            [f"ignored: {key} ({text_utils.join_some(names)}): {why}"] if why else []
+        )
+    return tuple(lines)
+
+
+def _format_notice(file: str, line: int, text: str) -> str:
+    """Return ``file:line: workload: text``, with a ``warning:`` moved to the front."""
+    workload, is_warning, rest = text.partition(": warning: ")
+    if is_warning:
+        return f"warning: {file}:{line}: {workload}: {rest}"
+    return f"{file}:{line}: {text}"
+
+
+def ignored_variable_notices(values: Mapping[str, str]) -> Iterator[str]:
+    """Yield a notice for each ``COMPOSE_*`` variable that is set but ignored."""
+    for name, advice in IGNORED_VARIABLES.items():
+        if values.get(name):
+            yield f"ignored: {name}: {advice}"

@@ -1,0 +1,231 @@
+"""A YAML document as a tree of nodes with their source positions.
+
+A scalar keeps its text as written. Whether ``0755`` is a number is decided only when a
+number is needed, by the YAML 1.2 core schema. An alias shares its anchor's node, so it
+costs no memory; a `YamlCursor` records the path by which a node was reached.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from edge.errors import ManifestError
+from edge.manifest.fields import format_path
+from edge.manifest.line_numbers import KeyPath
+from edge.manifest.scalars import quote_value
+
+ENTRIES_MAX = 256  # as in a manifest
+MAX_RAW_NODES = 10_000  # in a value that is copied without translation
+NULL_WORDS = frozenset({"", "~", "null", "Null", "NULL"})
+TRUE_WORDS = frozenset({"true", "True", "TRUE"})
+FALSE_WORDS = frozenset({"false", "False", "FALSE"})
+YAML_1_1_BOOLS = {
+    **dict.fromkeys(("yes", "Yes", "YES", "on", "On", "ON"), True),
+    **dict.fromkeys(("no", "No", "NO", "off", "Off", "OFF"), False),
+}
+"""Strings in YAML 1.2 that are still accepted where a boolean is expected."""
+_WHOLE = re.compile(r"[-+]?[0-9]{1,18}", re.ASCII)
+_NUMBER = re.compile(
+    r"[-+]?(?:\.[0-9]{1,18}|[0-9]{1,18}(?:\.[0-9]{0,18})?)(?:[eE][-+]?[0-9]{1,2})?",
+    re.ASCII,
+)
+
+
+class UnsetVariable(msgspec.Struct, frozen=True, gc=False):
+    """A variable without a value, and the message from ``${NAME?message}``, if any."""
+
+    name: str
+    problem: str = ""
+
+
+class YamlNode(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+    """A node of a YAML file; ``file`` is relative to the main Compose file."""
+
+    file: str = ""
+    line: int = 0
+    tag: str = ""
+    """``!reset`` or ``!override``."""
+
+
+class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
+    """A YAML scalar, kept as text."""
+
+    text: str
+    is_plain: bool = False
+    """Whether it is unquoted, and so may be a number, a boolean or null."""
+    variables: tuple[str, ...] = ()
+    """Names of the variables that were interpolated into it."""
+    unset_variables: tuple[UnsetVariable, ...] = ()
+    interpolation_error: str = ""
+    """Why interpolation failed, or ""."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Return whether the scalar is empty or null."""
+        return self.is_plain and self.text in NULL_WORDS
+
+
+class ListNode(YamlNode, frozen=True, kw_only=True, eq=False):
+    """A YAML sequence."""
+
+    items: tuple[YamlNode, ...]
+
+
+class MapNode(YamlNode, frozen=True, kw_only=True, eq=False):
+    """A YAML mapping, with its entries in file order."""
+
+    entries: Mapping[str, YamlNode]
+
+
+class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
+    """A YAML node with its key path, and methods to read it as a typed value."""
+
+    node: YamlNode
+    path: KeyPath = ()
+
+    def child(self, node: YamlNode, step: str | int) -> "YamlCursor":
+        """Return the cursor for a child node."""
+        return YamlCursor(node=node, path=(*self.path, step))
+
+    def error(self, problem: str) -> ManifestError:
+        """Return a `ManifestError` located at this node."""
+        return ManifestError(
+            problem,
+            path=format_path(self.path),
+            file=self.node.file,
+            line=self.node.line,
+        )
+
+    def invalid(self, advice: str) -> ManifestError:
+        """Return the error for an invalid value, with advice on how to fix it."""
+        return self.error(f"cannot use {self.quoted}: {advice}")
+
+    @property
+    def quoted(self) -> str:
+        """Return the value formatted for an error message."""
+        if isinstance(self.node, ScalarNode):
+            return quote_value(self.node.text)
+        return "a list" if isinstance(self.node, ListNode) else "a table"
+
+    @property
+    def is_empty(self) -> bool:
+        """Return whether the node is empty or null."""
+        return isinstance(self.node, ScalarNode) and self.node.is_empty
+
+    @property
+    def is_scalar(self) -> bool:
+        return isinstance(self.node, ScalarNode)
+
+    @property
+    def is_list(self) -> bool:
+        return isinstance(self.node, ListNode)
+
+    @property
+    def is_map(self) -> bool:
+        return isinstance(self.node, MapNode)
+
+    def fields(self, max_entries: int = ENTRIES_MAX) -> dict[str, "YamlCursor"]:
+        """Return the entries of a mapping by key; an empty node has none."""
+        if self.is_empty:
+            return {}
+        if not isinstance(self.node, MapNode):
+            raise self.invalid("write keys and values, `key: value`")
+        self._check_length(len(self.node.entries), max_entries)
+        return {key: self.child(node, key) for key, node in self.node.entries.items()}
+
+    def items(self) -> tuple["YamlCursor", ...]:
+        """Return the items of a list; an empty node has none."""
+        if self.is_empty:
+            return ()
+        if not isinstance(self.node, ListNode):
+            raise self.invalid("write a list, `[…]` or lines that begin with `- `")
+        self._check_length(len(self.node.items), ENTRIES_MAX)
+        return tuple(self.child(node, at) for at, node in enumerate(self.node.items))
+
+    def as_list(self) -> tuple["YamlCursor", ...]:
+        """Return the items of a list, or a single scalar as a list of one."""
+        is_single = self.is_scalar and not self.is_empty
+        return (self,) if is_single else self.items()
+
+    def get(self, key: str) -> "YamlCursor | None":
+        """Return an entry of a mapping, None if it is absent or empty."""
+        entry = self.fields().get(key)
+        return None if entry is None or entry.is_empty else entry
+
+    def text(self) -> str:
+        """Return a scalar's text; raise for other nodes or failed interpolation."""
+        if not isinstance(self.node, ScalarNode):
+            raise self.invalid("write a single value")
+        if self.node.interpolation_error:
+            raise self.error(self.node.interpolation_error)
+        return "" if self.node.is_empty else self.node.text
+
+    def as_bool(self) -> bool:
+        """Return the value as a boolean; it may be quoted."""
+        text = self.text()
+        if text in TRUE_WORDS | FALSE_WORDS:
+            return text in TRUE_WORDS
+        if text not in YAML_1_1_BOOLS:
+            raise self.invalid("write true or false")
+        return YAML_1_1_BOOLS[text]
+
+    def as_int(self) -> int:
+        """Return the value as an integer; it may be quoted."""
+        if not _WHOLE.fullmatch(self.text()):
+            raise self.invalid("write a whole number")
+        return int(self.text())
+
+    def as_float(self) -> float:
+        """Return the value as a float; it may be quoted."""
+        if not _NUMBER.fullmatch(self.text()):
+            raise self.invalid("write a number")
+        return float(self.text())
+
+    def to_python(self) -> object:
+        """Return the subtree as Python values, by the YAML 1.2 core schema."""
+        count = sum(1 for _ in self.walk(MAX_RAW_NODES))
+        if count >= MAX_RAW_NODES:
+            raise self.error(f"cannot use more than {MAX_RAW_NODES} values here")
+        return _to_python(self)
+
+    def walk(self, limit: int) -> Iterator["YamlCursor"]:
+        """Yield this node and its descendants, at most ``limit`` of them."""
+        stack = [self]
+        while stack and limit > 0:
+            cursor = stack.pop()
+            limit -= 1
+            yield cursor
+            if isinstance(cursor.node, MapNode):
+                entries = reversed([*cursor.node.entries.items()])
+                stack += [cursor.child(node, key) for key, node in entries]
+            elif isinstance(cursor.node, ListNode):
+                items = [
+                    cursor.child(node, at) for at, node in enumerate(cursor.node.items)
+                ]
+                stack += reversed(items)
+
+    def _check_length(self, count: int, limit: int) -> None:
+        if count > limit:
+            raise self.error(f"cannot have {count} entries here: at most {limit}")
+
+
+def _to_python(cursor: YamlCursor) -> object:
+    if isinstance(cursor.node, MapNode):
+        entries = cursor.node.entries.items()
+        return {key: _to_python(cursor.child(node, key)) for key, node in entries}
+    if isinstance(cursor.node, ListNode):
+        return [
+            _to_python(cursor.child(node, at))
+            for at, node in enumerate(cursor.node.items)
+        ]
+    text = cursor.text()
+    if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
+        return text
+    if cursor.node.is_empty:
+        raise cursor.error("cannot use a key without a value")
+    if text in TRUE_WORDS | FALSE_WORDS:
+        return text in TRUE_WORDS
+    if _WHOLE.fullmatch(text):
+        return int(text)
+    return float(text) if _NUMBER.fullmatch(text) else text

@@ -1,0 +1,176 @@
+"""Parses YAML text into a tree of nodes, with limits on size and depth.
+
+PyYAML only supplies parser events. Its own loader would read ``53:53`` as a base-60
+number and silently keep the last of two equal keys.
+"""
+
+import re
+from collections.abc import Iterator
+
+import yaml  # type: ignore[import-untyped]
+from msgspec.structs import replace
+
+from edge import text_utils
+from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
+from edge.errors import ManifestError
+from edge.manifest.scalars import quote_value
+
+MAX_COMPOSE_BYTES = 256 * 1024  # the largest public Compose files have 60 KB
+DEPTH_MAX = 50
+MERGED_MAX = 100_000  # total entries that the `<<` merge keys of a file may copy
+MERGE_KEY = "<<"
+COMPOSE_TAGS = frozenset({"!reset", "!override"})
+UNICODE_SPACES = "\xa0\u2002\u2003\u2009\u202f\u3000"
+"""Spaces pasted from web pages and e-mails; YAML treats them as part of a word."""
+LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+"""libyaml's parser is 20 times faster, and accepts tabs wherever YAML allows them."""
+_BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
+_HAS_CONTENT = re.compile(r"[ \t]*[^ \t\r#]")
+_BAD_TOKEN_START = re.compile(r"cannot start any token|violates indentation")
+
+
+def parse_yaml(text: str, file: str) -> YamlNode:
+    """Return the root node; raise `ManifestError` if ``text`` is not valid YAML."""
+    size = len(text.encode(errors="replace"))
+    if size > MAX_COMPOSE_BYTES:
+        problem = f"cannot read {size} bytes: the limit for a Compose file"
+        raise ManifestError(f"{problem} is {MAX_COMPOSE_BYTES}", file=file)
+    text = _BLANK_TAB.sub("", text.removeprefix("\ufeff"))
+    try:
+        return _Builder(file).document(yaml.parse(text, Loader=LOADER))
+    except yaml.YAMLError as error:
+        raise _syntax_error(error, text, file) from error
+
+
+def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
+    mark = getattr(error, "problem_mark", None)
+    reason = str(getattr(error, "problem", None) or error).partition("\n")[0]
+    if mark is None:
+        return ManifestError(f"cannot read this as YAML: {reason}", file=file)
+    lines = text.split("\n")
+    char = "".join(lines[mark.line : mark.line + 1])[mark.column :][:1]
+    if _BAD_TOKEN_START.search(reason):
+        reason = f"quote a value that begins with {quote_value(char)}"
+        if char == "\t":
+            reason = "the line is indented with a tab; use spaces"
+    problem = f"cannot read this as YAML: {reason}, column {mark.column + 1}"
+    problem += _lookalike_hint(text, lines, mark.line, mark.column)
+    return ManifestError(problem, file=file, line=mark.line + 1)
+
+
+def _lookalike_hint(text: str, lines: list[str], line: int, column: int) -> str:
+    """Return a hint about a look-alike character in this or the previous line."""
+    nonblank = (at for at, each in enumerate(lines[:line]) if _HAS_CONTENT.match(each))
+    for at in (line, max(nonblank, default=-1)):
+        for index, char in enumerate(lines[at] if 0 <= at < len(lines) else ""):
+            if char in UNICODE_SPACES:
+                return text_utils.pasted_character_hint(text, at + 1, index + 1)
+    return text_utils.pasted_character_hint(text, line + 1, column + 1)
+
+
+class _Builder:
+    """Builds the node tree from PyYAML's parser events."""
+
+    def __init__(self, file: str) -> None:
+        self._file = file
+        self._anchors: dict[str, tuple[YamlNode, int] | None] = {}
+        """Anchor name → its node and that node's nesting depth."""
+        self._merged = 0
+        self._depth = 0
+        self._deepest = 0
+
+    def document(self, events: Iterator[yaml.Event]) -> YamlNode:
+        """Return the root node of the file's only document."""
+        documents: list[YamlNode] = []
+        for event in events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                if documents:
+                    problem = "cannot read a second document in one file"
+                    raise self._error(event, f"{problem}; remove `---`")
+                documents.append(self._node(next(events), events))
+        if not documents:
+            raise ManifestError("cannot run an empty file", file=self._file)
+        return documents[0]
+
+    def _node(self, event: yaml.Event, events: Iterator[yaml.Event]) -> YamlNode:
+        if isinstance(event, yaml.AliasEvent):
+            return self._alias(event)
+        if event.anchor:
+            self._anchors[event.anchor] = None  # not complete yet
+        self._depth += 1
+        before, self._deepest = self._deepest, 0
+        self._check_depth(event, self._depth)
+        if isinstance(event, yaml.ScalarEvent):
+            node: YamlNode = ScalarNode(text=event.value, is_plain=event.implicit[0])
+        elif isinstance(event, yaml.SequenceStartEvent):
+            node = ListNode(items=self._items(events))
+        else:
+            node = MapNode(entries=self._entries(events))
+        tag = getattr(event, "tag", "")
+        tag = tag if tag in COMPOSE_TAGS else ""
+        node = replace(node, file=self._file, line=self._line(event), tag=tag)
+        if event.anchor:
+            self._anchors[event.anchor] = node, self._deepest - self._depth
+        self._deepest = max(before, self._deepest)
+        self._depth -= 1
+        return node
+
+    def _check_depth(self, event: yaml.Event, depth: int) -> None:
+        if depth > DEPTH_MAX:
+            raise self._error(event, f"cannot nest more than {DEPTH_MAX} levels")
+        self._deepest = max(self._deepest, depth)
+
+    def _alias(self, event: yaml.Event) -> YamlNode:
+        anchor = self._anchors.get(event.anchor)
+        if anchor is not None:
+            node, levels = anchor
+            self._check_depth(event, self._depth + 1 + levels)
+            return node
+        name = quote_value(f"*{event.anchor}")
+        if event.anchor in self._anchors:
+            raise self._error(event, f"cannot use alias {name} inside its own anchor")
+        raise self._error(event, f"cannot find anchor &{event.anchor} for {name}")
+
+    def _items(self, events: Iterator[yaml.Event]) -> tuple[YamlNode, ...]:
+        items = []
+        while not isinstance(event := next(events), yaml.SequenceEndEvent):
+            items.append(self._node(event, events))
+        return tuple(items)
+
+    def _entries(self, events: Iterator[yaml.Event]) -> dict[str, YamlNode]:
+        """Return a mapping's entries; its own keys override those merged by `<<`."""
+        own: dict[str, YamlNode] = {}
+        lines: dict[str, int] = {}
+        while not isinstance(event := next(events), yaml.MappingEndEvent):
+            key = self._node(event, events)
+            if not isinstance(key, ScalarNode):
+                raise self._error(event, "cannot use a list or table as a key")
+            if key.text in own:
+                first = f"cannot have {quote_value(key.text)} twice, it is in line"
+                advice = "; write `<<: [*a, *b]`" if key.text == MERGE_KEY else ""
+                raise self._error(event, f"{first} {lines[key.text]} already{advice}")
+            own[key.text] = self._node(next(events), events)
+            lines[key.text] = self._line(event)
+        return self._with_merged(own)
+
+    def _with_merged(self, own: dict[str, YamlNode]) -> dict[str, YamlNode]:
+        merged = own.pop(MERGE_KEY, None)
+        if merged is None:
+            return own
+        for each in merged.items if isinstance(merged, ListNode) else (merged,):
+            if not isinstance(each, MapNode):
+                problem = "cannot merge a scalar or list: write `<<: *name`"
+                raise ManifestError(problem, file=self._file, line=merged.line)
+            self._merged += len(each.entries)
+            if self._merged > MERGED_MAX:
+                problem = f"cannot merge more than {MERGED_MAX} entries by `<<`"
+                raise ManifestError(problem, file=self._file, line=merged.line)
+            own = {**each.entries, **own}
+        return own
+
+    @staticmethod
+    def _line(event: yaml.Event) -> int:
+        return int(event.start_mark.line) + 1
+
+    def _error(self, event: yaml.Event, problem: str) -> ManifestError:
+        return ManifestError(problem, file=self._file, line=self._line(event))

@@ -1,0 +1,125 @@
+"""Loads a Compose file as a manifest; errors point into the Compose file."""
+
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from edge import manifest
+from edge.ctl.compose import project
+from edge.ctl.compose.models import ProjectFiles, SecretSource
+from edge.ctl.compose.project import ConversionRequest, ConversionResult
+from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.output import terminal, toml
+from edge.errors import ManifestError
+from edge.manifest import Draft, Manifest
+from edge.manifest.parser import MAX_MANIFEST_BYTES
+from edge.model import FILE_MAX
+
+GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
+"""For files whose names start like this, the deployment is named after the folder."""
+SERVICES_KEY = "services"
+T = TypeVar("T")
+
+
+def convert(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> ConversionResult:
+    """Convert a Compose file and validate the result; raise `ManifestError`."""
+    stem = Path(file).name.partition(".")[0]
+    name = (
+        Path(file).resolve().parent.name
+        if stem.startswith(GENERIC_FILE_STEMS)
+        else stem
+    )
+    request = ConversionRequest(
+        file=file, name=name, environment=dict(os.environ), options=options
+    )
+    result = project.convert(text, request, files)
+    manifest_text = toml.format_manifest(result.content)
+    if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
+        problem = f"cannot use this: with its env files it converts to {size} bytes"
+        advice = "mount large settings as files instead"
+        raise ManifestError(
+            f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file
+        )
+    _with_compose_errors(result, lambda: manifest.parse(manifest_text, file=file))
+    remarks = (*result.notices, *_override_notices(file))
+    return msgspec.structs.replace(result, notices=remarks)
+
+
+def load_compose(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> Manifest:
+    """Return a Compose file as a manifest with its files, and print the notices."""
+    result = convert(text, file, files, options)
+    for item in result.notices:
+        terminal.print_message(item)
+    folder = Path(file).parent
+
+    def read_file(name: str) -> bytes:
+        known = result.files.get(name)
+        return files.read(str(folder / name)) if known is None else known.encode()
+
+    def parse_with_files() -> Manifest:
+        written = manifest.parse(toml.format_manifest(result.content), file=file)
+        return manifest.with_files(written, read_file)
+
+    written = _with_compose_errors(result, parse_with_files)
+    drafts = tuple(_with_compose_lines(item, result) for item in written.workloads)
+    given = {item.name: _secret_value(item, files) for item in result.secrets}
+    optional = frozenset(item.name for item in result.secrets if item.is_optional)
+    return replace(
+        written,
+        workloads=drafts,
+        section=SERVICES_KEY,
+        given=given,
+        optional_secrets=optional,
+    )
+
+
+def _override_notices(file: str) -> Iterator[str]:
+    """Yield a notice for an override file, which Compose would merge automatically."""
+    path = Path(file)
+    for suffix in (".yaml", ".yml") if path.suffix else ():
+        other = path.with_name(f"{path.stem}.override{suffix}")
+        if os.path.lexists(other):
+            yield f"{other} is ignored: merge its content into {path.name}"
+
+
+def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
+    """Return a secret's value, from its file or its inline text."""
+    if not secret.file:
+        return secret.text.encode()
+    try:
+        content = files.read(secret.file)
+    except OSError as error:
+        why = error.strerror or error
+        raise secret.at.error(f"cannot read {secret.file}: {why}") from error
+    if len(content) > FILE_MAX:
+        problem = f"cannot seal {secret.file}: it has {len(content)} bytes"
+        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
+    return content
+
+
+def _with_compose_errors(result: ConversionResult, make: Callable[[], T]) -> T:
+    """Call ``make``, and relocate a manifest error to the Compose file."""
+    try:
+        return make()
+    except ManifestError as error:
+        raise result.relocate_error(error) from error
+
+
+def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:
+    """Return a workload with the line numbers of the Compose file."""
+    image, ports = (
+        result.origins.get(("workload", draft.name, key)) for key in ("image", "ports")
+    )
+    return replace(
+        draft,
+        line=image.node.line if image else 0,
+        ports_line=ports.node.line if ports else 0,
+    )

@@ -1,0 +1,177 @@
+"""Data types of the Compose conversion: its inputs and the translation outcomes.
+
+Each key of a service yields a `ManifestField`, an `IgnoredKey` or a `ComposeNotice`.
+Unsupported keys raise an error.
+"""
+
+import posixpath
+from collections.abc import Iterable, Mapping
+from typing import Protocol
+
+import msgspec
+
+from edge.ctl.compose.document.nodes import YamlCursor
+from edge.manifest.line_numbers import KeyPath
+
+APPEND = -1
+"""As the last step of `ManifestField.path`: append the value to a list."""
+
+
+class ProjectFiles(Protocol):
+    """Reads the files of a Compose project; paths include the Compose file's folder."""
+
+    def read(self, name: str) -> bytes:
+        """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
+
+    def list_sizes(self, name: str) -> Mapping[str, int] | None:
+        """Return the size of every file in a folder, recursively.
+
+        For a file the result is ``{"": size}``, and for a missing path None. Raises
+        `OSError`, or `PermissionError` for a path outside the Compose file's folder.
+        """
+
+
+class ManifestField(msgspec.Struct, frozen=True):
+    """One translated workload value, with its source in the Compose file."""
+
+    path: KeyPath
+    value: object
+    at: YamlCursor
+
+
+class IgnoredKey(msgspec.Struct, frozen=True):
+    """A Compose key that is safe to ignore, with an optional reason."""
+
+    key: str
+    at: YamlCursor
+    why: str = ""
+
+
+class ComposeNotice(msgspec.Struct, frozen=True):
+    """A notice that the deployment will behave differently than under Compose."""
+
+    text: str
+    at: YamlCursor
+
+
+class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
+    """A secret whose value comes from the Compose project, as a file or as text."""
+
+    name: str
+    file: str = ""
+    """A path relative to the Compose file."""
+    text: str = ""
+    at: YamlCursor
+    is_optional: bool = False
+    """Whether it may be signed in plain text if a device cannot accept it sealed."""
+
+
+class InlineConfig(msgspec.Struct, frozen=True):
+    """A config with inline ``content``, which becomes a file next to the manifest."""
+
+    name: str
+    text: str
+
+
+class VolumeMapping(msgspec.Struct, frozen=True):
+    """Maps a Compose volume or folder to a volume name; names must be unique."""
+
+    name: str
+    source: str
+    at: YamlCursor
+
+
+TranslationOutcome = (
+    ManifestField
+    | IgnoredKey
+    | ComposeNotice
+    | SecretSource
+    | InlineConfig
+    | VolumeMapping
+)
+
+
+class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
+    """The project-wide context that is needed to translate a service."""
+
+    name: str
+    folder: str
+    """The folder of the main Compose file; manifest paths are relative to it."""
+    workloads: Mapping[str, str]
+    """Name of each selected service → name of its workload."""
+    volumes: Mapping[str, YamlCursor]
+    secrets: Mapping[str, YamlCursor]
+    configs: Mapping[str, YamlCursor]
+    referenced_ports: Mapping[str, frozenset[int]]
+    """Host name → ports that environments and commands refer to as ``host:port``."""
+    writable_folders: frozenset[str]
+    """Local folders that some service mounts writable."""
+    link_aliases: Mapping[str, Mapping[str, YamlCursor]]
+    """Service → aliases that other services give it in `links`."""
+    awaited_jobs: frozenset[str]
+    """Services that must complete before another one starts."""
+    extension: Mapping[str, object]
+    """Top-level manifest fields from ``x-edge``."""
+    node: str
+    """The device chosen with ``--node``, "" for any."""
+    variables: Mapping[str, str]
+    """The values available for interpolation."""
+    files: ProjectFiles
+
+    def relative_path(self, name: str) -> str:
+        """Return a path relative to the main Compose file's folder."""
+        return posixpath.relpath(name, self.folder or ".")
+
+
+class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
+    """One Compose service and the project that it belongs to."""
+
+    name: str
+    at: YamlCursor
+    fields: Mapping[str, YamlCursor]
+    """The service's keys, without the empty ones."""
+    project: ComposeProject
+
+    @property
+    def workload(self) -> str:
+        """Return the name of the workload that the service becomes."""
+        return self.project.workloads[self.name]
+
+    def list_field(self, key: str) -> tuple[YamlCursor, ...]:
+        """Return the items of a key that holds a list or one scalar, () if absent."""
+        return self.fields[key].as_list() if key in self.fields else ()
+
+
+def build_table(
+    parts: Iterable[ManifestField],
+) -> tuple[dict[str, object], dict[KeyPath, YamlCursor]]:
+    """Return the workload table made of ``parts``, and the source of each value.
+
+    A later value replaces an earlier one at the same path.
+    """
+    table: dict[str, object] = {}
+    origins: dict[KeyPath, YamlCursor] = {}
+    for part in parts:
+        root: dict[str, object] = table
+        *steps, last = part.path
+        if last == APPEND:
+            items = _subtable(root, steps[:-1]).setdefault(str(steps[-1]), [])
+            assert isinstance(items, list)  # noqa: S101 - each key has one shape
+            origins[(*steps, len(items))] = part.at
+            items.append(part.value)
+        else:
+            _subtable(root, steps)[str(last)] = part.value
+            origins[part.path] = part.at
+        origins.setdefault(part.path[:1], part.at)
+    return table, origins
+
+
+def _subtable(
+    table: dict[str, object], steps: Iterable[str | int]
+) -> dict[str, object]:
+    for step in steps:
+        child = table.get(str(step))
+        if not isinstance(child, dict):  # `replicas` is a number, or a range
+            child = table[str(step)] = {}
+        table = child
+    return table

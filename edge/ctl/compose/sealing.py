@@ -1,0 +1,275 @@
+"""Turns variables and mounted files that hold credentials into sealed secrets.
+
+This runs after translation and never rejects a file. A value that cannot become a
+secret without changing what the program sees stays in the manifest, with a warning.
+These secrets are optional: `edge.ctl.deploy.plaintext` reverts them for devices that
+cannot handle them.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import count
+
+import msgspec
+
+from edge.ctl.compose import credentials
+from edge.ctl.compose.document.nodes import ENTRIES_MAX, YamlCursor
+from edge.ctl.compose.models import (
+    ComposeNotice,
+    ComposeProject,
+    InlineConfig,
+    ManifestField,
+    SecretSource,
+    TranslationOutcome,
+    build_table,
+)
+from edge.ctl.compose.service import environment, passwords, syntax
+from edge.errors import ManifestError
+from edge.manifest import workloads
+from edge.manifest.fields import Place, Source, TomlTable
+from edge.model import FILE_MAX
+from edge.placement import substitution
+from edge.secret_files import READABLE_PREFIX
+from edge.text_utils import join_some
+
+COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
+SECRETS_MAX = 64  # `edge.model.Workload.secrets`
+STEM_MAX = 58
+"""The maximum length of a secret's name, leaving room for a numeric suffix."""
+PLAINTEXT_EXPOSURE = "readable by every operator and in the hub's backups"
+
+
+class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """A variable or file of a workload that would be signed in plain text."""
+
+    workload: str
+    field: ManifestField
+    text: str
+    file: str = ""
+    """The local file that ``text`` was read from, if any."""
+    origin: YamlCursor
+    """The position of ``text`` in the Compose file."""
+
+    @property
+    def is_file(self) -> bool:
+        """Return whether it is a file rather than a variable."""
+        return self.field.path[0] == "files"
+
+    @property
+    def key(self) -> str:
+        """Return the variable's name, or the file's path in the container."""
+        return str(self.field.path[1])
+
+
+def seal_credentials(
+    outcomes: Mapping[str, Sequence[TranslationOutcome]], project: ComposeProject
+) -> dict[str, list[TranslationOutcome]]:
+    """Return each workload's outcomes with its credentials turned into secrets."""
+    result = {name: list(each) for name, each in outcomes.items()}
+    entries = [e for name, own in result.items() for e in _entries(name, own, project)]
+    known = _secret_values(outcomes, entries, project)
+    names = {
+        str(each.path[1])
+        for own in outcomes.values()
+        for each in own
+        if isinstance(each, ManifestField) and each.path[:-1] == ("secrets",)
+    }
+    # An invalid workload is reported as written: it could not fall back to plain text.
+    valid = {name for name, own in result.items() if not _rejection(name, own, project)}
+    for entry in (each for each in entries if each.workload in valid):
+        own = result[entry.workload]
+        if _holds_credential(entry, known, project):
+            name = _secret_name(entry, names)
+            names.add(name)
+            result[entry.workload] = _seal_or_warn(own, entry, name, project)
+        elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
+            advice = "if it is secret, pass it as a file under `secrets`"
+            own.append(
+                ComposeNotice(
+                    f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}", entry.field.at
+                )
+            )
+    for own in result.values():
+        own += [*_command_warnings(own, known, project)]
+    return result
+
+
+def _entries(
+    workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
+) -> Iterator[PlaintextEntry]:
+    """Yield a workload's variables and files; at one path, the last one wins."""
+    inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
+    latest = {each.path: each for each in outcomes if isinstance(each, ManifestField)}
+    for path, taken in latest.items():
+        if not isinstance(taken.value, str):
+            continue
+        entry = PlaintextEntry(workload=workload, field=taken, text="", origin=taken.at)
+        if path[:-1] == ("env",):
+            yield msgspec.structs.replace(entry, text=taken.value.replace("@@{", "@{"))
+        elif path[:-1] == ("files",) and taken.value in inline:
+            origin = project.configs[taken.value].get("content") or taken.at
+            text = inline[taken.value].text
+            yield msgspec.structs.replace(entry, text=text, origin=origin)
+        elif path[:-1] == ("files",):
+            file = posixpath.normpath(posixpath.join(project.folder, taken.value))
+            text = _read_text(file, project)
+            yield msgspec.structs.replace(entry, text=text, file=file)
+
+
+def _read_text(file: str, project: ComposeProject) -> str:
+    """Return a file's text, or "" if it is invalid; a later step reports why."""
+    with suppress(OSError, UnicodeDecodeError):
+        content = project.files.read(file)
+        if len(content) <= FILE_MAX and b"\0" not in content:
+            return content.decode()
+    return ""
+
+
+def _secret_values(
+    outcomes: Mapping[str, Sequence[TranslationOutcome]],
+    entries: Sequence[PlaintextEntry],
+    project: ComposeProject,
+) -> dict[str, str]:
+    """Return value → name for all secrets, and for variables named like one."""
+    names = {
+        each.text.strip(): each.key
+        for each in entries
+        if not each.is_file and credentials.is_credential(each.key, each.text)
+    }
+    for own in outcomes.values():
+        for each in own:
+            if isinstance(each, SecretSource):
+                text = _read_text(each.file, project) if each.file else each.text
+                names[text.strip()] = each.name
+    names.pop("", None)
+    return names
+
+
+def _holds_credential(
+    entry: PlaintextEntry, known: Mapping[str, str], project: ComposeProject
+) -> bool:
+    if not entry.text:
+        return False
+    if entry.is_file:
+        is_named = any(map(credentials.is_credential_file, (entry.key, entry.file)))
+    else:
+        is_named = credentials.is_credential(entry.key, entry.text)
+    return is_named or _contains_secret(entry.text, entry.origin, known, project)
+
+
+def _contains_secret(
+    text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
+) -> bool:
+    """Return whether a text holds a credential, by its form or a source variable."""
+    nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
+    for name in (
+        name for spot in nodes for name in environment.interpolated_names(spot)
+    ):
+        value = project.variables.get(name, "")
+        is_secret = value in known or credentials.is_credential(name, value)
+        if is_secret and value in text:
+            return True
+    has_value = credentials.contains_value(text, known)
+    return has_value or credentials.contains_credential(text)
+
+
+def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
+    """Return an unused name that does not depend on the value.
+
+    The prefix of a file's name makes it readable for every user in the container, as
+    signed files are.
+    """
+    prefix = READABLE_PREFIX if entry.is_file else ""
+    stem = syntax.to_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.key)}")
+    stem = stem[:STEM_MAX].rstrip("-")
+    numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
+    return next(name for name in numbered if name not in used)
+
+
+def _seal_or_warn(
+    outcomes: list[TranslationOutcome],
+    entry: PlaintextEntry,
+    name: str,
+    project: ComposeProject,
+) -> list[TranslationOutcome]:
+    """Return a workload's outcomes with the entry as a secret, or with a warning."""
+    at, target = entry.field.at, entry.key if entry.is_file else f"${entry.key}"
+    others = [
+        each
+        for each in outcomes
+        if not (isinstance(each, ManifestField) and each.path == entry.field.path)
+    ]
+    source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
+    if entry.file:
+        source = msgspec.structs.replace(source, file=entry.file, text="")
+    sealed = [*others, ManifestField(("secrets", name), target, at), source]
+    obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
+    if not obstacle:
+        return sealed
+    warning = (
+        f"warning: {entry.key} looks secret but stays {PLAINTEXT_EXPOSURE}: {obstacle}"
+    )
+    return [*outcomes, ComposeNotice(warning, at)]
+
+
+def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> str:
+    """Return why a secret would not behave like the entry, and the remedy; or ""."""
+    as_file = "pass it as a file under `secrets`"
+    if "x-edge" in entry.field.at.path:
+        return "x-edge is taken as written; move it to `environment` or `volumes`"
+    if entry.is_file and substitution.PLACEHOLDER.search(entry.text):
+        return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
+    if not entry.is_file and not passwords.is_shell_name(entry.key):
+        rule = "the name of a secret variable has only letters, digits and _"
+        return f"{rule}; use such a name if the program accepts one, or {as_file}"
+    if not entry.is_file and entry.text.endswith("\n"):
+        return f"a secret variable loses its final newline; remove it, or {as_file}"
+    paths = {each.path for each in outcomes if isinstance(each, ManifestField)}
+    if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
+        return f"a service has at most {SECRETS_MAX} secrets; mount several as one file"
+    return ""
+
+
+def _rejection(
+    workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
+) -> str:
+    """Return why the manifest parser rejects a workload, or ""."""
+    table, _ = build_table(each for each in outcomes if isinstance(each, ManifestField))
+    place = Place(source=Source(text=""))
+    try:
+        workloads.read_workload(
+            workload, TomlTable(content=table, place=place), project.name
+        )
+    except ManifestError as error:
+        return error.problem
+    return ""
+
+
+def _command_warnings(
+    outcomes: Sequence[TranslationOutcome],
+    known: Mapping[str, str],
+    project: ComposeProject,
+) -> Iterator[ComposeNotice]:
+    """Yield a warning for each command line with a credential: none can be sealed."""
+    commands: dict[str, list[ManifestField]] = {}
+    for each in outcomes:
+        if isinstance(each, ManifestField) and each.path[0] in COMMAND_FIELDS:
+            commands.setdefault(str(each.path[0]), []).append(each)
+    for field, parts in commands.items():
+        line = " ".join(_command_line(each.value) for each in parts)
+        names = [
+            name
+            for value, name in known.items()
+            if len(value) >= credentials.MIN_SECRET_CHARS and value in line
+        ]
+        if names or _contains_secret(line, parts[0].at, known, project):
+            shown = join_some(names) or "a credential"
+            advice = "let a shell in the container read the variable as $$NAME"
+            problem = f"warning: its {field} shows {shown} to the whole fleet"
+            yield ComposeNotice(f"{problem}; {advice}", parts[0].at)
+
+
+def _command_line(value: object) -> str:
+    """Return a single argument unchanged, and a list from ``x-edge`` as one line."""
+    return " ".join(map(str, value)) if isinstance(value, list) else str(value)

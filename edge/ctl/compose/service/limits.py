@@ -1,0 +1,154 @@
+"""Translates a service's resource limits, capabilities and device mappings.
+
+Privileges that cannot be translated are dropped with a notice, and the service is run
+without them.
+"""
+
+from collections.abc import Iterator
+
+from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.models import (
+    APPEND,
+    ComposeNotice,
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    TranslationOutcome,
+)
+from edge.ctl.compose.service import syntax
+from edge.ctl.compose.service.environment import key_values
+
+DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
+"""Granted to every service: most images start as root, chown their data folder and then
+switch to another user."""
+ALL_CAPABILITIES = "ALL"
+PRIVILEGE_ADVICE = "list what it needs under x-edge: devices, security"
+SECCOMP_OFF = ("seccomp:unconfined", "seccomp=unconfined")
+NO_NEW_PRIVILEGES = "no-new-privileges"
+"""A security option that is already the default for every container."""
+
+
+def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+    """Yield limits, capabilities and devices."""
+    yield from _resources(service)
+    yield from _security(service)
+    yield from _sysctls(service)
+    fields = service.fields
+    for entry in fields["devices"].items() if "devices" in fields else ():
+        yield ManifestField(("devices", APPEND), _device(entry), entry)
+    for entry in fields["group_add"].items() if "group_add" in fields else ():
+        text = entry.text()
+        yield ManifestField(
+            ("groups", APPEND), int(text) if text.isdecimal() else text, entry
+        )
+    for name, at in fields["ulimits"].fields().items() if "ulimits" in fields else ():
+        yield ManifestField(("ulimits", name), _ulimit(at), at)
+
+
+def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
+    at = service.fields.get("sysctls")
+    mode = service.fields.get("network_mode")
+    if at is None:
+        return
+    if mode is not None and mode.text() == "host":
+        yield ComposeNotice(
+            "sysctls are ignored with host network: set them on the device", at
+        )
+        return
+    for name, each in key_values(at).items():
+        yield ManifestField(("sysctls", name), each.text(), each)
+
+
+def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
+    """Yield resource limits, from `deploy` or the equivalent legacy keys."""
+    deploy = service.fields.get("deploy")
+    resources = deploy.get("resources") if deploy is not None else None
+    limits = resources.get("limits") if resources is not None else None
+    values = limits.fields() if limits is not None else {}
+    memory = values.get("memory") or service.fields.get("mem_limit")
+    cpus = values.get("cpus") or service.fields.get("cpus")
+    pids = values.get("pids") or service.fields.get("pids_limit")
+    if memory is not None and memory.text() not in {"0", ""}:
+        yield ManifestField(("resources", "memory"), syntax.to_size(memory), memory)
+    if cpus is not None and (count := cpus.as_float()):
+        yield ManifestField(("resources", "cpus"), count, cpus)
+    if pids is not None and (max_pids := pids.as_int()) > 0:
+        yield ManifestField(("resources", "pids"), max_pids, pids)
+    reserved = resources.get("reservations") if resources is not None else None
+    if reserved is not None and reserved.get("devices") is not None:
+        yield ComposeNotice(
+            f"GPU reservations are ignored: {PRIVILEGE_ADVICE}", reserved
+        )
+    yield from _replicas(service, deploy)
+
+
+def _replicas(
+    service: ComposeService, deploy: YamlCursor | None
+) -> Iterator[TranslationOutcome]:
+    at = deploy.get("replicas") if deploy is not None else None
+    at = at or service.fields.get("scale")
+    yield ManifestField(
+        ("replicas",), 1 if at is None else at.as_int(), at or service.at
+    )
+    mode = deploy.get("mode") if deploy is not None else None
+    if mode is not None and mode.text() == "global":
+        advice = 'for one on each device write x-edge: { every: "*" }'
+        yield ComposeNotice(f"mode global is ignored, so it runs once: {advice}", mode)
+
+
+def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
+    fields = service.fields
+    added = {_capability(each): each for each in service.list_field("cap_add")}
+    dropped = {_capability(each) for each in service.list_field("cap_drop")}
+    granted = (
+        {}
+        if ALL_CAPABILITIES in dropped
+        else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
+    )
+    granted = {name: at for name, at in granted.items() if name not in dropped} | added
+    if ALL_CAPABILITIES in granted:
+        yield ComposeNotice(
+            f"cap_add ALL grants only the default capabilities: {PRIVILEGE_ADVICE}",
+            granted.pop("ALL"),
+        )
+        granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
+    for name, at in sorted(granted.items()):
+        yield ManifestField(("security", "capabilities", APPEND), name, at)
+    if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
+        yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
+    if "privileged" in fields and fields["privileged"].as_bool():
+        yield ComposeNotice(
+            f"it will run unprivileged: {PRIVILEGE_ADVICE}", fields["privileged"]
+        )
+    for each in service.list_field("security_opt"):
+        if each.text() in SECCOMP_OFF:
+            yield ManifestField(("security", "seccomp"), "unconfined", each)
+        elif not each.text().startswith(NO_NEW_PRIVILEGES):
+            yield IgnoredKey(f"security_opt {each.text()}", each)
+
+
+def _capability(at: YamlCursor) -> str:
+    return at.text().upper().removeprefix("CAP_")
+
+
+def _device(at: YamlCursor) -> str:
+    """Convert ``/dev/a:/dev/b:rwm`` to manifest syntax; ``m`` (mknod) is dropped."""
+    if at.is_map:
+        fields = {key: each.text() for key, each in at.fields().items()}
+        parts = [fields.get(key, "") for key in ("source", "target", "permissions")]
+    else:
+        parts = at.text().split(":")
+    if not parts[0].startswith("/dev/"):
+        raise at.invalid('write a device such as "/dev/ttyUSB0"')
+    source, target, access = (*parts, "", "")[:3]
+    if target and not target.startswith("/"):
+        target, access = "", target
+    access = access.replace("m", "")
+    inside = f":{target}" if target and target != source else ""
+    return f"{source}{inside}" + (f":{access}" if access in {"r", "w"} else "")
+
+
+def _ulimit(at: YamlCursor) -> object:
+    if not at.is_map:
+        return at.as_int()
+    return {key: each.as_int() for key, each in at.fields().items()}

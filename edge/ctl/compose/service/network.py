@@ -1,0 +1,153 @@
+"""Translates a service's published ports, served ports, DNS aliases and hosts."""
+
+import re
+from collections.abc import Iterator
+
+from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.models import (
+    APPEND,
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    TranslationOutcome,
+)
+
+_RANGE = re.compile(r"\d{1,5}(?:-\d{1,5})?", re.ASCII)
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]", re.ASCII)
+_EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
+_ADVICE = 'write "8080:80", with the host port first'
+SERVES_EXPOSED = "exposed"
+"""Lets other services reach every port that the image exposes, as in Compose."""
+HOST_GATEWAY = "host-gateway"
+DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
+"""The names under which every container can reach its device."""
+SHARED_NETWORK_PREFIXES = ("service:", "container:")
+WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - only compared, never bound
+
+
+def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+    """Yield the published ports, and the ports that other services can reach."""
+    yield from _hosts(service)
+    mode = service.fields.get("network_mode")
+    network = "bridge" if mode is None else mode.text()
+    if mode is not None and network.startswith(SHARED_NETWORK_PREFIXES):
+        problem = "cannot share the network of another container"
+        advice = "write `network_mode: host` for both, or exclude one with --without"
+        raise mode.error(f"{problem}; {advice}")
+    if mode is not None and network in {"host", "none"}:
+        yield ManifestField(("network",), network, mode)
+        for key in {"ports", "expose"} & service.fields.keys():
+            why = "all ports are open" if network == "host" else "it has no network"
+            yield IgnoredKey(
+                key, service.fields[key], f"with network_mode {network} {why}"
+            )
+        return
+    for entry in service.list_field("ports"):
+        yield ManifestField(("ports", APPEND), _published(entry), entry)
+    for text, entry in _served(service).items():
+        yield ManifestField(
+            ("serves", APPEND), int(text) if text.isdecimal() else text, entry
+        )
+    if len(service.project.workloads) > 1:
+        yield ManifestField(("serves", APPEND), SERVES_EXPOSED, service.at)
+        for name, entry in _aliases(service).items():
+            yield ManifestField(("aliases", APPEND), name, entry)
+
+
+def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
+    """Yield ``extra_hosts`` entries; the device has two built-in names."""
+    at = service.fields.get("extra_hosts")
+    if at is None:
+        return
+    if at.is_map:
+        entries = [(f"{name}:{e.text()}", e) for name, e in at.fields().items()]
+    else:
+        entries = [(entry.text(), entry) for entry in at.items()]
+    for text, entry in entries:
+        name, _, address = text.strip(":").replace("=", ":", 1).partition(":")
+        if address != HOST_GATEWAY:
+            yield ManifestField(("hosts", name), address.strip("[]"), entry)
+        elif name not in DEVICE_HOST_NAMES:
+            yield IgnoredKey(f"{name}:{address}", entry, f"use {DEVICE_HOST_NAMES[0]}")
+
+
+def _served(service: ComposeService) -> dict[str, YamlCursor]:
+    """Return the container ports that the file mentions, in `serves` syntax."""
+    served: dict[str, YamlCursor] = {}
+    for entry in service.list_field("ports"):
+        served |= dict.fromkeys(_container_ports(_published(entry)), entry)
+    for entry in service.list_field("expose"):
+        text = entry.text()
+        if not _EXPOSED.fullmatch(text):
+            raise entry.invalid('write the port inside the container, "80" or "53/udp"')
+        served |= dict.fromkeys(_container_ports(text.rstrip("/")), entry)
+    for name in (service.name, _text_field(service, "container_name")):
+        ports = service.project.referenced_ports.get(name, ())
+        served |= {str(e): service.at for e in sorted(ports) if str(e) not in served}
+    return served
+
+
+def _aliases(service: ComposeService) -> dict[str, YamlCursor]:
+    """Return a service's DNS names other than its workload name."""
+    names = {service.name: service.at}
+    at = service.fields.get("container_name")
+    if at is not None and _NAME.fullmatch(at.text()):
+        names[at.text()] = at
+    networks = service.fields.get("networks")
+    for network in networks.fields().values() if networks and networks.is_map else ():
+        aliases = network.get("aliases") if network.is_map else None
+        names |= {alias.text(): alias for alias in (aliases.items() if aliases else ())}
+    names |= service.project.link_aliases.get(service.name, {})
+    taken = {*service.project.workloads.values(), "localhost"}
+    return {name: at for name, at in names.items() if name not in taken}
+
+
+def _text_field(service: ComposeService, key: str) -> str:
+    return service.fields[key].text() if key in service.fields else ""
+
+
+def _published(at: YamlCursor) -> str:
+    """Convert a published port to manifest syntax."""
+    if at.is_map:
+        return _long_syntax_port(at)
+    text, _, protocol = at.text().strip().partition("/")
+    *before, inside = text.rsplit(":", 2)
+    host, address = before.pop() if before else "", "".join(before)
+    if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
+        raise at.invalid(_ADVICE)
+    return _format_port(at, (address, host, inside), protocol)
+
+
+def _long_syntax_port(at: YamlCursor) -> str:
+    fields = {key: each.text() for key, each in at.fields().items() if each.is_scalar}
+    if not fields.get("target"):
+        raise at.error("cannot publish a port without `target`, the container port")
+    inside, host = fields["target"], fields.get("published", "")
+    if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
+        raise at.error("cannot read these ports: write numbers")
+    address, protocol = fields.get("host_ip", ""), fields.get("protocol", "")
+    return _format_port(at, (address, host, inside), protocol)
+
+
+def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> str:
+    address, host, container = parts
+    if not host:
+        problem = f"cannot publish port {container} on a random host port"
+        raise at.error(f'{problem}: write "{container}:{container}", host port first')
+    if ("-" in host) != ("-" in container):
+        problem = f"cannot choose one of the ports {host}"
+        raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
+    address = address.strip("[]")
+    address = "" if address in WILDCARD_ADDRESSES else address
+    prefix = f"[{address}]:" if ":" in address else f"{address}:" if address else ""
+    suffix = f"/{protocol.lower()}" if protocol.lower() not in {"", "tcp"} else ""
+    return f"{prefix}{host}:{container}{suffix}"
+
+
+def _container_ports(port: str) -> Iterator[str]:
+    """Yield each container port of a port mapping, in `serves` syntax."""
+    numbers, slash, protocol = port.rpartition(":")[2].partition("/")
+    first, _, last = numbers.partition("-")
+    suffix = f"{slash}{protocol}" if protocol not in {"", "tcp"} else ""
+    for number in range(int(first), min(int(last or first), int(first) + 256) + 1):
+        yield f"{number}{suffix}"

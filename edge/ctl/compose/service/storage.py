@@ -1,0 +1,363 @@
+"""Translates a service's volumes, bind mounts and tmpfs mounts.
+
+The Compose file's folder does not exist on devices. A writable local folder becomes an
+empty volume. Small read-only text files are signed with the manifest as `files`.
+"""
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+import msgspec
+
+from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.models import (
+    APPEND,
+    ComposeNotice,
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    TranslationOutcome,
+    VolumeMapping,
+)
+from edge.ctl.compose.service import syntax
+from edge.errors import ManifestError
+from edge.manifest.mounts import KERNEL_FOLDERS
+from edge.model import FILE_MAX, FILES_MAX
+
+MAX_FOLDER_FILES = 32
+"""A folder with more files than this is not treated as configuration."""
+DOCKER_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
+TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
+DEFAULT_DRIVERS = ("", "local", "default")
+_SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
+
+
+class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
+    """One entry of ``volumes``."""
+
+    source: str
+    target: str
+    is_read_only: bool
+    at: YamlCursor
+
+    @property
+    def is_path(self) -> bool:
+        """Return whether the source is a path rather than a volume name."""
+        return self.source.startswith(("/", ".", "~"))
+
+
+def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
+    """Yield the volumes, tmpfs mounts and shared memory size."""
+    fields = service.fields
+    for entry in fields["volumes"].items() if "volumes" in fields else ():
+        if entry.is_map and _kind(entry) == "tmpfs":
+            yield _tmpfs_volume(entry)
+        else:
+            yield from _mount(service, _parse_mount(service.name, entry))
+    for entry in service.list_field("tmpfs"):
+        yield ManifestField(("tmpfs", APPEND), _tmpfs(entry), entry)
+    if "shm_size" in fields:
+        at = fields["shm_size"]
+        yield ManifestField(("shm_size",), syntax.to_size(at), at)
+
+
+def writable_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:
+    """Return the local folders that some service mounts writable.
+
+    A service that mounts one of them read-only needs the live data, not a copy.
+    """
+    return frozenset(
+        _local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only
+    )
+
+
+def nested_mount_notices(
+    services: Mapping[str, YamlCursor],
+) -> Iterator[tuple[str, ComposeNotice]]:
+    """Yield (service, notice) for each mounted folder inside another mounted folder.
+
+    They become separate volumes. That is harmless if nothing writes to them, or if
+    every service with the outer folder also mounts the inner one at the matching path.
+    """
+    mounts: dict[str, list[tuple[str, ComposeMount]]] = {}
+    for service, mount in _bind_mounts(services):
+        if not mount.source.startswith("/"):
+            mounts.setdefault(_local_path(mount), []).append((service, mount))
+    for folder, inner in mounts.items():
+        targets = {(service, mount.target) for service, mount in inner}
+        is_written = not all(mount.is_read_only for _, mount in inner)
+        outer = (
+            mount
+            for above, rest in _parents(folder)
+            for service, mount in mounts.get(above, ())
+            if (is_written or not mount.is_read_only)
+            and (service, posixpath.join(mount.target, rest)) not in targets
+        )
+        if parent := next(outer, None):
+            service, mount = inner[0]
+            problem = f"{mount.source} is separate from {parent.source} on the device"
+            advice = f"to share the data, mount only {parent.source}"
+            yield service, ComposeNotice(f"{problem}; {advice}", mount.at)
+
+
+def _parents(folder: str) -> Iterator[tuple[str, str]]:
+    """Yield each parent of a folder, nearest first, with the relative path from it."""
+    parent, name = posixpath.split(folder)
+    rest = name
+    while name not in {"", ".", ".."}:
+        yield parent or ".", rest
+        parent, name = posixpath.split(parent)
+        rest = f"{name}/{rest}"
+
+
+def _bind_mounts(
+    services: Mapping[str, YamlCursor],
+) -> Iterator[tuple[str, ComposeMount]]:
+    """Yield each bind mount with its service's name."""
+    for service, at in services.items():
+        volumes = at.get("volumes")
+        for entry in volumes.items() if volumes is not None else ():
+            with suppress(ManifestError):  # `translate` reports the error
+                if (mount := _parse_mount(service, entry)).is_path:
+                    yield service, mount
+
+
+def _local_path(mount: ComposeMount) -> str:
+    folder = posixpath.dirname(mount.at.node.file)
+    return posixpath.normpath(posixpath.join(folder, mount.source))
+
+
+def _kind(at: YamlCursor) -> str:
+    kind = at.get("type")
+    return kind.text() if kind is not None else "volume"
+
+
+def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
+    if at.is_map:
+        return _parse_long_mount(at)
+    parts = at.text().split(":")
+    if len(parts) == 1:  # an anonymous volume
+        name = syntax.to_name(f"{service}-{parts[0]}")
+        target = posixpath.normpath(parts[0])
+        return ComposeMount(source=name, target=target, is_read_only=False, at=at)
+    options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
+    if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
+        raise at.invalid('write "name:/path/inside" or "./folder:/path/inside:ro"')
+    target = posixpath.normpath(parts[1])
+    return ComposeMount(
+        source=parts[0], target=target, is_read_only="ro" in options, at=at
+    )
+
+
+def _parse_long_mount(at: YamlCursor) -> ComposeMount:
+    kind = _kind(at)
+    if kind not in {"bind", "volume"}:
+        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
+    source, target = at.get("source"), at.get("target")
+    if target is None or source is None:
+        raise at.error("cannot mount this without `source` and `target`")
+    options = at.get("volume")
+    if options is not None and (part := options.get("subpath")) is not None:
+        problem = "cannot mount a part of a volume"
+        raise part.error(f"{problem}: mount all of it, or use a separate volume")
+    is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
+    name = source.text()
+    if kind == "bind" and not name.startswith(("/", ".", "~")):
+        name = f"./{name}"
+    target_path = posixpath.normpath(target.text())
+    return ComposeMount(
+        source=name, target=target_path, is_read_only=is_read_only, at=at
+    )
+
+
+def _mount(
+    service: ComposeService, mount: ComposeMount
+) -> Iterator[TranslationOutcome]:
+    """Translate one mount according to the kind of its source."""
+    source, at = mount.source, mount.at
+    if source.startswith(DOCKER_PATHS):
+        problem = "cannot mount Docker's files: devices do not run Docker"
+        raise at.error(f"{problem}; exclude the service with --without {service.name}")
+    if source in TIME_ZONE_FILES or mount.target in TIME_ZONE_FILES:
+        yield IgnoredKey(source, at, "set the time zone with the TZ variable")
+    elif mount.target in KERNEL_FOLDERS or mount.target.startswith("/sys/"):
+        yield IgnoredKey(source, at, f"a container has its own {mount.target}")
+    elif source.startswith("/dev/"):
+        name = source if source == mount.target else f"{source}:{mount.target}"
+        yield ManifestField(("devices", APPEND), name, at)
+    elif source.startswith("/"):
+        yield from _host_path(mount, source)
+    elif mount.is_path:
+        yield from _local_mount(service, mount)
+    else:
+        yield from _volume(service, mount)
+
+
+def _host_path(mount: ComposeMount, path: str) -> Iterator[TranslationOutcome]:
+    path = posixpath.normpath(path)
+    yield _volume_field(mount, path)
+    notice = f"{path} is a host path and must exist on the device"
+    yield ComposeNotice(f"{notice}; for a volume write name:{mount.target}", mount.at)
+
+
+def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
+    suffix = ":ro" if mount.is_read_only else ""
+    return ManifestField(
+        ("volumes", APPEND), f"{source}:{mount.target}{suffix}", mount.at
+    )
+
+
+def _volume(
+    service: ComposeService, mount: ComposeMount
+) -> Iterator[TranslationOutcome]:
+    """Yield a named volume; one that is bound to a folder becomes a host path."""
+    declared = service.project.volumes.get(mount.source)
+    if declared is not None and declared.is_map:
+        options = declared.get("driver_opts")
+        driver = declared.get("driver")
+        if driver is not None and driver.text() not in DEFAULT_DRIVERS:
+            problem = f"cannot use the driver {driver.quoted}"
+            raise driver.error(f"{problem}: remove it to use a local volume")
+        if options is not None:
+            yield from _driver_opts_volume(mount, options)
+            return
+        yield from _external_volume_notice(service, mount, declared)
+    name = syntax.to_name(mount.source)
+    yield _volume_field(mount, name)
+    yield VolumeMapping(name, mount.source, mount.at)
+
+
+def _external_volume_notice(
+    service: ComposeService, mount: ComposeMount, declared: YamlCursor
+) -> Iterator[ComposeNotice]:
+    """Yield a notice for an external or explicitly named volume: it starts empty."""
+    external = declared.get("external")
+    if declared.get("name") or (external and (external.is_map or external.as_bool())):
+        notice = f"{mount.source} is private to this deployment and starts empty"
+        dest = f"{service.project.name}/{service.workload}:{mount.target}"
+        yield ComposeNotice(
+            f"{notice}; fill it with: edgectl cp FOLDER/. {shlex.quote(dest)}", mount.at
+        )
+
+
+def _driver_opts_volume(
+    mount: ComposeMount, options: YamlCursor
+) -> Iterator[TranslationOutcome]:
+    """Yield a volume whose ``driver_opts`` describe what to mount."""
+    device, kind = options.get("device"), options.get("type")
+    fs_type = kind.text() if kind is not None else "none"
+    if device is None or fs_type not in {"none", "bind"}:
+        problem = f"cannot mount {fs_type} on a device: mount it there yourself"
+        raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
+    yield from _host_path(mount, device.text())
+
+
+def _local_mount(
+    service: ComposeService, mount: ComposeMount
+) -> Iterator[TranslationOutcome]:
+    """Translate a bind mount of a file or folder next to the Compose file."""
+    source = mount.source
+    name = _local_path(mount)
+    is_outside = False
+    try:
+        sizes = service.project.files.list_sizes(name)
+    except (
+        PermissionError
+    ):  # outside the project folder, as ../data is: contents unknown
+        sizes, is_outside = None, True
+    except OSError as error:
+        raise mount.at.invalid(
+            f"{error.strerror or error}; use another path"
+        ) from error
+    has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
+    if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
+        yield from _file(service, name, mount.target, mount.at)
+        if not mount.is_read_only:
+            yield ComposeNotice(f"{source} is mounted read-only", mount.at)
+    elif sizes and mount.is_read_only and _is_signable(service, name, sizes):
+        for file in sorted(sizes):
+            target = posixpath.join(mount.target, file)
+            yield from _file(service, posixpath.join(name, file), target, mount.at)
+    else:
+        yield from _as_volume(
+            service, mount, name, has_content=is_outside or bool(sizes)
+        )
+
+
+def _file(
+    service: ComposeService, name: str, target: str, at: YamlCursor
+) -> Iterator[TranslationOutcome]:
+    """Yield a signed file, with a notice if it is a script: it is not executable."""
+    yield ManifestField(("files", target), service.project.relative_path(name), at)
+    with suppress(OSError):  # reported at signing
+        if service.project.files.read(name).startswith(b"#!"):
+            advice = f"run it through a shell: sh {target}"
+            yield ComposeNotice(f"{target} is not executable; {advice}", at)
+
+
+def _as_volume(
+    service: ComposeService, mount: ComposeMount, folder: str, *, has_content: bool
+) -> Iterator[TranslationOutcome]:
+    """Yield the volume that replaces a local folder."""
+    name = syntax.to_name(service.project.relative_path(folder)) or "folder"
+    if any(syntax.to_name(each) == name for each in service.project.volumes):
+        name = syntax.to_name(f"{name}-folder")
+    # The volume must be writable so that the user can copy the content into it.
+    mount = msgspec.structs.replace(mount, is_read_only=False) if has_content else mount
+    yield _volume_field(mount, name)
+    yield VolumeMapping(name, folder, mount.at)
+    notice = (
+        f"{mount.source} becomes the volume {name!r} on the device and starts empty"
+    )
+    if has_content:
+        dest = f"{service.project.name}/{service.workload}:{mount.target}"
+        command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
+        notice += f"; fill it with: {command}"
+    yield ComposeNotice(notice, mount.at)
+
+
+def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -> bool:
+    """Return whether a folder holds only small text files that no service writes."""
+    if name in service.project.writable_folders:
+        return False
+    if len(sizes) > MAX_FOLDER_FILES or sum(sizes.values()) > FILES_MAX:
+        return False
+    if max(sizes.values()) > FILE_MAX:
+        return False
+    try:
+        for file in sizes:
+            content = service.project.files.read(posixpath.join(name, file))
+            if "\0" in content.decode():
+                return False
+    except (OSError, UnicodeDecodeError):
+        return False
+    return True
+
+
+def _tmpfs_volume(at: YamlCursor) -> ManifestField:
+    target, options = at.get("target"), at.get("tmpfs")
+    if target is None:
+        raise at.error("cannot mount this without `target`")
+    size = options.get("size") if options is not None else None
+    suffix = f":size={syntax.to_size(size)}" if size is not None else ""
+    return ManifestField(
+        ("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at
+    )
+
+
+def _tmpfs(at: YamlCursor) -> str:
+    """Convert ``/run:size=64m,uid=1000`` to manifest syntax."""
+    target, _, options = at.text().partition(":")
+    settings = dict(each.partition("=")[::2] for each in options.split(",") if each)
+    result = []
+    if "size" in settings and not settings["size"].endswith("%"):
+        node = msgspec.structs.replace(at.node, text=settings["size"])
+        result.append(f"size={syntax.to_size(YamlCursor(node=node, path=at.path))}")
+    if "mode" in settings and "uid" not in settings:  # else it locks that uid out
+        result.append(f"mode={settings['mode'][-4:]}")
+    result += ["exec"] if "exec" in settings else []
+    path = posixpath.normpath(target)
+    return f"{path}:{','.join(result)}" if result else path

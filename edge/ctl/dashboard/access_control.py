@@ -1,0 +1,93 @@
+"""Access control for the local dashboard proxy, by one-time login links.
+
+Every user of a machine can reach 127.0.0.1, and so can every page in the operator's
+browser. Therefore:
+
+* A link contains a secret that works once and is then replaced.
+* Following it sets a session cookie. The session is bound to the local user who opened
+  it, because browsers send a cookie of 127.0.0.1 to every port there, including another
+  user's server.
+* The Host header must be 127.0.0.1 or localhost, which defeats DNS rebinding. Scripts
+  and frames of other sites are rejected too.
+
+Random values and the caller's uid are passed in as arguments.
+"""
+
+import hmac
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from edge.web import pages
+
+COOKIE = "tutti"
+LOGIN_PATH = "/enter/"
+"""The path prefix of a login link."""
+ALLOWED_HOSTS = frozenset({"127.0.0.1", "localhost"})
+SESSIONS_MAX = 32
+"""Concurrent browser sessions; beyond that, the oldest needs a new link."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrowserRequest:
+    """A browser's request, with lower-case header names."""
+
+    path: str
+    headers: Mapping[str, str]
+    user: int | None
+    """The uid of the requesting process according to the kernel, None if unknown."""
+
+
+@dataclass(slots=True)
+class DashboardAuth:
+    """The currently valid login link, and the sessions opened by earlier ones."""
+
+    link: str = field(repr=False)
+    allowed_uid: int | None = None
+    """The only user who may use a link, or None for any.
+
+    A link that opens a browser is briefly on a command line, visible to all local
+    users.
+    """
+    sessions: dict[str, int | None] = field(default_factory=dict, repr=False)
+    """Cookie → the user who has it."""
+
+    def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
+        """Open a session if the request has the link's secret; ``link`` replaces it."""
+        if rejection_reason(request) or not _is_same(
+            request.path.removeprefix(LOGIN_PATH), self.link
+        ):
+            return False
+        if self.allowed_uid is not None and request.user != self.allowed_uid:
+            return False
+        while len(self.sessions) >= SESSIONS_MAX:
+            del self.sessions[next(iter(self.sessions))]
+        self.sessions[cookie] = request.user
+        self.link = link
+        return True
+
+    def has_session(self, request: BrowserRequest) -> bool:
+        """Return whether a request has a session cookie that belongs to its user."""
+        presented = pages.cookie_value(request.headers.get("cookie", ""), COOKIE)
+        return any(
+            _is_same(presented, cookie) and request.user == user
+            for cookie, user in self.sessions.items()
+        )
+
+
+def rejection_reason(request: BrowserRequest) -> str:
+    """Return why a request is rejected whatever its session, or "" if it is not."""
+    host = request.headers.get("host", "").rpartition(":")
+    if (host[0] or host[2]) not in ALLOWED_HOSTS:
+        return "the host name is not 127.0.0.1"
+    if pages.is_cross_site(request.headers):
+        return "the request came from another site's page"
+    return ""
+
+
+def set_cookie(value: str) -> str:
+    """Return the Set-Cookie value for a session that lasts until the browser closes."""
+    return f"{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict"
+
+
+def _is_same(presented: str, secret: str) -> bool:
+    return hmac.compare_digest(presented.encode(), secret.encode())

@@ -1,0 +1,155 @@
+"""Estimates the image downloads of a plan, and whether devices have the disk space.
+
+Sizes are compressed, as registries report them. A layer counts once per device, and not
+at all if the previous revision already has it. The caller queries the registries:
+`images_to_measure` lists the images, and `add_pull_sizes` takes the results.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from edge import units
+from edge.ctl.deploy.impact import ImpactInput, first_few
+from edge.ctl.deploy.plan import DeployPlan, SlotChange
+from edge.model import Image, PlatformImage
+from edge.names import NodeName
+from edge.placement import platforms
+from edge.text_utils import join_some, pluralise
+from node.device.disk_space import DISK_RESERVE, UNPACK_FACTOR
+
+KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
+LayerSizes = Mapping[str, int]
+"""Digest of a layer → its compressed size in bytes."""
+LayersByManifest = Mapping[str, LayerSizes | None]
+"""Digest of a manifest → its layers, None if the registry did not answer."""
+PlatformImages = list[tuple[Image, PlatformImage]]
+
+
+def images_to_measure(
+    plan: DeployPlan, inputs: ImpactInput
+) -> tuple[tuple[str, str], ...]:
+    """Return reference and manifest digest of each image whose layers matter."""
+    pairs = {
+        (image.reference, platform.manifest)
+        for each in plan.changes
+        for side in _new_and_old(inputs, each)
+        for image, platform in side
+    }
+    return tuple(sorted(pairs))
+
+
+def add_pull_sizes(
+    plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifest
+) -> DeployPlan:
+    """Return the plan with each device's download size, and any disk shortages.
+
+    If the old image's layers are unknown, all layers of the new image count.
+    """
+    present: dict[str, set[str]] = {}
+    changes = tuple(_with_size(inputs, each, sizes, present) for each in plan.changes)
+    priced = msgspec.structs.replace(plan, changes=changes)
+    short = first_few(_disk_shortages(priced, inputs))
+    return msgspec.structs.replace(
+        priced,
+        pulls=tuple(_describe_pulls(priced, inputs)),
+        shortages=(*plan.shortages, *short),
+    )
+
+
+def _new_and_old(
+    inputs: ImpactInput, change: SlotChange
+) -> tuple[PlatformImages, PlatformImages]:
+    """Return a slot's new images, and the old images that they replace."""
+    if change.kind in KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
+        return [], []
+    current = inputs.current_workload(change) if change.kind == "changed" else None
+    new, old = (
+        [(e, platform) for e in images if (platform := _platform(inputs, change, e))]
+        for images in (
+            inputs.new_workloads[change.workload].images,
+            current.images if current else (),
+        )
+    )
+    return new, old
+
+
+def _has_same_images(inputs: ImpactInput, change: SlotChange) -> bool:
+    """Return whether the change leaves the workload's images as they are."""
+    current = inputs.current_workload(change)
+    if change.kind != "changed" or current is None:
+        return False
+    return current.images == inputs.new_workloads[change.workload].images
+
+
+def _platform(
+    inputs: ImpactInput, change: SlotChange, image: Image
+) -> PlatformImage | None:
+    """Return the platform image that the slot's device would pull, None if unknown."""
+    node = inputs.nodes.get(NodeName(change.node))
+    if len(image.platforms) == 1:
+        return image.platforms[0]
+    return platforms.select_platform(image.platforms, node.architecture if node else "")
+
+
+def _with_size(
+    inputs: ImpactInput,
+    change: SlotChange,
+    sizes: LayersByManifest,
+    present: dict[str, set[str]],
+) -> SlotChange:
+    if change.kind in KINDS_WITHOUT_PULL:
+        return change
+    if _has_same_images(inputs, change):
+        return msgspec.structs.replace(change, pull=0)
+    new, old = (
+        [sizes.get(each.manifest) for _, each in side]
+        for side in _new_and_old(inputs, change)
+    )
+    if not new or None in new:
+        return change
+    held = present.setdefault(change.node, set())
+    held.update(layer for each in old for layer in each or {})
+    layers = {layer: size for each in new for layer, size in (each or {}).items()}
+    pull = sum(size for layer, size in layers.items() if layer not in held)
+    held.update(layers)
+    return msgspec.structs.replace(change, pull=pull)
+
+
+def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+    """Yield the total download size, and the workloads whose size is unknown."""
+    known = _by_node(plan)
+    if known:
+        largest = max(known.values())
+        note = f"; revision {inputs.after.fallback}'s images are kept for rollback"
+        yield (
+            f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
+            f"at most {units.format_mib(largest)} on one{note if inputs.rollout else ''}"
+        )
+    unknown = {
+        each.workload
+        for each in plan.changes
+        if each.kind not in KINDS_WITHOUT_PULL and each.pull is None
+    }
+    if unknown:
+        yield f"unknown for {join_some(sorted(unknown))}: the registry reported no size"
+
+
+def _by_node(plan: DeployPlan) -> Mapping[str, int]:
+    totals: Counter[str] = Counter()
+    for change in plan.changes:
+        if change.pull:
+            totals[change.node] += change.pull
+    return totals
+
+
+def _disk_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
+    for name, pull in sorted(_by_node(plan).items()):
+        free = inputs.free_disk.get(NodeName(name), 0)
+        needed = DISK_RESERVE + UNPACK_FACTOR * pull
+        if free and free < needed:
+            yield (
+                f"{name} has {units.format_mib(free)} of disk free and needs about "
+                f"{units.format_mib(needed)} (estimated: unpacked size plus a reserve)"
+            )

@@ -1,0 +1,188 @@
+"""Network policy in a plan: which service calls a deploy allows or blocks.
+
+Only calls that involve the deployment are listed: those to its services, and those that
+it makes to other deployments.
+"""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from edge import revision_diff
+from edge.ctl.deploy.plan import CallChange, ChangeKind, DeployPlan
+from edge.documents import Deployment
+from edge.errors import EdgeError
+from edge.model import Serve
+from edge.names import deployment_of
+from edge.placement import ports as published
+from edge.services import explanations, policy
+from edge.text_utils import join_some
+
+DeploymentsByName = Mapping[str, Deployment]
+ALL_WORKLOADS = "*"
+"""As in ``shop/*``: all workloads of a deployment may call its own services."""
+CALL_TEMPLATES: Mapping[ChangeKind, str] = {
+    "unchanged": "calls: {who} may call {service} on {ports}",
+    "new": "opens: {who} may call {service} on {ports}",
+    "removed": "closes: {who} may no longer call {service} on {ports}",
+}
+
+
+def add_call_changes(
+    plan: DeployPlan, before: DeploymentsByName, deployment: Deployment
+) -> DeployPlan:
+    """Return the plan with the calls that are allowed once the deployment is signed."""
+    after = {**before, deployment.name: deployment}
+    return msgspec.structs.replace(
+        plan,
+        calls=diff_calls(before, after, deployment.name),
+        call_notes=(
+            *policy_notes(after, deployment.name),
+            *_function_notes(before.get(deployment.name), deployment),
+        ),
+    )
+
+
+def diff_calls(
+    before: DeploymentsByName, after: DeploymentsByName, name: str
+) -> tuple[CallChange, ...]:
+    """Return the new, unchanged and removed calls for a deploy of ``name``."""
+    old, new = _allowed_calls(before, name), _allowed_calls(after, name)
+    return tuple(
+        CallChange(caller=caller, service=service, ports=ports, kind=kind)
+        for caller, service in sorted(old.keys() | new.keys())
+        for kind, ports in _compared(
+            old.get((caller, service), ()), new.get((caller, service), ())
+        )
+    )
+
+
+def format_calls(calls: tuple[CallChange, ...], name: str) -> tuple[str, ...]:
+    """Format calls for the user, grouping the callers of each service."""
+    callers: dict[tuple[ChangeKind, str, str], list[str]] = {}
+    for call in calls:
+        key = (call.kind, _short(call.service, name), join_some(call.ports))
+        callers.setdefault(key, []).append(_short(call.caller, name))
+    return tuple(
+        CALL_TEMPLATES[kind].format(who=join_some(names), service=service, ports=ports)
+        for kind in CALL_TEMPLATES
+        for (call_kind, service, ports), names in callers.items()
+        if call_kind == kind
+    )
+
+
+def policy_notes(after: DeploymentsByName, name: str) -> tuple[str, ...]:
+    """Return notes on declared calls that will be blocked or go elsewhere."""
+    closed = (
+        explanations.explain_denied(after, caller, service)
+        for caller, service in sorted(_declared_calls(after))
+        if name in {deployment_of(caller), deployment_of(service)}
+    )
+    return (*filter(None, closed), *_shadowed_names(after, name))
+
+
+def calls_lost_by_delete(before: DeploymentsByName, name: str) -> tuple[str, ...]:
+    """Return a line for each call that stops working if ``name`` is deleted."""
+    after = {each: before[each] for each in before if each != name}
+    changes = diff_calls(before, after, name)
+    lost = tuple(each for each in changes if deployment_of(each.caller) != name)
+    return format_calls(lost, "")
+
+
+def check_address_conflicts(before: DeploymentsByName, deployment: Deployment) -> None:
+    """Raise if a new service would get the same address as another one."""
+    known = policy.address_conflicts(before)
+    for conflict in policy.address_conflicts({**before, deployment.name: deployment}):
+        if conflict not in known:
+            problem = f"cannot deploy {deployment.name}: {conflict}"
+            raise EdgeError(f"{problem}; rename one of them")
+
+
+def _allowed_calls(
+    deployments: DeploymentsByName, name: str
+) -> dict[tuple[str, str], tuple[Serve, ...]]:
+    """Return (caller, service) → ports, without a workload's calls to itself."""
+    allowed: dict[tuple[str, str], tuple[Serve, ...]] = {}
+    for workload in deployments[name].workloads if name in deployments else ():
+        own = f"{name}/{workload.name}"
+        for target in policy.reachable_services(deployments, name, workload.name):
+            service = target.service
+            caller = f"{name}/{ALL_WORKLOADS}" if service.deployment == name else own
+            if service.name != own:
+                allowed[caller, service.name] = service.serves
+        for owner, other in policy.allowed_callers(deployments, name, workload.name):
+            if owner != name:
+                allowed[f"{owner}/{other}", own] = policy.service_ports(workload)
+    return allowed
+
+
+def _compared(
+    old: tuple[Serve, ...], new: tuple[Serve, ...]
+) -> Iterator[tuple[ChangeKind, tuple[str, ...]]]:
+    parts: dict[ChangeKind, list[Serve]] = {
+        "unchanged": [each for each in new if each in old],
+        "new": [each for each in new if each not in old],
+        "removed": [each for each in old if each not in new],
+    }
+    for kind, ports in parts.items():
+        if ports:
+            yield kind, tuple(revision_diff.format_served_port(each) for each in ports)
+
+
+def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
+    """Yield whether each HTTP-triggered function is reachable from the LAN."""
+    old = (
+        {e.name: published.function_ports(e) for e in before.workloads}
+        if before
+        else {}
+    )
+    for workload in after.workloads:
+        if workload.run is None or not workload.run.http:
+            continue
+        if opened := published.function_ports(workload):
+            where = (
+                "a device of its site" if workload.publish == "site" else "its device"
+            )
+            at = join_some(map(revision_diff.format_host_port, opened))
+            who = f"anyone who reaches port {at} of {where}"
+            yield f"{workload.name} is open to the LAN: {who} can start it"
+            continue
+        old_ports = old.get(workload.name, ())
+        host = old_ports[0].host if old_ports else workload.run.http
+        host = host if host >= published.FUNCTION_PORT_MIN else published.SUGGESTED_PORT
+        state = "is no longer open" if old_ports else "is closed"
+        line = f'ports = ["{host}:{workload.run.http}"] to [workload.{workload.name}]'
+        yield f"{workload.name} {state} to the LAN: to open it, add {line}"
+
+
+def _declared_calls(deployments: DeploymentsByName) -> set[tuple[str, str]]:
+    """Return each (caller, service) pair that `calls` or `accepts` declares."""
+    pairs = set()
+    for deployment in deployments.values():
+        for workload in deployment.workloads:
+            own = f"{deployment.name}/{workload.name}"
+            pairs |= {(own, service) for service in workload.calls}
+            pairs |= {(caller, own) for caller in workload.accepts}
+    return pairs
+
+
+def _shadowed_names(deployments: DeploymentsByName, name: str) -> Iterator[str]:
+    """Yield a note where a service's short name resolves to another service."""
+    own = deployments[name].workloads
+    for workload in own:
+        short = policy.short_names(name, own, workload)
+        for target in policy.reachable_services(deployments, name, workload.name):
+            meant = short[target.service.workload]
+            if meant != target.service.name:
+                who = (
+                    f"{workload.name} must call {target.service.name} as {target.name}"
+                )
+                yield f"{who}: {target.service.workload} resolves to {meant}"
+
+
+def _short(full: str, name: str) -> str:
+    """Return a workload's name, without the prefix of deployment ``name``."""
+    deployment, _, workload = full.partition("/")
+    if workload == ALL_WORKLOADS:
+        return f"all of {deployment}"
+    return workload if deployment == name else full

@@ -1,0 +1,398 @@
+"""Plans a deploy: builds the next revision and predicts its effects.
+
+The same steps serve a manifest and a rollback to an old revision: secrets are sealed
+(or only predicted, in a dry run), placement is predicted with the hub's own function,
+and rollout waves are resolved against the current fleet. Only sealed secrets are signed
+here.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import documents, placement, trust
+from edge.ctl.deploy import (
+    data_warnings,
+    images,
+    impact,
+    network_policy,
+    port_conflicts,
+    wave_resolution,
+)
+from edge.ctl.deploy import plan as plans
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy.port_conflicts import BlueGreenPortConflict, SitePortConflict
+from edge.ctl.deploy.wave_resolution import RolloutDevice
+from edge.ctl.failover import initial_voters
+from edge.ctl.failover.prediction import FailoverInput
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.rollout import old_revisions
+from edge.ctl.secrets import approval_prompt, distribution, eligibility, registry_logins
+from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
+from edge.documents import Deployment, Scope, Voters
+from edge.envelope import PAYLOAD_MAX
+from edge.errors import ConfigError, EdgeError, TrustError
+from edge.model import Workload
+from edge.names import NodeName
+from edge.placement import replica_counts
+from edge.rollout import strategies
+from edge.services import egress
+from edge.trust import authority, host_access
+
+ApplyRollout = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
+"""Takes a revision, its target devices and the revision to roll back to; returns the
+revision with its rollout settings resolved."""
+
+
+class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """What the user wants to deploy: workloads with resolved images, and options."""
+
+    name: str
+    workloads: tuple[Workload, ...]
+    apply_rollout: ApplyRollout
+    together: bool = False
+    """Whether all workloads are co-located on one device."""
+    set: str = ""
+    """The set name of the folder that it comes from; "" keeps the current one."""
+    given: Mapping[str, bytes] = {}
+    """Secret values from a Compose file, by short name."""
+    declared_volumes: images.VolumePaths = {}
+    """Image ID → `VOLUME` paths, for the images that were looked up."""
+    optional_secrets: frozenset[str] = frozenset()
+    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
+    is_compose: bool = False
+    """Whether it comes from a Compose file, which was written for one machine."""
+    default_failover: frozenset[str] = frozenset()
+    """Workloads whose manifest does not set `failover`."""
+    is_forced: bool = False
+    """Whether to sign a new revision even if the newest one is identical."""
+    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda clash: (
+        EdgeError(clash.problem)
+    )
+    """Builds the error for a host port conflict between blue and green replicas."""
+
+
+class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
+    """A planned deploy, ready to be reviewed and signed."""
+
+    deployment: Deployment
+    before: Deployment | None
+    plan: DeployPlan
+    secret_changes: SecretChanges
+    impact_input: ImpactInput
+    voters: tuple[Voters, ...] = ()
+    """The initial voters of sites that get their first ``strict`` replica."""
+    is_compose: bool = False
+    changed_secrets: tuple[str, ...] = ()
+    """Full names of the secrets that its Compose file gives a new value."""
+
+
+def fetch_fleet_state(
+    opened: Fleet, name: str, workloads: Iterable[Workload]
+) -> FleetStatus:
+    """Fetch what planning needs: trust, deployments, status, and secrets if used."""
+    return fetch_fleet_state_for_all(opened, {name: workloads})
+
+
+def fetch_fleet_state_for_all(
+    opened: Fleet, wanted: Mapping[str, Iterable[Workload]]
+) -> FleetStatus:
+    """Fetch what planning needs for several deployments, given by name."""
+    opened.sync_trust()
+    for name, workloads in wanted.items():
+        if any(each.secrets or each.failover == "strict" for each in workloads):
+            distribution.fetch_devices_and_secrets(opened, secrets=f"{name}/")
+            opened.fetch("voters/")
+    opened.fetch("deployment/")
+    for name in wanted:
+        newest = opened.ledger.deployments.get(name)
+        if newest is not None and wave_resolution.is_unpromoted(newest, None):
+            opened.fetch(f"control/{name}")
+    opened.print_warnings()
+    return FleetStatus(nodes=opened.hub.nodes(), replicas=opened.hub.replicas())
+
+
+def draft_deploy(
+    opened: Fleet,
+    content: DeployRequest,
+    rows: FleetStatus,
+    *,
+    is_dry: bool,
+    is_yes: bool = False,
+) -> DeployDraft:
+    """Return the next revision and its plan; a dry run never prompts or decrypts."""
+    deployment = _next_revision(opened, content)
+    before = opened.ledger.deployments.get(content.name)
+    if before is None or before.workloads != deployment.workloads:
+        _check_scope(opened, deployment)  # before any prompt or decryption
+    ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=is_yes)
+    sealed = _seal_secrets(opened, content, deployment, (rows, ask), is_dry=is_dry)
+    return _plan(opened, content, deployment, rows, sealed)
+
+
+def _next_revision(opened: Fleet, content: DeployRequest) -> Deployment:
+    """Return the next revision of the deployment, unsigned."""
+    stream = f"deployment/{content.name}"
+    head = opened.ledger.head(stream)
+    before = opened.ledger.deployments.get(content.name)
+    deployment = Deployment(
+        fleet=opened.context.fleet,
+        name=content.name,
+        version=opened.store.next_version(stream),
+        issued_at=opened.now(),
+        workloads=content.workloads,
+        parent=head.digest if head else "",
+        scope=opened.scope_of(content.name),
+        together=content.together,
+        set=content.set or (before.set if before else ""),
+    )
+    if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
+        problem = f"cannot sign {content.name}: it has {size} bytes with its files"
+        raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some into an image")
+    return deployment
+
+
+def _seal_secrets(
+    opened: Fleet,
+    content: DeployRequest,
+    deployment: Deployment,
+    known: tuple[FleetStatus, ApprovalPrompt],
+    *,
+    is_dry: bool,
+) -> SecretChanges:
+    """Return the documents that its secrets need; a dry run only predicts them."""
+    logins = () if is_dry else registry_logins.logins_for_deployment(opened, deployment)
+    if logins:
+        opened.fetch(*DEVICE_STREAMS)
+    elif not any(workload.secrets for workload in deployment.workloads):
+        return SecretChanges()
+
+    maker = SecretDistributor(
+        holders=eligibility.load_eligibility(opened, *known), given=content.given
+    )
+    if is_dry:
+        return maker.preview(deployment)
+    changes = maker.seal_for_deployment(deployment)
+    for login in logins:
+        changes.add(registry_logins.share_login(maker, login, [deployment]))
+    return changes
+
+
+def _plan(
+    opened: Fleet,
+    content: DeployRequest,
+    deployment: Deployment,
+    rows: FleetStatus,
+    sealed: SecretChanges,
+) -> DeployDraft:
+    """Predict the hub's placement, assuming that the secrets are submitted."""
+    ledger = opened.ledger
+    before = ledger.deployments.get(deployment.name)
+    others = [each for each in ledger.deployments.values() if each is not before]
+    known = device_rows.add_labels(
+        device_rows.node_views(rows.nodes, ledger), rows.labels
+    )
+    views = distribution.views_after_submit(known, sealed)
+    current = device_rows.current_assignments(
+        rows.replicas, [*others, *([before] if before else [])]
+    )
+    sized = replica_counts.with_replica_counts(
+        deployment,
+        replica_counts.count_replicas(e.slot for e in rows.replicas if e.wanted),
+    )
+    placed = placement.assign([sized], views, current)
+    where = device_rows.deployment_assignments(rows.replicas, deployment.name)
+    fleet = wave_resolution.rollout_devices(views, placed.places, where)
+    control = ledger.controls.get(deployment.name)
+    fallback = wave_resolution.rollback_target(before, rows.replicas, control)
+    deployment = content.apply_rollout(deployment, fleet, fallback)
+    is_new = content.is_forced or _needs_new_revision(opened, before, deployment)
+    if before and not is_new:
+        deployment = before
+    else:
+        _check_scope(opened, deployment)
+        _check_conflicts(opened, content, before, deployment)
+    outlook = FailoverInput(
+        deployment=deployment,
+        nodes=views,
+        places=placed.places,
+        others=device_rows.current_assignments(rows.replicas, others),
+        colocated=frozenset(e.name for e in (*others, deployment) if e.together),
+        ids={NodeName(row.name): row.id for row in rows.nodes},
+    )
+    foreseen = initial_voters.plan_failover(opened, outlook, rows.voters)
+    older = (
+        old_revisions.running_fallback(opened, before, rows.replicas) if is_new else ()
+    )
+    ground = ImpactInput(
+        before=before,
+        after=deployment,
+        nodes={view.name: view for view in views},
+        others=outlook.others,
+        older_workloads=device_rows.running_workloads(rows.replicas, older),
+        free_disk=device_rows.free_disk_space(rows.nodes),
+        missing_secrets=frozenset(sealed.missing),
+        image_volumes=_image_volumes(opened, content, deployment),
+        old_image_volumes=_image_volumes(opened, content, before),
+    )
+    plan = plans.make_plan(before, deployment, placed, where, ground.older_workloads)
+    full_plan = network_policy.add_call_changes(
+        impact.add_impact(plan, ground), ledger.deployments, deployment
+    )
+    full_plan = data_warnings.add_data_warnings(
+        full_plan, ground, content.default_failover
+    )
+    full_plan = replace(
+        full_plan, voters=foreseen.voters, prospects=foreseen.predictions
+    )
+    full_plan = replace(full_plan, secrets=_secret_notes(sealed))
+    return DeployDraft(
+        deployment=deployment,
+        before=before,
+        plan=_with_site_clashes(opened, full_plan, outlook, is_new=is_new),
+        secret_changes=sealed,
+        impact_input=ground,
+        voters=foreseen.documents,
+        is_compose=content.is_compose,
+    )
+
+
+def _secret_notes(changes: SecretChanges) -> tuple[str, ...]:
+    return (
+        *(f"secret {name} was never set" for name in changes.missing),
+        *changes.notes,
+    )
+
+
+def _image_volumes(
+    opened: Fleet, content: DeployRequest, deployment: Deployment | None
+) -> images.VolumePaths:
+    workloads = deployment.workloads if deployment else ()
+    return images.volumes_by_workload(opened, workloads, content.declared_volumes)
+
+
+def _with_site_clashes(
+    opened: Fleet, plan: DeployPlan, outlook: FailoverInput, *, is_new: bool
+) -> DeployPlan:
+    """Add a note for each contested site-wide port; raise if it is another scope's."""
+    site_of = {view.name: view.site for view in outlook.nodes}
+    nodes = {slot: held.node for slot, held in outlook.others.items()}
+    nodes.update(outlook.places)
+    sites = {
+        str(slot): site_of[node] for slot, node in nodes.items() if node in site_of
+    }
+    known = opened.ledger.deployments.values()
+    contested = tuple(
+        port_conflicts.find_site_conflicts(known, outlook.deployment, sites)
+    )
+    if is_new:
+        check_site_ports(outlook.deployment, opened.own_operator.scope, contested)
+    notes = (*plan.call_notes, *(each.problem for each in contested))
+    return replace(plan, call_notes=notes)
+
+
+def _needs_new_revision(
+    opened: Fleet, before: Deployment | None, deployment: Deployment
+) -> bool:
+    """Return whether a new revision must be signed, instead of keeping the last one."""
+    if before is None or not plans.is_unchanged(before, deployment):
+        return True
+    rolled_back = old_revisions.was_rolled_back(opened, before)
+    return rolled_back or _is_orphaned(opened, before)
+
+
+def _is_orphaned(opened: Fleet, newest: Deployment) -> bool:
+    """Return whether its signer was removed, so that new devices would reject it."""
+    signers = opened.ledger.signed.get(newest.stream, frozenset())
+    return not authority.are_current_operators(opened.ledger, signers)
+
+
+def _check_scope(opened: Fleet, deployment: Deployment) -> None:
+    """Raise if the name, placement or privileges exceed the operator's scope."""
+    scope, owner = opened.own_operator.scope, opened.ledger.owner(deployment.stream)
+    if not authority.covers_name(scope, owner, deployment.scope):
+        problem = f"cannot sign {deployment.stream}: it belongs to another scope"
+        raise TrustError("out-of-scope", f"{problem}; choose another name")
+    for workload in deployment.workloads:
+        if not authority.covers_workload(scope, workload):
+            problem = (
+                f"cannot sign {deployment.stream}: workload {workload.name!r} reaches"
+            )
+            advice = f"beyond your scope; limit it with {_scope_selectors(scope)}"
+            raise TrustError("out-of-scope", f"{problem} {advice}")
+    refused = trust.overreach(deployment, [opened.own_operator.scope])
+    if refused is not None:
+        problem = f"cannot sign {deployment.stream}: {refused.problem}"
+        raise TrustError(refused.reason, problem)
+    check_network_scope(deployment, scope)
+
+
+def _scope_selectors(scope: Scope) -> str:
+    """Return the manifest settings that keep a workload within a scope."""
+    labels = tuple(f"{key}={value}" for key, value in sorted(scope.labels.items()))
+    fields = {"sites": scope.sites, "require": labels}
+    return " and ".join(
+        f"{key} = {msgspec.json.encode(value).decode()}"
+        for key, value in fields.items()
+        if value
+    )
+
+
+def _check_conflicts(
+    opened: Fleet,
+    content: DeployRequest,
+    before: Deployment | None,
+    deployment: Deployment,
+) -> None:
+    """Raise for a service address conflict, or a blue-green host port conflict."""
+    network_policy.check_address_conflicts(opened.ledger.deployments, deployment)
+    if before is None or deployment.rollout is None or not deployment.fallback:
+        return
+    if not strategies.get_strategy(deployment.rollout.strategy).has_two_sets:
+        return
+    old = before
+    if deployment.fallback != before.version:
+        revisions = opened.hub.revisions(deployment.name)
+        old = old_revisions.fetch_revision(
+            opened, before, deployment.fallback, revisions
+        )
+    conflict = port_conflicts.find_blue_green_conflict(old, deployment)
+    if conflict is not None:
+        raise content.port_conflict_error(conflict)
+
+
+def check_network_scope(deployment: Deployment, scope: Scope) -> None:
+    """Raise `TrustError` for a probe, topic or site-wide port that devices deny.
+
+    Devices enforce these limits when they connect or open a port. They still accept the
+    document, so that deployments signed earlier keep loading.
+    """
+    for problem in egress.denied_destinations(
+        deployment, has_host_access=host_access.has_host_access(scope)
+    ):
+        raise _refusal(deployment, problem)
+    for workload in deployment.workloads:
+        if workload.publish == "site" and scope.labels:
+            problem = (
+                f'workload.{workload.name}.publish is "site", which opens its ports on '
+                "devices without your scope's labels; remove it to publish them only "
+                "where the workload runs"
+            )
+            raise _refusal(deployment, problem)
+
+
+def check_site_ports(
+    deployment: Deployment, scope: Scope, clashes: Iterable[SitePortConflict]
+) -> None:
+    """Raise `TrustError` if a scoped operator would take another scope's port."""
+    for clash in clashes:
+        if scope.name and clash.other.scope != scope.name:
+            raise _refusal(deployment, clash.problem)
+
+
+def _refusal(deployment: Deployment, problem: str) -> TrustError:
+    return TrustError("out-of-scope", f"cannot sign {deployment.stream}: {problem}")

@@ -1,0 +1,96 @@
+"""Host port conflicts: between blue and green replicas, and across a site.
+
+A workload that the new revision does not change keeps one container for both revisions,
+so it causes no conflict.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from edge.documents import Deployment
+from edge.model import Port, Workload
+from edge.names import SLOT_PATTERN
+from edge.placement import ports
+from edge.rollout import replacement
+
+
+class BlueGreenPortConflict(NamedTuple):
+    """A host port that both revisions of a blue-green rollout publish."""
+
+    workload: str
+    """The workload in the new revision."""
+    problem: str
+    """The error message, with advice."""
+
+
+def find_blue_green_conflict(
+    old: Deployment, new: Deployment
+) -> BlueGreenPortConflict | None:
+    """Return the first host port that both revisions publish, if any."""
+    before = {each.name: each for each in old.workloads}
+    for workload in new.workloads:
+        previous = before.get(workload.name)
+        if previous is not None and replacement.keeps_container(previous, workload):
+            continue
+        for mine, theirs, holder in _conflicting_ports(workload, old.workloads):
+            return BlueGreenPortConflict(
+                workload.name, _message(mine, theirs, holder, old.version)
+            )
+    return None
+
+
+class SitePortConflict(NamedTuple):
+    """A port that two workloads publish on every device of the same site."""
+
+    other: Deployment
+    problem: str
+
+
+def find_site_conflicts(
+    deployments: Iterable[Deployment], new: Deployment, sites: Mapping[str, str]
+) -> Iterator[SitePortConflict]:
+    """Yield the site-wide ports of ``new`` that another workload has as well.
+
+    ``sites`` maps each placed slot, those of ``new`` included, to its device's site.
+    """
+    placed: dict[tuple[str, str], set[str]] = {}
+    for slot, site in sites.items():
+        if parts := SLOT_PATTERN.fullmatch(slot):
+            placed.setdefault((parts["deployment"], parts["workload"]), set()).add(site)
+    published = [
+        (owner, each, {*each.sites, *placed.get((owner.name, each.name), ())})
+        for owner in (new, *(each for each in deployments if each.name != new.name))
+        for each in owner.workloads
+        if each.publish == "site"
+    ]
+    for index, (owner, workload, own_sites) in enumerate(published):
+        if owner is not new:
+            return
+        for other, holder, its_sites in published[index + 1 :]:
+            common = own_sites & its_sites
+            for port, _, _ in _conflicting_ports(workload, [holder]) if common else ():
+                problem = (
+                    f"{workload.name} and {other.name}/{holder.name} both publish "
+                    f"{ports.format_port(port)} at site {min(common)}, and only one of "
+                    "them can answer; choose another host port"
+                )
+                yield SitePortConflict(other, problem)
+
+
+def _conflicting_ports(
+    workload: Workload, others: Iterable[Workload]
+) -> Iterator[tuple[Port, Port, str]]:
+    for other in others:
+        for mine in workload.ports:
+            for theirs in other.ports:
+                if ports.conflicts(mine, theirs):
+                    yield mine, theirs, other.name
+
+
+def _message(mine: Port, theirs: Port, holder: str, version: int) -> str:
+    held = f"{holder} of revision {version} also publishes {ports.format_port(theirs)}"
+    return (
+        f"cannot run beside revision {version} on host port {ports.format_port(mine)}: "
+        f"{held}, and serves until promotion; publish another host port and let "
+        'clients follow it, or write strategy = "canary"'
+    )

@@ -1,0 +1,123 @@
+"""Confirms a planned deploy with the user, then signs and submits it."""
+
+import sys
+
+import click
+
+from edge.ctl.deploy import data_warnings, network_policy, plan_text
+from edge.ctl.deploy.plan import SlotChange
+from edge.ctl.deploy.planner import DeployDraft
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.secrets import approval_prompt
+from edge.documents import Document
+from edge.text_utils import join_some
+
+
+def check_schedulable(draft: DeployDraft, *, allow_unplaced: bool) -> None:
+    """Raise if a workload would run nowhere, before a revision number is used up."""
+    if draft.plan.hopeless and not allow_unplaced:
+        reasons = (
+            join_some(draft.plan.unplaced, separator="; ") or "no device is available"
+        )
+        names = ", ".join(draft.plan.hopeless)
+        problem = f"cannot deploy {draft.plan.name}: {names} would run nowhere"
+        message = f"{problem}: {reasons}; nothing was signed"
+        if draft.secret_changes.awaits_approval:
+            message += (
+                f"; these devices are not approved: {approval_prompt.APPROVAL_ADVICE}"
+            )
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
+
+
+def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> None:
+    """Report which devices get a Compose file's data, and require confirmation.
+
+    On a terminal the user is asked next. ``advice`` explains how to choose a device.
+    """
+    changes = _auto_placed_data(draft)
+    if not changes:
+        return
+    name, nodes = draft.plan.name, join_some(sorted({each.node for each in changes}))
+    left = join_some(sorted({each.before for each in changes if each.before}))
+    behind = f", and leave its data on {left} behind" if left else ""
+    if is_yes or sys.stdin.isatty():
+        terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
+        return
+    problem = f"cannot deploy {name} unconfirmed: it would keep its data on {nodes}"
+    raise CommandExit(
+        ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes"
+    )
+
+
+def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
+    """Return the replicas with data whose device was picked by the hub alone."""
+    if not draft.is_compose or not draft.plan.is_new_version:
+        return []
+    if len(draft.impact_input.nodes) == 1:
+        return []
+    unconstrained = {
+        each.name
+        for each in draft.deployment.workloads
+        if not (each.require or each.every)
+        and any(not volume.read_only for volume in each.volumes)
+    }
+    known = {each.before for each in draft.plan.changes}
+    return [
+        each
+        for each in draft.plan.changes
+        if each.workload in unconstrained
+        and (each.kind == "moved" or (each.kind == "new" and each.node not in known))
+    ]
+
+
+def confirm(draft: DeployDraft, *, is_yes: bool, is_shown: bool = False) -> None:
+    """On a terminal, show the plan and ask; otherwise print only notes and warnings.
+
+    ``is_shown`` always prints the whole plan, for commands that have no manifest.
+    """
+    is_asked = draft.plan.is_new_version and not is_yes and sys.stdin.isatty()
+    if is_asked or is_shown:
+        for line in plan_text.format_plan(draft.plan).splitlines():
+            terminal.print_message(line)
+    else:
+        _print_notes(draft)
+    if replaced := data_warnings.replacement_warning(draft.before, draft.deployment):
+        terminal.print_message(replaced)
+    if not is_asked:
+        return
+    is_risky = bool(draft.plan.new_weakenings or draft.plan.warnings or replaced)
+    question = "Deploy it anyway?" if is_risky else "Deploy it?"
+    click.confirm(question, abort=True, err=True)
+
+
+def _print_notes(draft: DeployDraft) -> None:
+    plan = draft.plan
+    changed = tuple(each for each in plan.calls if each.kind != "unchanged")
+    for line in (
+        *(f"warning: {each}" for each in plan.unplaced),
+        *(plan_text.format_failover(plan) if plan.is_new_version else ()),
+        *network_policy.format_calls(changed, plan.name),
+        *(f"note: {each}" for each in plan.call_notes),
+        *(f"warning: {each}" for each in (*plan.warnings, *plan.new_weakenings)),
+    ):
+        terminal.print_message(line)
+
+
+def submit_draft(opened: Fleet, draft: DeployDraft) -> None:
+    """Sign the draft's documents and submit them in one request."""
+    documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
+    deployment = draft.deployment
+    if draft.plan.is_new_version:
+        documents.append(deployment)
+    by_stream: dict[str, Document] = {}  # one document labels and approves a device
+    for document in documents:
+        by_stream.setdefault(document.stream, document)
+    if documents:
+        opened.submit(*by_stream.values())
+    state = "accepted" if draft.plan.is_new_version else "unchanged"
+    terminal.print_message(f"{deployment.name}: revision {deployment.version} {state}")
+    for name in draft.secret_changes.missing:
+        step = f"`edgectl secret set {name} --from-file FILE`"
+        terminal.print_message(f"  waiting for secret {name}: run {step}")

@@ -1,0 +1,177 @@
+"""Resolves a manifest's rollout waves to devices, and picks the rollback target.
+
+Counts and labels become device names. Counts choose among devices that already run the
+deployment and will keep it, because only they can verify the new revision soon; if
+there are none, among those that will run it. They take the lowest hash buckets, so the
+same devices go first each time. Percentages stay percentages. A wave that adds no
+device is dropped.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from edge.api.nodes import ReplicaRow
+from edge.documents import Control, Deployment
+from edge.errors import ManifestError
+from edge.manifest import Manifest, WaveDraft
+from edge.names import NodeName, Slot
+from edge.placement import NodeView
+from edge.rollout import strategies
+from edge.rollout.shapes import Rollout, Wave
+from edge.rollout.waves import lot
+
+MAX_NODES_PER_WAVE = 1024  # `edge.rollout.shapes.Wave.nodes`
+SITE_KEY = "site"
+
+
+class RolloutDevice(NamedTuple):
+    """A device that will run the deployment."""
+
+    name: str
+    site: str
+    labels: Mapping[str, str]
+    is_running: bool
+    """Whether it already runs the deployment."""
+
+
+def rollout_devices(
+    views: Iterable[NodeView],
+    places: Mapping[Slot, NodeName],
+    where: Mapping[Slot, NodeName],
+) -> tuple[RolloutDevice, ...]:
+    """Return the devices in ``places``; ``where`` is the current placement."""
+    after, now = set(places.values()), set(where.values())
+    return tuple(
+        RolloutDevice(view.name, view.site, view.labels, is_running=view.name in now)
+        for view in views
+        if view.name in after
+    )
+
+
+def apply_rollout(
+    deployment: Deployment,
+    manifest: Manifest,
+    fleet: Sequence[RolloutDevice],
+    back_to: int,
+) -> Deployment:
+    """Return the deployment with its rollout settings and rollback target.
+
+    Raises `ManifestError` for waves that cannot be formed in this fleet.
+    """
+    draft = manifest.rollout
+    if draft is None:
+        return deployment
+    waves = _WaveBuilder(deployment.name, fleet)
+    for index, wave in enumerate(draft.waves):
+        if problem := waves.add(wave):
+            path = f"rollout.waves[{index}]"
+            raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
+    limits = msgspec.structs.replace(draft.template, waves=tuple(waves.waves))
+    return msgspec.structs.replace(deployment, rollout=limits, fallback=back_to)
+
+
+def rollback_target(
+    before: Deployment | None,
+    rows: Iterable[ReplicaRow],
+    control: Control | None = None,
+) -> int:
+    """Return the revision to roll back to, 0 for none.
+
+    This is normally the previous revision. It is that revision's own rollback target if
+    more replicas are healthy there, or if the previous revision is a blue-green one
+    that was never promoted. ``control`` is the deployment's latest rollout command.
+    """
+    if before is None:
+        return 0
+    if before.fallback and is_unpromoted(before, control):
+        return before.fallback
+    healthy = Counter(
+        row.revision for row in rows if row.deployment == before.name and row.healthy
+    )
+    if before.fallback and healthy[before.fallback] > healthy[before.version]:
+        return before.fallback
+    return before.version
+
+
+def is_unpromoted(deployment: Deployment, control: Control | None) -> bool:
+    """Return whether a blue-green revision still waits to be promoted."""
+    limits = deployment.rollout
+    if limits is None or not strategies.get_strategy(limits.strategy).has_two_sets:
+        return False
+    is_for_revision = control is not None and control.target == deployment.version
+    return not (control is not None and is_for_revision and control.action == "promote")
+
+
+def same_rollout_settings(first: Rollout | None, other: Rollout | None) -> bool:
+    """Return whether two rollouts have the same settings, ignoring device names.
+
+    The same manifest resolves to other devices when the fleet has changed.
+    """
+    if first is None or other is None:
+        return first is other
+    return _without_names(first) == _without_names(other)
+
+
+class _WaveBuilder:
+    """Builds the waves one by one, and tracks which devices they include."""
+
+    def __init__(self, deployment: str, fleet: Sequence[RolloutDevice]) -> None:
+        self._deployment = deployment
+        self._fleet = sorted(fleet, key=lambda each: (self._lot(each), each.name))
+        self._named: set[str] = set()
+        self._share = 0
+        self.waves: list[Wave] = []
+
+    def add(self, draft: WaveDraft) -> str:
+        """Append a wave; return an error message if that is impossible, else ""."""
+        if draft.share:
+            self._share = draft.share
+            self.waves.append(Wave(share=draft.share))
+            return ""
+        if draft.label:
+            chosen = list(self._labelled(*draft.label))
+            if not chosen:
+                label = "=".join(draft.label)
+                problem = f"cannot have a wave {label}: no device that runs"
+                return (
+                    f"{problem} {self._deployment} has that label; see `edgectl plan`"
+                )
+        else:
+            chosen = list(self._counted(draft.count))
+        return self._add_named(chosen)
+
+    def _add_named(self, chosen: Iterable[RolloutDevice]) -> str:
+        new = {each.name for each in chosen if not self._includes(each)}
+        if len(new) > MAX_NODES_PER_WAVE:
+            problem = f"cannot name {len(new)} devices in one wave, at most {MAX_NODES_PER_WAVE}"
+            return f"{problem}: write a percentage"
+        if new:
+            self._named |= new
+            self.waves.append(Wave(nodes=tuple(sorted(new)), share=self._share))
+        return ""
+
+    def _labelled(self, key: str, value: str) -> Iterator[RolloutDevice]:
+        for device in self._fleet:
+            actual = device.site if key == SITE_KEY else device.labels.get(key)
+            if actual == value:
+                yield device
+
+    def _counted(self, count: int) -> Iterator[RolloutDevice]:
+        """Yield the devices needed to reach ``count``, including earlier waves."""
+        running = [each for each in self._fleet if each.is_running] or self._fleet
+        free = [each for each in running if not self._includes(each)]
+        yield from free[: max(0, count - len(self._named))]
+
+    def _includes(self, device: RolloutDevice) -> bool:
+        return device.name in self._named or self._lot(device) < self._share
+
+    def _lot(self, device: RolloutDevice) -> int:
+        return lot(self._deployment, device.name)
+
+
+def _without_names(limits: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
+    shares = [(bool(wave.nodes), wave.share) for wave in limits.waves]
+    return msgspec.structs.replace(limits, waves=limits.waves[-1:]), shares

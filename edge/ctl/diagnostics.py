@@ -1,0 +1,406 @@
+"""The checks of `edgectl doctor`: turn one fleet snapshot into findings with advice.
+
+A *problem* breaks something now; a *warning* will break something later. Both come with
+the next command to run. Rules shared with the hub's alerts are in `edge.health_rules`.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from msgspec import Struct, field
+
+from edge import health_rules
+from edge.api.alerts import AlertRow
+from edge.api.broker import BrokerCheck
+from edge.api.hub import Event, HubRow
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.failover.voter_status import VoterStatus
+from edge.ctl.output import tables
+from edge.ctl.output.findings import Finding, passed, problem, warning
+from edge.documents import schemas
+from edge.documents.voices import PLAN_MEMBERS_MAX
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY
+from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
+from edge.placement.left_behind import LeftBehindVolume
+from edge.services import firewalls
+from edge.text_utils import join_some, pluralise
+
+CERTIFICATE_EXPIRY_WARNING = 14 * DAY  # the hub renews long before this
+LISTED_MAX = 5
+
+
+class DoctorInput(Struct, frozen=True, kw_only=True):
+    """Everything `doctor` collected. What it could not collect is None or empty."""
+
+    now: float
+    operator: str
+    key_ends_at: float | None
+    """When this machine's operator key expires; None if the root key does not trust it.
+    """
+    certificate_ends_at: float | None = None
+    hubs: tuple[HubRow, ...] = ()
+    """The hub instances that share a database."""
+    hub_clock: float | None = None
+    hub_asks_for: str = ""
+    """Data that a restored hub is recovering; it makes no decisions until then."""
+    are_hub_keys_backed_up: bool = True
+    """Whether the trust document holds the hub's keys, in case its disk is lost."""
+    broker_problem: str = ""
+    nodes: tuple[NodeRow, ...] = ()
+    replicas: tuple[ReplicaRow, ...] = ()
+    left_behind: tuple[LeftBehindVolume, ...] = ()
+    detached: tuple[str, ...] = ()
+    """Image volumes that are unused after a rename or the creation of a new volume."""
+    alerts: tuple[AlertRow, ...] = ()
+    maintenance: Mapping[str, float] = field(default_factory=dict)
+    """Site under maintenance → end time."""
+    events: tuple[Event, ...] = ()
+    counters: Mapping[str, int] = field(default_factory=dict)
+    """Counts of the hub's rejections, by kind and reason."""
+    missing_secrets: tuple[str, ...] = ()
+    unsealed_secrets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Secret → devices that lack its newest version."""
+    refused_logins: Mapping[str, str] = field(default_factory=dict)
+    """Registry → its error, if it rejects the fleet's login."""
+    voters: tuple[VoterStatus, ...] = ()
+    """For each site that has voters, or has ``strict`` replicas but no voters."""
+    documents: tuple[str, ...] = ()
+    """Warnings about documents that the hub served or withheld."""
+    would_be_refused: Mapping[str, str] = field(default_factory=dict)
+    """Deployment → why an unchanged next revision would be refused."""
+
+
+def run_checks(fleet: DoctorInput) -> tuple[Finding, ...]:
+    """Return the findings of all checks, in the order in which to fix them."""
+    return tuple(finding for check in _CHECKS for finding in check(fleet))
+
+
+def _key(fleet: DoctorInput) -> Iterator[Finding]:
+    name, ends = fleet.operator, fleet.key_ends_at
+    if ends is None:
+        text = "this machine's key is not a trusted operator key"
+        yield problem(
+            "key", text, "edgectl operator add, on the machine with the root key"
+        )
+    elif diagnosis := health_rules.check_operator_key(name, ends - fleet.now):
+        yield (problem if ends <= fleet.now else warning)("key", *diagnosis)
+    else:
+        yield passed(
+            "key", f"key of {name} expires in {_format_days(ends - fleet.now)}"
+        )
+
+
+def _certificate(fleet: DoctorInput) -> Iterator[Finding]:
+    ends = fleet.certificate_ends_at
+    if ends is None:
+        return
+    text = f"hub certificate expires in {_format_days(ends - fleet.now)}"
+    if ends <= fleet.now + CERTIFICATE_EXPIRY_WARNING:
+        advice = "check the hub's log: it should have renewed the certificate"
+        yield warning("certificate", text, advice)
+    else:
+        yield passed("certificate", text)
+
+
+def _hubs(fleet: DoctorInput) -> Iterator[Finding]:
+    for hub in fleet.hubs:
+        text = f"{hub.summary}, for {tables.format_age(hub.since, fleet.now)}"
+        if hub.role == "silent":
+            yield warning("hubs", text, "on that hub: systemctl restart edge-hub")
+        else:
+            yield passed("hubs", text if fleet.hubs[1:] else f"{text}; no standby")
+
+
+def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
+    if fleet.hub_asks_for:
+        text = f"paused while it recovers {fleet.hub_asks_for} from the devices"
+        advice = "wait a minute; then redeploy what `edgectl events` reports as lost"
+        yield warning("hub", text, advice)
+    if not fleet.are_hub_keys_backed_up:
+        text = "its keys are not backed up: if its disk fails, devices must re-enrol"
+        advice = "edgectl hub adopt URL --fingerprint F, as shown by edge-hub status"
+        yield warning("hub", text, advice)
+
+
+def _clock(fleet: DoctorInput) -> Iterator[Finding]:
+    if fleet.hub_clock is None:
+        return
+    skew = fleet.hub_clock - fleet.now
+    if abs(skew) > CLOCK_SKEW_MAX:
+        side = "ahead of" if skew > 0 else "behind"
+        text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
+        yield warning("clock", text, f"on the machine that is wrong: {CLOCK_ADVICE}")
+    else:
+        yield passed("clock", "hub and this machine are in sync")
+
+
+def _broker(fleet: DoctorInput) -> Iterator[Finding]:
+    messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
+    if messages and MQTT5_REQUIRED_MESSAGE in messages[-1]:
+        yield problem(
+            "broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT"
+        )
+    elif fleet.broker_problem:
+        advice = "start the broker or the hub that runs it; workloads keep running"
+        yield problem("broker", fleet.broker_problem, advice)
+    else:
+        yield passed("broker", "reachable, with a valid fleet certificate")
+
+
+def broker_finding(check: BrokerCheck) -> Finding:
+    """Convert the result of one of the hub's broker tests to a finding."""
+    make_finding = {"ok": passed, "problem": problem}.get(check.level, warning)
+    return make_finding("broker", check.text, check.advice)
+
+
+def _documents(fleet: DoctorInput) -> Iterator[Finding]:
+    advice = (
+        "deploy or set again whatever a removed operator signed; "
+        "after a hub restore, the rest is recovered from the devices"
+    )
+    for text in fleet.documents[:LISTED_MAX]:
+        yield warning("documents", text, advice)
+
+
+STATE_ADVICE = {
+    "offline": "check its power and network; run edge-node status on the device",
+    "dead": "check its power and network; movable replicas have failed over",
+    "partitioned": "check the network between it and its neighbours",
+    "cut from hub": "check its uplink; it keeps running but gets no updates",
+    "relayed": "check its uplink; it keeps running but gets no updates",
+    "pending": "edgectl node approve NAME, if you recognise the device",
+    "leaving": "it has handed over its replicas and rejoins when edge-node starts",
+    "drained": "edgectl node uncordon NAME, when it should run replicas again",
+    "cordoned": "edgectl node uncordon NAME, when it should accept new replicas",
+}
+"""Device state that causes a warning → advice."""
+
+
+def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
+    for state, next_step in STATE_ADVICE.items():
+        matching = [row.name for row in fleet.nodes if row.state == state]
+        if matching:
+            names = " ".join(matching) if len(matching) <= LISTED_MAX else "NAME"
+            advice = next_step.replace("NAME", names)
+            yield warning("devices", f"{_list_names(matching)} {state}", advice)
+    for row in fleet.nodes:
+        if row.alarm:
+            advice = (
+                f"edgectl node revoke {row.name}, then enrol the genuine device again"
+            )
+            yield problem("devices", f"{row.name}: {row.alarm}", advice)
+    members = [row for row in fleet.nodes if row.state != "revoked"]
+    ready = sum(row.state == "ready" for row in members)
+    if members:
+        yield passed("devices", f"{ready} of {len(members)} are ready")
+    else:
+        advice = "create a join file with edgectl token create"
+        yield warning("devices", "no device has joined this hub", advice)
+
+
+def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report devices that cannot run containers, each with its own reason."""
+    not_ready = [row for row in fleet.nodes if row.state == "not ready"]
+    for row in not_ready[:LISTED_MAX]:
+        text = f"{row.name} is not ready: {row.reason}"
+        yield problem("devices", text, "fix this on the device")
+
+
+def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report devices on which another firewall drops container traffic."""
+    for row in [each for each in fleet.nodes if each.firewall][:LISTED_MAX]:
+        text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
+        yield problem("devices", text, f"on it: {firewalls.fix_command(row.firewall)}")
+
+
+def _disks(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report devices with a full disk, where replicas may fail at any time."""
+    full = [(row.name, tables.disk_warning(row)) for row in fleet.nodes]
+    for name, what in [each for each in full if each[1]][:LISTED_MAX]:
+        yield problem("devices", f"{name}: {what}", health_rules.disk_advice(name))
+
+
+def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report the hub's alerts, which also cover problems that show only over time."""
+    # `_volumes` reports the current state; an alert outlasts its cause.
+    alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
+    for alert in alerts[:LISTED_MAX]:
+        text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
+        yield warning("alerts", text, alert.advice)
+    if len(alerts) > LISTED_MAX:
+        text = f"and {len(alerts) - LISTED_MAX} more"
+        yield warning("alerts", text, "edgectl alerts")
+    for site, until in sorted(fleet.maintenance.items()):
+        text = f"silenced at site {site} until {tables.format_time(until)}"
+        yield warning("alerts", text, f"edgectl maintenance {site} --end")
+
+
+def _sites(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report sites with more devices than a site plan can hold."""
+    sites: dict[str, list[NodeRow]] = {}
+    for row in fleet.nodes:
+        if row.state not in {"revoked", "pending"} and row.schema:
+            sites.setdefault(row.site, []).append(row)
+    for site, rows in sorted(sites.items()):
+        limit = schemas.max_plan_members(row.schema for row in rows)
+        if len(rows) <= limit:
+            continue
+        old = [
+            row.name for row in rows if schemas.max_plan_members([row.schema]) == limit
+        ]
+        excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours"
+        text = f"site {site}: {excess}, so their replicas cannot fail over"
+        advice = f"enrol some at another site: {limit} devices is the limit per site"
+        if limit < PLAN_MEMBERS_MAX:
+            advice = (
+                f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices"
+            )
+        yield warning("sites", text, advice)
+
+
+UNSCHEDULABLE_ADVICE = "fix what excludes these devices, or add a suitable device"
+
+
+QUOTED_COMMAND = re.compile(r"`(edgectl [^`]+)`")
+
+
+def extract_advice(text: str, default: str) -> str:
+    """Return the `edgectl` command quoted in a message, or the default advice."""
+    match = QUOTED_COMMAND.search(text)
+    return match[1] if match else default
+
+
+def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
+    unhealthy = [row for row in fleet.replicas if not row.healthy]
+    for row in unhealthy[:LISTED_MAX]:
+        name = f"{row.deployment}/{row.replica}"
+        place = f" on {row.node}" if row.node else ""
+        text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
+        advice = (
+            f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
+        )
+        yield problem("replicas", text, extract_advice(row.reason, advice))
+    if len(unhealthy) > LISTED_MAX:
+        text = f"and {len(unhealthy) - LISTED_MAX} more that are not healthy"
+        yield problem("replicas", text, "edgectl ps")
+    if not unhealthy:
+        count = pluralise(len(fleet.replicas), "replica")
+        yield passed("replicas", f"{count}, all healthy" if fleet.replicas else "none")
+
+
+def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
+    for volume in fleet.left_behind[:LISTED_MAX]:
+        remove = (
+            f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
+        )
+        yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
+    if len(fleet.left_behind) > LISTED_MAX:
+        text = f"and {len(fleet.left_behind) - LISTED_MAX} more that were left behind"
+        yield problem("volumes", text, "edgectl volumes")
+    if fleet.detached:
+        text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
+        advice = (
+            "add the volume to `volumes` in the manifest, or edgectl volumes remove"
+        )
+        yield warning("volumes", text, advice)
+
+
+def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
+    refused = sorted(fleet.would_be_refused.items())
+    for name, why in refused[:LISTED_MAX]:
+        text = f"{name} keeps running, but its next revision would be refused: {why}"
+        advice = f"fix this before you deploy {name} again; new devices wait for it"
+        yield warning("deployments", text, advice)
+    if len(refused) > LISTED_MAX:
+        names = _list_names(name for name, _ in refused[LISTED_MAX:])
+        text = f"the same applies to {names}"
+        yield warning("deployments", text, "edgectl plan FILE shows the reason")
+
+
+DROPPED_EVENTS_COUNTER = "event: too-many"
+"""Counts events dropped because a device sent too many; this is not a fault."""
+
+
+REVOKED_REASON = "revoked"
+"""The rejection reason for messages from a revoked device, which are expected."""
+
+
+def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report the messages that the hub has rejected since it started."""
+    counts = {
+        name: count
+        for name, count in fleet.counters.items()
+        if count
+        and name != DROPPED_EVENTS_COUNTER
+        and not name.endswith(f": {REVOKED_REASON}")
+    }
+    if not counts:
+        return
+    refused = (each.text for each in fleet.events if each.kind == "refused")
+    last = [text for text in refused if not text.startswith(f"{REVOKED_REASON}:")][-1:]
+    text = f"{sum(counts.values())} since the hub started ({_list_names(counts)})"
+    suffix = "".join(f", the last: {each}" for each in last)
+    yield warning("refusals", text + suffix, "find the sender with edgectl events")
+
+
+def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
+    for name in fleet.missing_secrets:
+        yield problem("secrets", *health_rules.missing_secret(name))
+    for name, devices in sorted(fleet.unsealed_secrets.items()):
+        text = f"{name} is not sealed to {_list_names(devices)}"
+        yield problem("secrets", text, "edgectl secret sync")
+
+
+def _logins(fleet: DoctorInput) -> Iterator[Finding]:
+    for name, why in sorted(fleet.refused_logins.items()):
+        yield problem("registries", why, f"edgectl registry login {name}")
+
+
+def _voters(fleet: DoctorInput) -> Iterator[Finding]:
+    online = {row.name for row in fleet.nodes if row.reporting}
+    for voting in fleet.voters:
+        site, advice = voting.site, f"edgectl site voters {voting.site}"
+        offline = sorted(set(voting.voters) - online)
+        if not voting.version:
+            text = f"site {site} has no voters, so its strict replicas do not run"
+            yield problem("voters", text, f"{advice} --set N1,N2,N3")
+        elif len(voting.voters) - len(offline) < voting.majority:
+            text = f"site {site}: {_list_names(offline)} unreachable"
+            yield warning(
+                "voters", f"{text}, {voting.majority} needed for a lease", advice
+            )
+        for gone in voting.gone:
+            text = f"site {site}: voter {gone} is not an approved device of the site"
+            yield warning("voters", text, f"{advice} --remove {gone}")
+
+
+_CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
+    _key,
+    _hubs,
+    _recovery,
+    _clock,
+    _certificate,
+    _broker,
+    _documents,
+    _nodes,
+    _not_ready,
+    _firewalls,
+    _disks,
+    _sites,
+    _secrets,
+    _logins,
+    _voters,
+    _deployments,
+    _replicas,
+    _volumes,
+    _alerts,
+    _refusals,
+)
+
+
+def _list_names(names: Iterable[str]) -> str:
+    return join_some(sorted(names), LISTED_MAX)
+
+
+def _format_days(seconds: float) -> str:
+    return f"{seconds / DAY:.0f} days"

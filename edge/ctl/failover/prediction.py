@@ -1,0 +1,304 @@
+"""Predicts and describes how each workload fails over at its sites.
+
+It covers where replicas go if one device fails while all others are online, how many
+devices must be connected, and what a voter majority is. The takeover order is shared
+with the devices. The other rules mirror `node.failover.takeover_order` and
+`node.lease.protocol` without importing them; tests keep them in step.
+"""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from edge import placement
+from edge.ctl.failover.voters import majority
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
+from edge.placement import Ask, Held, Load, NodeView, colocation, slot_kinds, volumes
+from edge.placement.takeover_order import sort_candidates
+from edge.text_utils import join_some
+
+
+class PredictedTakeover(msgspec.Struct, frozen=True, kw_only=True):
+    """The device that would take over a slot; if none, "" and each device's reason."""
+
+    slot: Slot
+    standby: NodeName
+    reasons: Mapping[NodeName, str]
+
+
+class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
+    """One site after the deploy: its approved devices and the replicas on them."""
+
+    name: str
+    nodes: tuple[NodeView, ...]
+    running: Mapping[Slot, Held]
+    ids: Mapping[NodeName, str]
+    voters: tuple[str, ...]
+    colocated: frozenset[str] = frozenset()
+    """Deployments whose workloads are co-located on one device."""
+
+    def colocated_slots(self, slot: Slot) -> tuple[Slot, ...]:
+        """Return the slots that are co-located with ``slot``, including it, sorted."""
+        if deployment_of(slot) not in self.colocated:
+            return (slot,)
+        siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
+        group = colocation.group_key(slot)
+        return tuple(
+            sorted(each for each in siblings if colocation.group_key(each) == group)
+        )
+
+
+def predict_takeovers(
+    site: SiteSnapshot, lost: NodeName
+) -> tuple[PredictedTakeover, ...]:
+    """Return where each movable slot goes if the device ``lost`` fails.
+
+    Slots are assigned one by one, as on the devices, so no two get the same port.
+    """
+    holders = {slot: member.node for slot, member in site.running.items()}
+    loads: dict[NodeName, Load] = {}
+    for slot, held in site.running.items():
+        loads.setdefault(held.node, Load()).add(slot, held.workload)
+    takeovers: list[PredictedTakeover] = []
+    for slot, held in sorted(site.running.items()):
+        if held.node != lost or held.workload.failover == "none" or "@" in slot:
+            continue
+        slots = site.colocated_slots(slot)
+        if slot != slots[0]:
+            continue  # it moves with the first slot of its group
+        takeover = _predict_takeover(site, slots, loads, holders)
+        for member in slots:
+            takeovers.append(msgspec.structs.replace(takeover, slot=member))
+            if takeover.standby:
+                holders[member] = takeover.standby
+                load = loads.setdefault(takeover.standby, Load())
+                load.add(member, site.running[member].workload)
+    return tuple(takeovers)
+
+
+def _predict_takeover(
+    site: SiteSnapshot,
+    slots: tuple[Slot, ...],
+    loads: Mapping[NodeName, Load],
+    holders: Mapping[Slot, NodeName],
+) -> PredictedTakeover:
+    """Return the first eligible device for a group of co-located slots."""
+    slot, held = slots[0], site.running[slots[0]]
+    first, *others = (
+        Ask(deployment=deployment_of(each), workload=site.running[each].workload)
+        for each in slots
+    )
+    ask = msgspec.structs.replace(first, beside=tuple(others))
+    reasons: dict[NodeName, str] = {}
+    eligible: list[str] = []
+    for node in site.nodes:
+        if node.name == held.node:
+            continue
+        why = placement.reason(ask, node, loads.get(node.name, Load()))
+        if why:
+            reasons[node.name] = why
+        else:
+            eligible.append(node.name)
+    order = sort_candidates(slot, eligible, holders, site.ids)
+    return PredictedTakeover(
+        slot=slot, standby=NodeName(order[0] if order else ""), reasons=reasons
+    )
+
+
+TWO = 2
+NO_FAILOVER = "cannot fail over"
+MAX_SIMULATED_FAILURES = 50  # per site; simulating 1,000 devices would take minutes
+MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
+
+
+class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of the fleet after a deploy, as needed to predict failover."""
+
+    deployment: Deployment
+    nodes: tuple[NodeView, ...]
+    places: Mapping[Slot, NodeName]
+    """The planned device of each of the deployment's slots."""
+    others: Mapping[Slot, Held] = {}
+    """The replicas of other deployments."""
+    ids: Mapping[NodeName, str] = {}
+    """Device name → id, for rendezvous hashing."""
+    voters: Mapping[str, tuple[str, ...]] = {}
+    """Site → names of its voters, including those about to be signed."""
+    colocated: frozenset[str] = frozenset()
+    """Deployments whose workloads are co-located on one device."""
+
+
+def describe_failover(outlook: FailoverInput) -> tuple[str, ...]:
+    """Describe the failover of each placed workload, sorted by name."""
+    sites = _sites(outlook)
+    return tuple(
+        f"{workload.name}: {text}"
+        for workload in outlook.deployment.workloads
+        for text in _describe_workload(outlook, workload, sites)
+    )
+
+
+def strict_sites(outlook: FailoverInput) -> frozenset[str]:
+    """Return the sites that will have a ``strict`` replica, and so need voters."""
+    strict = [w for w in outlook.deployment.workloads if w.failover == "strict"]
+    if not strict:
+        return frozenset()
+    return frozenset(
+        site.name
+        for site in _sites(outlook)
+        if any(_slots(site, outlook.deployment.name, each.name) for each in strict)
+    )
+
+
+def min_connected(site_size: int) -> int:
+    """Return how many devices of a site must be connected for failover to happen.
+
+    Half is enough, after an extra delay; with fewer, a device is probably isolated.
+    """
+    return (site_size + 1) // 2
+
+
+def _describe_workload(
+    outlook: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
+) -> Iterator[str]:
+    name = outlook.deployment.name
+    placed = [
+        (site, own) for site in sites if (own := _slots(site, name, workload.name))
+    ]
+    if placed and slot_kinds.is_per_device(workload):
+        yield "runs on every matching device, so it does not fail over"
+    elif placed and (services := _volume_sharers(outlook.deployment, workload)):
+        yield f"runs where {join_some(services)} runs, because they share a volume"
+    elif placed and workload.failover == "none":
+        yield "no failover; if its device goes down, it waits for that device"
+    else:
+        for site, slots in placed[:MAX_SITES_SHOWN]:
+            at = f"at {site.name}, " if len(placed) > 1 else ""
+            yield at + _on_site(site, slots, workload)
+        if len(placed) > MAX_SITES_SHOWN:
+            yield f"likewise at {len(placed) - MAX_SITES_SHOWN} more sites"
+
+
+def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
+    services = volumes.followed_services(deployment.workloads, job)
+    return [] if deployment.together else [service.name for service in services]
+
+
+def _on_site(site: SiteSnapshot, slots: tuple[Slot, ...], workload: Workload) -> str:
+    if workload.failover == "strict":
+        return _describe_strict(site, slots)
+    moves = _describe_moves(site, slots)
+    if moves.startswith(NO_FAILOVER):
+        return moves
+    return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
+
+
+def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
+    """Describe ``strict`` failover, which needs a lease from the site's voters."""
+    voters, count, need = site.voters, len(site.voters), majority(len(site.voters))
+    if not count:
+        return f"does not run: {site.name} has no voters; see `edgectl site voters`"
+    if count == 1:
+        return (
+            f"stops if {voters[0]}, the only voter, goes down;"
+            f" otherwise {_describe_moves(site, slots)}"
+        )
+    if count == TWO:
+        return (
+            f"stops without failover if {voters[0]} or {voters[1]} goes down, as it"
+            f" needs both voters; add a third voter (a witness) at {site.name}"
+        )
+    half = min_connected(len(site.nodes))
+    moves = _describe_moves(site, slots)
+    needs_half = half > need and not moves.startswith(NO_FAILOVER)
+    also = f"; failover needs {half} of {len(site.nodes)} devices connected"
+    return (
+        f"{moves}; never runs twice, and needs {need} of {count} voters"
+        f" ({join_some(voters)}){also if needs_half else ''}"
+    )
+
+
+def _describe_split_brain(site_size: int, workload: str) -> str:
+    """Describe what a network split means for ``available`` failover."""
+    if site_size == TWO:
+        return (
+            "warning: with only two devices, a network split looks like a failure,"
+            f" so both may run {workload} until the split ends"
+        )
+    return (
+        f"needs {min_connected(site_size)} of {site_size} devices connected, and may run twice"
+        " during a network split"
+    )
+
+
+def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
+    """Describe where the replicas would fail over to, or why they cannot."""
+    if len(site.nodes) == 1:
+        return f"{NO_FAILOVER}: its site has only one device"
+    holders = sorted({site.running[slot].node for slot in slots})
+    by_slot = {
+        e.slot: e
+        for name in holders[:MAX_SIMULATED_FAILURES]
+        for e in predict_takeovers(site, name)
+    }
+    takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
+    moved = [each for each in takeovers if each.standby]
+    stuck = [each for each in takeovers if not each.standby]
+    if not moved:
+        return f"{NO_FAILOVER}: {_why(stuck[0].reasons)}"
+    targets = join_some(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
+    moves = f"fails over if a device goes down ({targets})"
+    if len(slots) == 1:
+        moves = f"fails over to {moved[0].standby} if {holders[0]} goes down"
+    if len(holders) > MAX_SIMULATED_FAILURES:
+        moves = (
+            f"{moves}, checked for {MAX_SIMULATED_FAILURES} of {len(holders)} devices"
+        )
+    if not stuck:
+        return moves
+    replicas = join_some(replica_of(each.slot) for each in stuck)
+    return f"{moves}; {replicas} {NO_FAILOVER}: {_why(stuck[0].reasons)}"
+
+
+def _sites(outlook: FailoverInput) -> tuple[SiteSnapshot, ...]:
+    """Return the sites, each with its approved devices, which count in a split."""
+    running: dict[Slot, Held] = dict(outlook.others)
+    workloads = {replica.name: replica for replica in outlook.deployment.workloads}
+    for slot, name in outlook.places.items():
+        running[slot] = Held(node=name, workload=workloads[workload_of(slot)])
+    nodes: dict[str, list[NodeView]] = {}
+    for node in outlook.nodes:
+        nodes.setdefault(node.site, []).extend([node] if node.ready else [])
+    site_of = {node.name: node.site for node in outlook.nodes}
+    held: dict[str, dict[Slot, Held]] = {}
+    for slot, replica in sorted(running.items()):
+        held.setdefault(site_of.get(replica.node, ""), {})[slot] = replica
+    return tuple(
+        SiteSnapshot(
+            name=site,
+            nodes=tuple(members),
+            running=held.get(site, {}),
+            ids=outlook.ids,
+            voters=outlook.voters.get(site, ()),
+            colocated=outlook.colocated,
+        )
+        for site, members in sorted(nodes.items())
+    )
+
+
+def _slots(site: SiteSnapshot, deployment: str, workload: str) -> tuple[Slot, ...]:
+    return tuple(
+        slot
+        for slot in sorted(site.running, key=lambda slot: (len(slot), slot))
+        if deployment_of(slot) == deployment and workload_of(slot) == workload
+    )
+
+
+def _why(reasons: Mapping[NodeName, str]) -> str:
+    """Format the reasons, each followed by the devices that it applies to."""
+    by_reason: dict[str, list[str]] = {}
+    for name, why in sorted(reasons.items()):
+        by_reason.setdefault(why, []).append(name)
+    return "; ".join(f"{why} ({join_some(names)})" for why, names in by_reason.items())

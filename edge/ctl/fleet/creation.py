@@ -1,0 +1,93 @@
+"""Creates a fleet on this machine: root key, operator key, first trust document.
+
+Everything is written to a temporary folder and then renamed into place. A second `fleet
+init`, a full disk or a power cut therefore never damages an existing fleet or leaves a
+partial one.
+"""
+
+import shutil
+import tempfile
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edge import documents, files, names, sealing, trust
+from edge.ctl.fleet import trust_chain
+from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, ROOT_KEY_FILE
+from edge.ctl.home import contexts, keys, trust_store
+from edge.ctl.home.contexts import Context
+from edge.documents import Operator
+from edge.errors import ConfigError, StoreError
+from edge.trust.ledger import root_fingerprint
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewFleet:
+    """The settings of a new fleet; without ``passphrase`` the keys are unencrypted."""
+
+    fleet: str
+    context: str
+    operator: str
+    expires_at: float
+    passphrase: str | None = field(repr=False)
+    insecure_registries: tuple[str, ...] = ()
+
+
+def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
+    """Make the fleet and its context, and make that current; return the context."""
+    if not names.is_name(settings.fleet):
+        problem = f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}"
+        raise ConfigError(problem)
+    check_name_available(settings.context, home)
+    base = home or contexts.home_folder()
+    try:
+        base.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
+        staging = Path(tempfile.mkdtemp(prefix=".new-", dir=base))
+    except OSError as error:
+        raise StoreError(f"cannot write in {base}: {error.strerror}") from error
+    try:
+        context = _write_files(staging, settings, now)
+        contexts.install_context(settings.context, context, staging, home)
+    finally:
+        shutil.rmtree(staging, ignore_errors=True)
+    contexts.use(settings.context, home)
+    return context
+
+
+def check_name_available(name: str, home: Path | None = None) -> None:
+    """Reject a context name that is taken, before prompting for a passphrase."""
+    contexts.check_name(name)
+    if (
+        name in contexts.load(home).contexts
+        or contexts.context_folder(name, home).exists()
+    ):
+        problem = f"cannot create context {name!r}: it already exists in"
+        advice = "choose another with --context, or `edgectl context remove` it"
+        raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
+
+
+def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
+    """Write the keys and the trust store into the staging folder."""
+    root_key = keys.generate("root", settings.fleet, settings.passphrase)
+    operator_key = keys.generate("operator", settings.operator, settings.passphrase)
+    keys.write(folder / ROOT_KEY_FILE, root_key)
+    keys.write(folder / OPERATOR_KEY_FILE, operator_key)
+    operator = Operator(
+        name=settings.operator,
+        key=operator_key.public,
+        seal=operator_key.seal,
+        expires_at=settings.expires_at,
+    )
+    document = trust_chain.initial_document(
+        settings.fleet, root_key.public, operator, now
+    )
+    anchor = root_fingerprint(document.root)
+    signer = sealing.SigningKey(keys.decrypt_seeds(root_key, settings.passphrase))
+    store = trust_store.load(folder, settings.fleet, anchor)
+    verdict = store.verify_and_record(documents.sign(document, signer), now)
+    assert isinstance(verdict, trust.Accepted)  # noqa: S101 - just signed
+    store.save()
+    return Context(
+        fleet=settings.fleet,
+        anchor=anchor,
+        insecure_registries=settings.insecure_registries,
+    )

@@ -1,0 +1,45 @@
+"""Decides which devices' documents `edgectl get nodes` has to verify.
+
+In a small fleet all are verified every time. Ten thousand take seconds, so there a
+device is skipped if the hub's row matches what this machine verified before. Nothing is
+signed or sealed on that basis: it only affects the warnings of the list.
+"""
+
+from collections.abc import Collection, Sequence
+
+from edge.api.nodes import NodeRow
+from edge.trust import Ledger
+
+SMALL_FLEET_MAX = 200
+"""The number of devices whose documents are verified in about 0.1 s."""
+SINGLE_FETCH_COST = 50
+"""Fetching one device's documents takes as long as verifying this many devices."""
+
+
+def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str] | None:
+    """Return the ids of new, changed or missing devices; None to verify all."""
+    if len(rows) <= SMALL_FLEET_MAX:
+        return None
+    ids = set(ledger.names.values()) - {row.id for row in rows}
+    ids.update(
+        row.id for row in rows if row.state != "revoked" and not _is_known(row, ledger)
+    )
+    return frozenset(ids) if len(ids) * SINGLE_FETCH_COST <= len(rows) else None
+
+
+def device_streams(devices: Collection[str]) -> tuple[str, ...]:
+    """Return the document streams of these devices, in verification order."""
+    own = [f"{kind}/{each}" for each in sorted(devices) for kind in ("member", "node")]
+    return ("voucher/", *own) if own else ()
+
+
+def _is_known(row: NodeRow, ledger: Ledger) -> bool:
+    member, node = ledger.head(f"member/{row.id}"), ledger.head(f"node/{row.id}")
+    return (
+        member is not None
+        and member.digest == row.member
+        and (node.counter[0] if node else 0) == row.node_version
+        and ledger.names.get(row.name) == row.id
+        and row.id not in ledger.gone
+        and row.voucher not in ledger.closed
+    )

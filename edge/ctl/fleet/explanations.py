@@ -1,0 +1,225 @@
+"""Builds the output of `edgectl why`: the decisions behind a placement, in order."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.hub import Event
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.documents import Deployment, schemas
+from edge.events.query import happened_at, sort_chronologically
+from edge.model import WELL
+from edge.names import Slot
+from edge.placement import Ask, Load, NodeView, reason
+from edge.text_utils import join_some
+
+STEPS_MAX = 20
+FIRST_STEPS = 3
+"""Steps always kept from the start of a long history: they show the deploy."""
+ASSIGNMENT_KINDS = frozenset({"placed", "takeover"})
+"""Event kinds that assign a replica to a device."""
+DEVICE_EVENT_KINDS = frozenset(
+    {"silent", "heard", "dead", "alive", "leaving", "takeover", "placed", "started"}
+)
+"""Event kinds that describe a device's state."""
+
+
+class DecisionStep(Struct, frozen=True, kw_only=True):
+    """One decision in a history: its time, its author and its description."""
+
+    at: float
+    by: str
+    """A device, or the hub."""
+    text: str
+
+
+class Explanation(Struct, frozen=True, kw_only=True):
+    """The current state of a replica or device, and the decisions that led to it."""
+
+    subject: str
+    now: str
+    waits_for: str = ""
+    """What it waits for, or why nothing runs there; "" if it is healthy."""
+    elsewhere: tuple[str, ...] = ()
+    """Other devices that had the replica or are getting it, each with its state."""
+    steps: tuple[DecisionStep, ...] = ()
+
+
+def matches_name(row: ReplicaRow, name: str) -> bool:
+    """Return whether ``name`` refers to a replica, its workload or its deployment."""
+    workload = f"{row.deployment}/{row.workload}"
+    return name in {row.deployment, row.workload, workload, row.slot, row.replica}
+
+
+def explain_replicas(
+    rows: Iterable[ReplicaRow], events: Collection[Event]
+) -> Iterator[Explanation]:
+    """Yield one explanation for each replica, however many devices report it.
+
+    ``events`` are those of its deployment.
+    """
+    copies: dict[str, list[ReplicaRow]] = {}
+    for row in rows:
+        copies.setdefault(row.slot, []).append(row)
+    for group in copies.values():
+        serving, *others = sorted(group, key=_rank, reverse=True)
+        yield _explain_replica(serving, others, events)
+
+
+def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
+    """Return the sort key that picks the serving copy of a replica."""
+    return row.state != "unknown", row.healthy, row.term
+
+
+def _explain_replica(
+    row: ReplicaRow, others: Iterable[ReplicaRow], events: Iterable[Event]
+) -> Explanation:
+    where = f"on {row.node}" if row.node else "nowhere"
+    is_healthy = row.healthy and row.state in WELL
+    return Explanation(
+        subject=row.slot,
+        now=f"{_state(row)} {where}, revision {row.revision}",
+        waits_for="" if is_healthy else row.reason,
+        elsewhere=tuple(_describe_copy(row, other) for other in others),
+        steps=_steps(_history(row, sort_chronologically(events))),
+    )
+
+
+def _state(row: ReplicaRow) -> str:
+    return "healthy" if row.healthy and row.state == "running" else row.state
+
+
+def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
+    """Describe another copy: its device was lost, or it is starting or stopping."""
+    if other.state == "unknown" and other.term < serving.term:
+        return f"no longer on {other.node}: {other.reason}"
+    return f"also on {other.node}: {_state(other)}, revision {other.revision}"
+
+
+def explain_device(
+    row: NodeRow,
+    replicas: Sequence[ReplicaRow],
+    refusals: Mapping[str, str],
+    events: Iterable[Event],
+) -> Explanation:
+    """Explain what a device runs; ``refusals`` says why other workloads do not."""
+    slots = [each.slot for each in replicas if each.node == row.name]
+    runs = f"runs {join_some(slots, 10)}" if slots else "has nothing to run"
+    state = f"{row.state} ({row.reason})" if row.reason else row.state
+    why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
+    relevant = [
+        each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS
+    ]
+    return Explanation(
+        subject=row.name,
+        now=f"{state}, {runs}",
+        waits_for="" if slots else join_some(why, 10, "; ") or "nothing is deployed",
+        steps=_steps(relevant),
+    )
+
+
+def placement_rejections(
+    view: NodeView, deployments: Iterable[Deployment], replicas: Sequence[ReplicaRow]
+) -> dict[str, str]:
+    """Return why each workload that is not on a device is not there."""
+    load, signed = Load(), tuple(deployments)
+    workloads = {(d.name, w.name): w for d in signed for w in d.workloads}
+    needs = {each.name: schemas.required_schema(each) for each in signed}
+    for row in replicas:
+        spec = workloads.get((row.deployment, row.workload))
+        if row.node == view.name and spec is not None:
+            load.add(Slot(row.slot), spec)
+    rejections: dict[str, str] = {}
+    for (deployment, name), workload in workloads.items():
+        rows = [e for e in replicas if (e.deployment, e.workload) == (deployment, name)]
+        if any(row.node == view.name for row in rows):
+            continue
+        ask = Ask(deployment=deployment, workload=workload, needs=needs[deployment])
+        why = reason(ask, view, load)
+        rejections[f"{deployment}/{name}"] = why or _elsewhere(rows)
+    return rejections
+
+
+def _elsewhere(rows: Sequence[ReplicaRow]) -> str:
+    holders = sorted({row.node for row in rows if row.node})
+    if not holders:
+        return "could run here, but is not scheduled yet"
+    return f"could run here, but runs on {join_some(holders)}"
+
+
+def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
+    """Yield the events that led to a replica's device and state, oldest first.
+
+    The history starts at its assignment, with the deploy and the causes behind it.
+    """
+    own = [event for event in events if event.slot == row.slot and not _is_echo(event)]
+    given = [(at, e.term) for at, e in enumerate(own) if e.kind in ASSIGNMENT_KINDS]
+    # Include the previous holder, to show why it lost the replica.
+    terms = sorted({term for _, term in given})[-2:]
+    recent = own[min((at for at, term in given if term in terms), default=0) :]
+    ids = {event.id for event in recent}
+    for event in recent:
+        ids |= {cause.id for cause in _causes(event, events)}
+    order = ("", "", row.deployment, max(row.revision, row.wanted))
+    ids |= {
+        event.id
+        for event in events
+        if (event.slot, event.node, event.deployment, event.version) == order
+    }
+    yield from (event for event in events if event.id in ids)
+
+
+def _is_echo(event: Event) -> bool:
+    """Return whether an event is the hub's duplicate of a device's takeover event."""
+    return event.kind == "takeover" and not _is_from_device(event)
+
+
+def _is_from_device(event: Event) -> bool:
+    """Return whether a device reported the event; its subject then starts with it."""
+    return event.subject.startswith(f"{event.node} ")
+
+
+def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
+    """Yield the latest earlier event that ``event`` names as its cause."""
+    kind, _, subject = event.cause.partition(" ")
+    earlier = [
+        each
+        for each in events
+        if (each.node, each.kind, each.peer) == (event.node, kind, subject)
+        and happened_at(each) <= happened_at(event)
+    ]
+    yield from earlier[-1:]
+
+
+def observing_devices(events: Iterable[Event]) -> list[str]:
+    """Return the devices that acted on their own observation of a neighbour.
+
+    Such an observation is about a device, so it is not among a deployment's events.
+    """
+    return sorted(
+        {e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS}
+    )
+
+
+def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:
+    """Return events as steps, without repetitions."""
+    unique: dict[tuple[str, str], DecisionStep] = {}
+    for event in events:
+        by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
+        unique.pop((by, text), None)
+        unique[by, text] = DecisionStep(at=happened_at(event), by=by, text=text)
+    steps = tuple(unique.values())
+    if len(steps) > STEPS_MAX:  # actions matter less than their causes
+        steps = tuple(event for event in steps if not event.text.startswith("action"))
+    first = steps[:FIRST_STEPS]
+    return (*first, *steps[len(first) :][-(STEPS_MAX - FIRST_STEPS) :])
+
+
+def _event_text(event: Event) -> str:
+    """Format an event's kind, peer, text and operator, without repeating any."""
+    whom = event.peer if event.peer not in event.text else ""
+    what = f"{event.kind} {whom}".rstrip()
+    if event.text.startswith(what):
+        what = ""
+    text = ": ".join(part for part in (what, event.text) if part)
+    return f"{text}, signed by {event.operator}" if event.operator else text

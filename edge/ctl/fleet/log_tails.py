@@ -1,0 +1,39 @@
+"""Decrypts the last log lines of failing replicas with the operator's key."""
+
+from collections.abc import Callable
+
+from msgspec import structs
+
+from edge import sealed_text
+from edge.ctl.home.keys import OperatorKey
+from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.errors import EdgeError
+from edge.text_utils import sanitise_output
+
+LOCKED_NOTICE = (
+    "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
+)
+GetUnlockedKey = Callable[[], OperatorKey | None]
+"""Returns the operator's key, or None if that would need a passphrase."""
+
+
+def unseal_logs(stage: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
+    """Add each replica's last log lines to a rollout, or why they are unreadable."""
+    if not any(each.log for each in stage.units):
+        return stage
+    key = unlocked()
+    return structs.replace(stage, units=tuple(_read(each, key) for each in stage.units))
+
+
+def _read(unit: UnitView, key: OperatorKey | None) -> UnitView:
+    if unit.log is None:
+        return unit
+    if key is None:
+        return structs.replace(unit, last_lines=(LOCKED_NOTICE,))
+    try:
+        text = sealed_text.unseal(unit.log, key.seal, key.opener)
+    except EdgeError as error:
+        return structs.replace(unit, last_lines=(f"({error})",))
+    return structs.replace(
+        unit, last_lines=tuple(map(sanitise_output, text.splitlines()))
+    )

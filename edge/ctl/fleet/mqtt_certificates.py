@@ -1,0 +1,92 @@
+"""Issues read-only MQTT client certificates, for dashboards and integrations."""
+
+import secrets
+from pathlib import Path
+
+from msgspec import Struct
+
+from edge import documents, envelope, files, names, sealing, tls
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.documents import CertificateRequest, Document
+from edge.errors import ConfigError, WireError
+from edge.sealing import SigningKey
+from edge.trust import hubkeys
+from edge.trust.device_rules import VIEWER_PREFIX
+
+PUBLIC_FILE_MODE = 0o644
+CA_FILE = "ca.crt"
+EXTERNAL_BROKER_HINT = (
+    "if you run your own broker, update its rules and revocation list with "
+    "`edge-hub broker`"
+)
+
+
+class IssuedCertificate(Struct, frozen=True, kw_only=True):
+    """A certificate file that was written, with its expiry and its broker."""
+
+    certificate: Path
+    expires_at: float
+    broker: str
+
+
+def check_name(name: str) -> None:
+    """Raise `ConfigError` unless ``name`` is a valid client name."""
+    if not names.is_name(name):
+        raise ConfigError(f"cannot name a dashboard {name!r}: use {names.NAME_RULE}")
+
+
+def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificate:
+    """Request a certificate from the hub; write it, its key and the fleet's CA."""
+    subject, seed = VIEWER_PREFIX + name, secrets.token_bytes(sealing.SEED_BYTES)
+    stream = f"certificate/{subject}"
+    fleet.fetch(stream)
+    _warn_of_lost_request(fleet, name, stream)
+    request = CertificateRequest(
+        fleet=fleet.context.fleet,
+        subject=subject,
+        key=SigningKey(seed).public,
+        serial=fleet.store.next_version(stream),
+    )
+    (result,) = fleet.submit(request)
+    if not result.certificate:
+        raise WireError("cannot get a certificate: the hub's response contains none")
+    certificate = folder / f"{name}.crt"
+    files.write(certificate, result.certificate.encode(), mode=PUBLIC_FILE_MODE)
+    files.write(folder / f"{name}.key", tls.ed25519_private_pem(seed))
+    write_ca(fleet, folder)
+    return IssuedCertificate(
+        certificate=certificate,
+        expires_at=tls.validity(result.certificate.encode()).not_after,
+        broker=fleet.trust.hubs[0].broker,
+    )
+
+
+def hub_copy(fleet: Fleet, stream: str) -> Document | None:
+    """Return the hub's newest document of a stream, unverified and possibly stale."""
+    for data in fleet.hub.documents(stream):
+        sealed = envelope.decode(data)
+        document = documents.parse(sealed.payload_type, sealed.body)
+        if document.stream == stream:
+            return document
+    return None
+
+
+def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
+    """Warn if a restored hub has no record of a certificate, so cannot revoke it."""
+    head = fleet.ledger.head(stream)
+    if head is None:
+        return
+    stored = hub_copy(fleet, stream)
+    if stored is None or stored.counter < head.counter:
+        terminal.print_message(
+            f"warning: the hub lost its record of an earlier certificate for {name}, "
+            f"which now works again; to prevent that, run `edgectl mqtt revoke {name}` "
+            "and use another name"
+        )
+
+
+def write_ca(fleet: Fleet, folder: Path) -> None:
+    """Write the CA certificate that verifies the hub and the broker."""
+    authority = hubkeys.ca_certificate(fleet.trust.ca).encode()
+    files.write(folder / CA_FILE, authority, mode=PUBLIC_FILE_MODE)

@@ -1,0 +1,84 @@
+"""Prefetches a command's first hub requests while edgectl is still importing.
+
+Imports take most of a short command's time, so the requests use the cached session
+meanwhile. The responses are used only if the opened fleet has the same hub and CA
+(`edge.ctl.fleet.fleet.Fleet.prefetch`).
+"""
+
+import time
+from functools import cache
+
+import msgspec
+from msgspec import Struct
+
+from edge import tls
+from edge.ctl.home import contexts
+from edge.ctl.hub import http_client, paths, session
+from edge.ctl.hub.http_client import Prefetch
+from edge.ctl.hub.session import Session
+from edge.errors import EdgeError
+
+
+class PrefetchedRequests(Struct, frozen=True, kw_only=True):
+    """Requests in flight, and the cached session that they were sent with."""
+
+    session: Session
+    ahead: Prefetch
+
+
+@cache
+def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
+    """Prefetch for a deploy and let devices prepare; None without a session.
+
+    Runs once for each context. Errors are reported later, when the fleet is opened.
+    """
+    if (cached := _connection(context)) is None:
+        return None
+    saved, connection = cached
+    headers = {"Authorization": f"Bearer {saved.token}", "Tutti-Deploying": "yes"}
+    ahead = Prefetch(connection, paths.deploy_prefetch_paths(saved.trust), headers)
+    return PrefetchedRequests(session=saved, ahead=ahead)
+
+
+@cache
+def start_for_nodes(context: str | None) -> PrefetchedRequests | None:
+    """Prefetch all pages of devices; in a large fleet that takes as long as imports."""
+    if (cached := _connection(context)) is None:
+        return None
+    saved, connection = cached
+    headers = {"Authorization": f"Bearer {saved.token}"}
+    ahead = Prefetch(connection, (paths.NODES_PATH,), headers, _next_page)
+    return PrefetchedRequests(session=saved, ahead=ahead)
+
+
+class _Page(Struct, frozen=True):
+    next: str = ""
+
+
+def _next_page(reply: http_client.HttpReply) -> str:
+    try:
+        name = msgspec.json.decode(reply.body, type=_Page).next
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return ""  # the reader of the response reports the error
+    return paths.nodes_path_after(name) if name else ""
+
+
+def _connection(
+    context: str | None,
+) -> tuple[Session, http_client.HubConnection] | None:
+    try:
+        name, _ = contexts.get(context)
+        path = contexts.context_folder(name) / session.FILE
+        saved = session.read(path, time.time())
+        if saved is None or not saved.ca:
+            return None
+        tls_context = tls.client_context(saved.ca.encode())
+        address = http_client.parse_address(saved.hub)
+    except EdgeError:
+        return None
+
+    def check_certificate(certificate: object) -> None:
+        assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns
+        tls.check_validity(certificate, time.time(), saved.floor)
+
+    return saved, http_client.HubConnection(address, tls_context, check_certificate)

@@ -1,0 +1,276 @@
+"""The local trust store: protects against a hub that rolls documents back.
+
+For each context it keeps the chain of trust documents, and the newest counter and
+digest of every other stream. A hub that was restored from a backup, or that lies,
+serves something older and is detected. No version number is signed twice, because it is
+saved here before the document is sent (`reserve`).
+"""
+
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, field
+
+from edge import documents, envelope, files, trust
+from edge.ctl.home import contexts
+from edge.documents import Document, Member, Node
+from edge.errors import StoreError, TrustError, WireError
+from edge.model import Value
+from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, Word
+
+TRUST_FILE = "trust.jsonl"
+HEADS_FILE = "heads.json"
+NAMES_FILE = "names.json"
+LOCK_FILE = "memory.lock"
+TRUST_MAX = 16 * 1024 * 1024  # bytes; a hundred trust documents of the largest kind
+HEADS_MAX = 256 * 1024 * 1024  # bytes; some million streams
+
+
+class StoredHead(Value, frozen=True):
+    """The counter and digest of the newest document seen in a stream."""
+
+    counter: tuple[int, ...]
+    digest: str
+    scope: str = ""
+
+
+class HeadsFile(Value, frozen=True):
+    """The content of ``heads.json``."""
+
+    heads: dict[str, StoredHead] = {}  # noqa: RUF012 - msgspec copies it
+    signed: dict[str, int] = {}  # noqa: RUF012
+    """Stream → the highest version that this machine has signed."""
+    names: dict[str, str] = {}  # noqa: RUF012
+    """Node name → the device that had it first."""
+    first_seen: dict[str, float] = {}  # noqa: RUF012
+    """Device → when this machine first saw it as a member, epoch seconds."""
+    approvals: dict[str, Approval] = {}  # noqa: RUF012
+    """Device → every operator's approval of it; the hub serves only the newest."""
+
+
+class CompletionNames(Value, frozen=True):
+    """The content of ``names.json``, which is used only for shell completion."""
+
+    nodes: tuple[str, ...] = ()
+    deployments: tuple[str, ...] = ()
+
+
+class TrustStore(Struct, kw_only=True):
+    """What one context has verified and signed, with the resulting trust ledger."""
+
+    folder: Path
+    ledger: Ledger
+    chain: list[bytes] = field(default_factory=list)
+    """Every trust document, oldest first."""
+    is_chain_saved: bool = True
+    is_saved: bool = True
+    """Whether everything that was seen is on disk."""
+    signed: dict[str, int] = field(default_factory=dict)
+    first_seen: dict[str, float] = field(default_factory=dict)
+    served: set[str] = field(default_factory=set)
+    """The streams that the hub served during this command."""
+    used_versions: dict[str, int] = field(default_factory=dict)
+    """Stream → the version that a removed operator used there, as the hub has it."""
+
+    def verify_and_record(self, data: bytes, now: float) -> Accepted | Known | Refused:
+        """Verify an envelope, record it if it is valid, and return the verdict.
+
+        The hub accepted it earlier, under the rules of that time.
+        """
+        verdict = trust.judge(data, self.ledger, now, is_held=True)
+        if isinstance(verdict, Refused):
+            return verdict
+        document = verdict.document
+        self.served.add(document.stream)
+        approvals = len(self._approvals(document))
+        self.ledger.record(verdict)
+        if isinstance(verdict, Accepted) or len(self._approvals(document)) > approvals:
+            self.is_saved = False
+        if isinstance(verdict, Accepted) and document.stream == "trust":
+            self.chain.append(data)
+            self.is_chain_saved = False
+        if isinstance(document, Member) and document.device not in self.first_seen:
+            self.first_seen[document.device] = now
+            self.is_saved = False
+        return verdict
+
+    def _approvals(self, document: Document) -> tuple[Word, ...]:
+        """Return the approvals of the device that a node document describes."""
+        if not isinstance(document, Node):
+            return ()
+        approval = self.ledger.approvals.get(document.device)
+        return approval.words if approval else ()
+
+    def record_rejected(self, data: bytes) -> None:
+        """Record that the hub served a stream, although its document was rejected."""
+        try:
+            sealed = envelope.decode(data)
+            document = documents.parse(sealed.payload_type, sealed.body)
+        except WireError:
+            return
+        self.served.add(document.stream)
+        if envelope.signers(sealed) & self.ledger.operators.keys():
+            self.used_versions[document.stream] = document.counter[0]
+
+    def next_version(self, stream: str) -> int:
+        """Return a version above every one that was seen or signed here."""
+        head = self.ledger.head(stream)
+        seen = head.counter[0] if head else 0
+        return (
+            max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
+        )
+
+    def reserve(self, *documents: Document) -> None:
+        """Save documents' versions before they are sent, so that none is reused."""
+        for document in documents:
+            if document.stream:
+                number = document.counter[0]
+                self.signed[document.stream] = max(
+                    number, self.signed.get(document.stream, 0)
+                )
+        self.save()
+
+    def save_completion_names(self) -> None:
+        """Cache the names that the hub served during this command, for completion."""
+        before = load_completion_names(self.folder)
+        after = _updated_names(before, self.ledger, self.served)
+        if after != before:
+            with suppress(OSError):  # a full disk must not fail the command
+                (self.folder / NAMES_FILE).write_bytes(msgspec.json.encode(after))
+
+    def missing_streams(self, prefix: str) -> tuple[str, ...]:
+        """Return the streams seen earlier that the hub did not serve this time."""
+        seen = {each for each in self.ledger.heads if each.startswith(prefix)}
+        return tuple(sorted(seen - self.served))
+
+    def save(self) -> None:
+        """Write chain and heads durably; another command's newer heads stay."""
+        with contexts.locked(self.folder / LOCK_FILE):
+            if not self.is_chain_saved:
+                files.write(self.folder / TRUST_FILE, b"\n".join(self.chain))
+                self.is_chain_saved = True
+            content = msgspec.json.encode(_merged(self, _read(self.folder)))
+            files.write(self.folder / HEADS_FILE, content)
+        self.is_saved = True
+
+
+def load_completion_names(folder: Path) -> CompletionNames:
+    """Return the devices and deployments that this machine saw last."""
+    try:
+        content = files.read(folder / NAMES_FILE, at_most=HEADS_MAX)
+        return msgspec.json.decode(content or b"{}", type=CompletionNames)
+    except (msgspec.MsgspecError, StoreError):
+        return CompletionNames()
+
+
+def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
+    """Load a context's trust store; raise `StoreError` if it is damaged."""
+    ledger = Ledger(fleet=fleet, anchor=anchor)
+    chain = _chain(folder)
+    for data in chain:
+        verdict = trust.judge(data, ledger, None)
+        if not isinstance(verdict, Accepted):
+            raise _damaged(folder / TRUST_FILE, "one of its documents is invalid")
+        ledger.record(verdict)
+    stored = _read(folder)
+    head, seen = ledger.head("trust"), stored.heads.get("trust")
+    if seen is not None and (head is None or head.counter < seen.counter):
+        raise _damaged(folder / TRUST_FILE, "it is older than what this machine saw")
+    store = TrustStore(folder=folder, ledger=ledger, chain=chain)
+    ledger.heads.update(_heads(stored))
+    ledger.names.update(stored.names)
+    ledger.approvals.update(stored.approvals)
+    store.signed.update(stored.signed)
+    store.first_seen.update(stored.first_seen)
+    return store
+
+
+def require_valid(verdict: Accepted | Known | Refused, subject: str) -> None:
+    """Raise `TrustError` if the verdict rejects a required document."""
+    if isinstance(verdict, Refused):
+        problem = f"cannot trust {subject}: {verdict.problem}"
+        raise TrustError(verdict.reason, problem)
+
+
+def _updated_names(
+    before: CompletionNames, ledger: Ledger, served: Collection[str]
+) -> CompletionNames:
+    """Return the completion names, updated from the streams that the hub served."""
+    nodes, deployments = set(before.nodes), set(before.deployments)
+    for name, device in ledger.names.items():
+        if f"member/{device}" in served:
+            exists = device in ledger.members and not ledger.is_revoked(device)
+            (nodes.add if exists else nodes.discard)(name)
+    for kind, _, name in (stream.partition("/") for stream in served):
+        if kind == "deployment":
+            exists = name in ledger.deployments
+            (deployments.add if exists else deployments.discard)(name)
+    return CompletionNames(
+        nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments))
+    )
+
+
+def _chain(folder: Path) -> list[bytes]:
+    """Return the envelopes in the trust file, which has one on each line."""
+    content = files.read(folder / TRUST_FILE, at_most=TRUST_MAX)
+    return content.split(b"\n") if content else []
+
+
+def _read(folder: Path) -> HeadsFile:
+    content = files.read(folder / HEADS_FILE, at_most=HEADS_MAX)
+    try:
+        return msgspec.json.decode(content, type=HeadsFile) if content else HeadsFile()
+    except msgspec.MsgspecError as error:
+        raise _damaged(folder / HEADS_FILE, str(error)) from error
+
+
+def _damaged(path: Path, why: str) -> StoreError:
+    return StoreError(f"cannot use {path}: {why}; restore it from a backup")
+
+
+def _heads(stored: HeadsFile) -> dict[str, Head]:
+    return {
+        stream: Head(counter=seen.counter, digest=seen.digest, scope=seen.scope)
+        for stream, seen in stored.heads.items()
+        if stream != "trust"
+    }
+
+
+def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:
+    """Merge with the file: the newer head, higher version and first name win."""
+    heads = dict(stored.heads)
+    for stream, head in store.ledger.heads.items():
+        before = heads.get(stream)
+        if before is None or before.counter < head.counter:
+            heads[stream] = StoredHead(
+                counter=head.counter, digest=head.digest, scope=head.scope
+            )
+    signed = dict(stored.signed)
+    for stream, number in store.signed.items():
+        signed[stream] = max(number, signed.get(stream, 0))
+    return HeadsFile(
+        heads=heads,
+        signed=signed,
+        names=_all_names(store.ledger, stored),
+        first_seen={**store.first_seen, **stored.first_seen},
+        approvals={**stored.approvals, **_all_approvals(store.ledger, stored)},
+    )
+
+
+def _all_names(ledger: Ledger, stored: HeadsFile) -> dict[str, str]:
+    """Return the first owner of each device name; a revoked device loses its claim."""
+    first = {n: d for n, d in stored.names.items() if not ledger.is_revoked(d)}
+    return {**stored.names, **ledger.names, **first}
+
+
+def _all_approvals(ledger: Ledger, stored: HeadsFile) -> dict[str, Approval]:
+    """Return the approvals seen here, merged with those that other commands saved."""
+    approvals = {}
+    for device, seen in ledger.approvals.items():
+        other = stored.approvals.get(device, seen)
+        signed = other.words if other.member == seen.member else ()
+        every = tuple(dict.fromkeys((*signed, *seen.words)))
+        approvals[device] = Approval(member=seen.member, words=every)
+    return approvals

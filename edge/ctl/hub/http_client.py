@@ -1,0 +1,349 @@
+"""A keep-alive HTTP connection from `edgectl` to the hub, with prefetching.
+
+It uses `http.client`, which writes headers and body together and disables Nagle's
+algorithm; without both, each request would cost 40 ms more. An idempotent request is
+retried once if a reused connection fails.
+"""
+
+import http.client
+import os
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from typing import Self
+from urllib.parse import urlsplit
+
+import msgspec
+
+from edge.errors import ConfigError, Unreachable
+from edge.web import addresses, client, proxies
+
+CONNECT_TIMEOUT = 5.0  # seconds
+LEADER_TIMEOUT = 20.0
+"""Seconds for one of several hubs to respond; clients wait while there is no leader."""
+RESPONSE_TIMEOUT = 30.0  # seconds; extended by long polls and by data received
+BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
+IDLE_MAX = 30.0
+"""Seconds after which an idle connection is not reused.
+
+The hub closes it after 75 s, which can pass at a prompt, and a POST is never retried.
+"""
+PREFETCH_MAX_AGE = 5.0
+"""Seconds after which prefetched responses are discarded, as when the user typed a
+passphrase meanwhile. They go stale, and the hub closes an unused connection after 10 s.
+"""
+PREFETCH_MAX = 16  # requests
+READ_MAX = 64 * 1024  # bytes per read of a streaming response
+
+
+class ServerAddress(msgspec.Struct, frozen=True, kw_only=True):
+    """A server's scheme, host and explicit port."""
+
+    scheme: str
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        """Return ``https://host:port``."""
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{self.scheme}://{host}:{self.port}"
+
+
+class HttpReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A complete HTTP response."""
+
+    status: int
+    body: bytes
+    headers: Mapping[str, str] = msgspec.field(default_factory=dict)
+    """Keyed by lower-case header name."""
+
+
+def parse_address(url: str, *, port: int = 0) -> ServerAddress:
+    """Parse ``https://host:port``; ``port`` is the default if the URL has none."""
+    try:
+        parts = urlsplit(url)
+        number = parts.port or port or client.DEFAULT_PORTS.get(parts.scheme, 0)
+    except ValueError as error:
+        raise ConfigError(f"cannot use the address {url!r}: {error}") from error
+    is_bare = parts.path in {"", "/"} and not parts.query and not parts.fragment
+    if parts.scheme not in client.DEFAULT_PORTS or not parts.hostname or not is_bare:
+        problem = f"cannot use the address {url!r}: write https://host:port"
+        raise ConfigError(problem)
+    return ServerAddress(scheme=parts.scheme, host=parts.hostname, port=number)
+
+
+class HubConnection:
+    """A connection to one server, opened on first use and reopened after a failure."""
+
+    def __init__(
+        self,
+        at: ServerAddress,
+        context: ssl.SSLContext | None,
+        check_certificate: client.CertificateCheck | None = None,
+    ) -> None:
+        """``check_certificate`` runs before any data is sent to the server."""
+        self.at = at
+        self.has_several_addresses = False
+        """Whether the host name resolved to more than one address."""
+        self._context = context
+        self._check_certificate = check_certificate
+        self._inner: http.client.HTTPConnection | None = None
+        self._used_at = 0.0
+        self._prefetch: Prefetch | None = None
+        self._prefetched: dict[str, HttpReply] = {}
+
+    def __enter__(self) -> Self:
+        """Return the connection without opening it."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Close the connection."""
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection; the next request opens it again."""
+        self._prefetch = None  # not joined: the thread ends with the program
+        if self._inner is not None:
+            self._inner.close()
+            self._inner = None
+
+    @property
+    def certificate(self) -> Mapping[str, object]:
+        """Return the server's certificate, empty before a connection is open."""
+        sock = self._inner.sock if self._inner is not None else None
+        return (sock.getpeercert() or {}) if isinstance(sock, ssl.SSLSocket) else {}
+
+    def prefetch(self, paths: Iterable[str], headers: Mapping[str, str]) -> None:
+        """Connect in the background and prefetch responses that `get` will need.
+
+        Any error is raised when the connection is first used.
+        """
+        background = HubConnection(self.at, self._context, self._check_certificate)
+        self._prefetch = Prefetch(background, paths, headers)
+
+    def use_prefetch(self, prefetch: "Prefetch") -> None:
+        """Use the connection and responses of a prefetch started elsewhere."""
+        self._prefetch = prefetch
+
+    def open(self) -> None:
+        """Connect and verify the server's certificate, unless already connected."""
+        if self._inner is None or self._inner.sock is None:  # the server closed it
+            problem = f"cannot reach {self.at}"
+            with client.as_unreachable(problem), client.as_trust_error(self.at):
+                self._inner = self._connect()
+            self._inner.response_class = client.TimedResponse
+            self._used_at = time.monotonic()
+
+    def get(
+        self,
+        path: str,
+        headers: Mapping[str, str] | None = None,
+        *,
+        wait: float = 0.0,
+    ) -> HttpReply:
+        """Send a GET request; ``wait`` seconds are added to the timeout."""
+        self._join_prefetch()
+        if (prefetched := self._prefetched.pop(path, None)) is not None:
+            return prefetched
+        was_open = self._inner is not None
+        self.open()
+        try:
+            return self._request("GET", path, None, headers or {}, wait)
+        except Unreachable:
+            if not was_open and not self.has_several_addresses:
+                raise
+        return self._request("GET", path, None, headers or {}, wait)
+
+    def post(
+        self, path: str, body: bytes, headers: Mapping[str, str] | None = None
+    ) -> HttpReply:
+        """Send a POST request with a JSON body; it is never retried."""
+        return self.send("POST", path, body, headers or {})
+
+    def send(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        wait: float = 0.0,
+    ) -> HttpReply:
+        """Send a request that may change state; it is never retried."""
+        content_type = {"Content-Type": "application/json"} if body is not None else {}
+        return self._request(method, path, body, {**content_type, **headers}, wait)
+
+    def stream(
+        self, path: str, headers: Mapping[str, str], *, idle_timeout: float
+    ) -> tuple[HttpReply, Iterator[bytes]]:
+        """Start a streaming GET; return the status and an iterator over the body.
+
+        The iterator ends with the stream, or raises `Unreachable` after
+        ``idle_timeout`` seconds without data. An error response is returned complete in
+        the reply.
+        """
+        response = self._start_request("GET", path, None, headers, 0.0)
+        if response.status != http.HTTPStatus.OK:
+            return self._read_reply(response), iter(())
+        client.use_idle_timeout(response, idle_timeout)
+        return HttpReply(status=response.status, body=b""), self._read_chunks(response)
+
+    def _join_prefetch(self) -> None:
+        """Wait for the prefetch, and take over its connection and responses."""
+        if (prefetch := self._prefetch) is None:
+            return
+        prefetch.join()
+        self._prefetch = None
+        if prefetch.error is not None:
+            raise prefetch.error
+        background = prefetch.connection
+        self.has_several_addresses = background.has_several_addresses
+        if time.monotonic() - background._used_at > PREFETCH_MAX_AGE:  # noqa: SLF001 - ours
+            background.close()
+            return
+        self._inner, self._used_at = background._inner, background._used_at  # noqa: SLF001
+        self._prefetched = prefetch.replies
+
+    def _read_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
+        try:
+            with client.as_unreachable(f"lost the connection to {self.at}"):
+                while chunk := response.read1(READ_MAX):
+                    yield chunk
+        finally:
+            self.close()
+
+    def _request(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        wait: float,
+    ) -> HttpReply:
+        response = self._start_request(method, path, body, headers, wait)
+        with self._errors():
+            reply = self._read_reply(response)
+        self._used_at = time.monotonic()
+        return reply
+
+    def _start_request(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        wait: float,
+    ) -> http.client.HTTPResponse:
+        """Send a request, and return the response once its headers have arrived."""
+        self._join_prefetch()
+        if time.monotonic() - self._used_at > IDLE_MAX:
+            self.close()
+        self.open()
+        assert self._inner is not None  # noqa: S101 - `open` returned
+        with self._errors():
+            if self._inner.sock is not None:
+                self._inner.sock.settimeout(RESPONSE_TIMEOUT + wait)
+            self._inner.request(method, path, body=body, headers=dict(headers))
+            return self._inner.getresponse()
+
+    @contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            with client.as_unreachable(f"cannot get a response from {self.at}"):
+                yield
+        except Unreachable:
+            self.close()
+            raise
+
+    def _connect(self) -> http.client.HTTPConnection:
+        host, port, context = self.at.host, self.at.port, self._context
+        proxy = (
+            proxies.choose(self.at.scheme, host, port, os.environ) if context else None
+        )
+        inner = client.new_connection(host, port, context, proxy, CONNECT_TIMEOUT)
+        resolved = addresses.resolve(host, port) if context and not proxy else ()
+        self.has_several_addresses = len(resolved) > 1
+        try:
+            if context and self.has_several_addresses:
+                inner.sock = addresses.connect_first(
+                    resolved, partial(self._connect_tls, context)
+                )
+            else:
+                inner.connect()
+            _enable_keepalive(inner.sock)
+            if self._check_certificate is not None and isinstance(
+                inner.sock, ssl.SSLSocket
+            ):
+                self._check_certificate(inner.sock.getpeercert() or {})
+        except BaseException:
+            inner.close()
+            raise
+        return inner
+
+    def _connect_tls(self, context: ssl.SSLContext, address: str) -> socket.socket:
+        with socket.create_connection(
+            (address, self.at.port), CONNECT_TIMEOUT
+        ) as plain:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            plain.settimeout(LEADER_TIMEOUT)
+            return context.wrap_socket(plain, server_hostname=self.at.host)
+
+    def _read_reply(self, response: http.client.HTTPResponse) -> HttpReply:
+        body = client.read_body(response, BODY_MAX, self.at)
+        headers = {name.lower(): value for name, value in response.getheaders()}
+        return HttpReply(status=response.status, body=body, headers=headers)
+
+
+class Prefetch(threading.Thread):
+    """A thread that connects and prefetches responses while the program loads."""
+
+    def __init__(
+        self,
+        connection: HubConnection,
+        paths: Iterable[str],
+        headers: Mapping[str, str],
+        next_path: Callable[[HttpReply], str] = lambda _: "",
+    ) -> None:
+        """Start the thread, which has exclusive use of the connection until it ends.
+
+        ``next_path`` returns a follow-up path for a response, or "" for none.
+        """
+        super().__init__(name="ahead", daemon=True)
+        self.connection = connection
+        self.replies: dict[str, HttpReply] = {}
+        """By path. Error responses are omitted: the caller may retry differently."""
+        self.error: Exception | None = None
+        self._paths = list(paths)
+        self._next_path = next_path
+        self._headers = headers
+        self.start()
+
+    def run(self) -> None:
+        """Fetch the paths, and store the responses or the error."""
+        try:
+            self.connection.open()
+            for path in self._paths:
+                reply = self.connection.get(path, self._headers)
+                if reply.status == http.HTTPStatus.OK:
+                    self.replies[path] = reply
+                    if len(self._paths) < PREFETCH_MAX and (
+                        more := self._next_path(reply)
+                    ):
+                        self._paths.append(more)
+        except Exception as error:  # noqa: BLE001 - re-raised by the joining thread
+            self.error = error
+
+
+def _enable_keepalive(sock: socket.socket) -> None:
+    """Enable TCP keepalive, so a dead hub is noticed in about 9 s; see tcp(7).
+
+    A hub that loses power does not close its connections, so a 30 s long poll would
+    otherwise wait even longer than that.
+    """
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 3)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)

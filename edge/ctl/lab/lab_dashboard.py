@@ -1,0 +1,82 @@
+"""Runs `edgectl dashboard` in the background for as long as a lab is up."""
+
+import os
+import sys
+import time
+from pathlib import Path
+
+from edge import files
+from edge.ctl.home import contexts
+from edge.errors import LabError
+from edge.lab import processes
+from edge.lab.layout import LabLayout
+
+LINK_TIMEOUT = 60.0
+"""Seconds to wait for the first link; an idle machine needs about one."""
+POLL_INTERVAL = 0.05
+STOP_TIMEOUT = 2.0
+LINK_MAX = 1024  # bytes
+ROOT = Path(__file__).parents[3]
+
+
+def start(lab: LabLayout) -> None:
+    """Start the server unless it is running; the hub must be up."""
+    if processes.load_record(_pid_file(lab)) is not None:
+        return
+    files.remove(_link_file(lab))
+    arguments = ("--context", lab.name, "dashboard", "--no-browser")
+    process = processes.start(
+        (
+            sys.executable,
+            "-Pm",
+            "edge.ctl.main",
+            *arguments,
+            "--link-file",
+            str(_link_file(lab)),
+        ),
+        environ={
+            "EDGE_HOME": str(contexts.home_folder().absolute()),
+            "HOME": os.environ.get("HOME", "/"),
+            "PYTHONPATH": str(ROOT),
+        },
+        log=_log_file(lab),
+    )
+    processes.save_record(_pid_file(lab), process)
+
+
+def wait_for_link(lab: LabLayout) -> str:
+    """Wait for an unused login link and return it."""
+    deadline = time.monotonic() + LINK_TIMEOUT
+    while not (url := current_link(lab)):
+        if time.monotonic() > deadline or processes.load_record(_pid_file(lab)) is None:
+            raise LabError(f"cannot start the dashboard: see {_log_file(lab)}")
+        time.sleep(POLL_INTERVAL)
+    return url
+
+
+def current_link(lab: LabLayout) -> str:
+    """Return an unused login link, or "" if the server is not running."""
+    if processes.load_record(_pid_file(lab)) is None:
+        return ""
+    return (files.read(_link_file(lab), at_most=LINK_MAX) or b"").decode().strip()
+
+
+def stop(lab: LabLayout) -> None:
+    """Stop the server, even if its pid file was lost."""
+    process = processes.load_record(_pid_file(lab))
+    if process is not None:
+        processes.terminate(process, within=STOP_TIMEOUT)
+    processes.kill_matching(processes.with_arguments("dashboard", str(_link_file(lab))))
+    files.remove(_pid_file(lab))
+
+
+def _pid_file(lab: LabLayout) -> Path:
+    return lab.process_dir / "dashboard"
+
+
+def _link_file(lab: LabLayout) -> Path:
+    return lab.folder / "dashboard.link"
+
+
+def _log_file(lab: LabLayout) -> Path:
+    return lab.logs / "dashboard.log"

@@ -1,0 +1,431 @@
+"""Runs a fleet on the lab's machines: a hub, its broker and self-enrolling devices.
+
+The programs are those of a real fleet, started as their units start them, and `edgectl`
+creates the keys in the caller's own home. Only the broker differs: the hub supervises
+Mosquitto through a script that runs it on its own machine, so hub and broker can be cut
+off, killed and booted separately.
+"""
+
+import io
+import json
+import os
+import shlex
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import redirect_stderr, redirect_stdout
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import msgspec
+
+from edge import files
+from edge.ctl import main
+from edge.ctl.home import contexts
+from edge.ctl.lab import lab_dashboard
+from edge.ctl.output.exits import ExitCode
+from edge.errors import ConfigError, LabError
+from edge.lab import podman, programs
+from edge.lab.controller import LabController
+from edge.lab.faults import FaultInjector
+from edge.lab.layout import BROKER, DATABASE, HUB, LabLayout, LabMachine
+from edge.lab.servers import postgresql
+from node.device.device import CERTIFICATE_FILE
+
+HUB_PORT, BROKER_PORT = 8443, 8883
+ENROL_TIMEOUT = 90.0
+"""Seconds for all devices to enrol; three take about four on two cores."""
+LISTEN_TIMEOUT = 90.0
+"""Seconds for a server to listen; a hub takes one, a cluster of brokers ten."""
+POLL_INTERVAL = 0.2
+EXECUTABLE = 0o755
+ROOT = Path(__file__).parents[3]
+HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
+DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
+TOKEN_LIFETIME = "24h"
+MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
+"""Registries that the lab's registry mirrors, each in a folder of its name."""
+SPARE_USES = 10
+"""Extra uses of a join token, so that a device can be wiped and enrol again."""
+
+BROKER_SCRIPT = """#!/bin/sh
+# Runs the broker on its own machine, and waits there while it has no power.
+while [ ! -e {namespace} ]; do sleep 0.1; done
+exec nsenter --net={namespace} mosquitto "$@"
+"""
+PODMAN_SCRIPT = """#!/bin/sh
+# This machine's own Podman.
+exec {command} "$@"
+"""
+NODE_SCRIPT = """#!/bin/sh
+# This machine's own edge-node.
+verb=$1
+shift
+export PYTHONPATH={root}
+exec {python} -Pm node.cli "$verb" --state {state} --run {run} "$@"
+"""
+HUB_SCRIPT = """#!/bin/sh
+# This machine's own edge-hub.
+export PYTHONPATH={root} EDGE_HUB_STATE={state}
+exec {python} -Pm hub.cli "$@"
+"""
+
+LogStep = Callable[[str], None]
+
+
+class LabFleet:
+    """Starts, stops and inspects the programs of one lab."""
+
+    def __init__(self, substrate: LabController, say: LogStep) -> None:
+        """Start nothing yet; ``say`` is called with a message for each step."""
+        self.substrate = substrate
+        self.faults = FaultInjector(substrate)
+        self.lab: LabLayout = substrate.lab
+        self._log = say
+
+    @property
+    def context(self) -> str:
+        """Return the name of the lab's context in edgectl's home."""
+        return self.lab.name
+
+    @property
+    def hub_url(self) -> str:
+        """Return the URL of the lab's hub."""
+        return f"https://{self.lab.server_host(HUB)}:{HUB_PORT}"
+
+    def up(self, *, has_dashboard: bool = True) -> None:
+        """Start everything that is not running; raise `LabError` on failure."""
+        self._log(f"machines: {', '.join(each.name for each in self.lab.machines)}")
+        self._check_servers()
+        self.substrate.up()
+        self._write_scripts()
+        for each in self.lab.machines_of_kind(DATABASE):
+            self.start(each.name)
+        if not (self.lab.hub.state / "hub.toml").exists():
+            self._init_fleet()
+        self.start(HUB)
+        self._adopt()
+        self._start_others()
+        if has_dashboard:
+            lab_dashboard.start(self.lab)
+        for node in self.lab.nodes:
+            self.start(node.name)
+        self._log("waiting for the devices to enrol")
+        self.wait_ready()
+        if has_dashboard:
+            lab_dashboard.wait_for_link(self.lab)
+
+    def down(self) -> None:
+        """Stop and remove everything, and restore the previous context."""
+        lab_dashboard.stop(self.lab)
+        self.substrate.down()
+        if self.context in contexts.load().contexts:
+            contexts.remove(self.context)
+
+    def start(self, name: str) -> None:
+        """Start a machine's daemon if the machine is on and it is not running."""
+        program = self.program_of(name)
+        if not program or self.substrate.pid_of(name, program) is not None:
+            return
+        argv, environment = self.program(name)
+        if program == NODE_PROGRAM:
+            self._copy_join_file(self.lab.machine(name))
+        self._log(f"{name}: {program} run")
+        self.substrate.start(name, program, argv, environment)
+        if name == DATABASE:
+            self._wait(name, postgresql.PORT)
+
+    def program(self, name: str) -> tuple[tuple[str, ...], dict[str, str]]:
+        """Return the command line and environment of a machine's daemon."""
+        machine = self.lab.machine(name)
+        if name == DATABASE:
+            return postgresql.server_command(machine.state, machine.address), {}
+        if self.program_of(name) == BROKER_PROGRAM:
+            return self._cluster_member(machine)
+        is_hub = name.startswith(HUB)
+        argv = self._hub_argv(machine) if is_hub else self._node_argv(machine)
+        return argv, self._environment(machine)
+
+    def program_of(self, name: str) -> str:
+        """Return the name of a machine's daemon; a single broker is the hub's child."""
+        self.lab.machine(name)
+        broker = BROKER_PROGRAM if self._has_cluster else ""
+        servers = {HUB: HUB_PROGRAM, BROKER: broker, DATABASE: DATABASE_PROGRAM}
+        return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
+
+    def freeze(self, name: str) -> None:
+        """Freeze a machine's daemon (SIGSTOP)."""
+        self.faults.freeze(name, self.program_of(name))
+
+    def thaw(self, name: str) -> None:
+        """Resume a machine's daemon (SIGCONT)."""
+        self.faults.thaw(name, self.program_of(name))
+
+    def heal(self, name: str | None) -> None:
+        """Clear the faults of a machine, or of all; power is not restored."""
+        if name is None:
+            self.faults.heal_all(self._programs())
+        else:
+            self.faults.heal(name, self.program_of(name))
+
+    def active_faults(self) -> dict[str, tuple[str, ...]]:
+        """Return descriptions of each machine's active faults."""
+        return self.faults.describe(self._programs())
+
+    def _programs(self) -> dict[str, str]:
+        names = (machine.name for machine in self.lab.machines)
+        return {name: self.program_of(name) for name in names}
+
+    def boot(self, name: str) -> None:
+        """Power a machine on and start its daemon, as init would."""
+        self.substrate.boot(name)
+        self._write_scripts()
+        self.start(name)
+
+    def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
+        """Return the command line that runs ``words`` on a machine."""
+        machine = self.lab.machine(name)
+        path = f"{machine.etc / 'bin'}:{os.environ.get('PATH', programs.SEARCH_PATH)}"
+        return (*self.substrate.command_prefix(name), "env", f"PATH={path}", *argv)
+
+    def status(self) -> dict[str, object]:
+        """Return what `edgectl lab status -o json` prints."""
+        return {
+            "name": self.lab.name,
+            "context": self.context,
+            "hub": self.hub_url,
+            "registry": self.lab.registry,
+            "dashboard": lab_dashboard.current_link(self.lab),
+            "nodes": [
+                {
+                    "name": node.name,
+                    "site": node.site,
+                    "address": node.address,
+                    "netns": node.namespace,
+                    "podman": str(node.socket),
+                }
+                for node in self.lab.nodes
+            ],
+        }
+
+    def wait_ready(self) -> None:
+        """Wait until every device has enrolled and is reporting."""
+        deadline = time.monotonic() + ENROL_TIMEOUT
+        expected = {node.name for node in self.lab.nodes}
+        while time.monotonic() < deadline:
+            rows = json.loads(self._edgectl("get", "nodes", "-o", "json") or "[]")
+            if expected <= {row["name"] for row in rows if row["state"] == "ready"}:
+                return
+            time.sleep(POLL_INTERVAL)
+        logs = self.substrate.log_path(self.lab.nodes[0].name, NODE_PROGRAM).parent
+        raise LabError(f"cannot bring up lab {self.lab.name}: see the logs in {logs}")
+
+    def _init_fleet(self) -> None:
+        """Create the fleet's keys and its hub; join files follow after adoption."""
+        if self.context in contexts.load().contexts:
+            contexts.remove(self.context)
+        self._log("edgectl fleet init, edge-hub init")
+        self._edgectl("fleet", "init", self.context, "--no-passphrase", bare=True)
+        contexts.use(self.context)
+        context = contexts.get(self.context)[1]
+        changed = {"insecure_registries": (self.lab.registry,)}
+        contexts.update(self.context, msgspec.structs.replace(context, **changed))
+        shared = [
+            f"--database={postgresql.url(each.state, each.address)}"
+            for each in self.lab.machines_of_kind(DATABASE)
+        ]
+        self._hub(
+            *("init", "--state", str(self.lab.hub.state), "--root", context.anchor),
+            *("--url", self.hub_url, "--listen", self.lab.hub.address),
+            *("--broker", f"mqtts://{self.lab.server_host(BROKER)}:{BROKER_PORT}"),
+            *(() if self._has_cluster else ("--mosquitto", str(self._broker_script))),
+            *shared,
+        )
+
+    @property
+    def _has_cluster(self) -> bool:
+        return len(self.lab.machines_of_kind(BROKER)) > 1
+
+    @property
+    def _rules(self) -> Path:
+        """Return the folder with the hub's configuration for the broker cluster."""
+        return self.lab.folder / "cluster"
+
+    def _check_servers(self) -> None:
+        """Raise if a required program is missing, before anything is created."""
+        if DATABASE in self.lab.servers:
+            postgresql.program_command(DATABASE_PROGRAM)
+        if self._has_cluster:
+            from edge.lab.servers import ejabberd
+
+            ejabberd.check_installed()
+
+    def _start_others(self) -> None:
+        """Set up further hubs and the cluster as an operator would, and start them."""
+        first = ("--state", str(self.lab.hub.state))
+        brokers = self.lab.machines_of_kind(BROKER) if self._has_cluster else ()
+        if brokers and not self._rules.exists():
+            self._hub("broker", str(self._rules), "--for", BROKER_PROGRAM, *first)
+        for machine in brokers:
+            self.start(machine.name)
+        for machine in self.lab.machines_of_kind(HUB)[1:]:
+            if not (machine.state / "hub.key").exists():
+                backup, own = str(machine.run / "hub.backup"), str(machine.state)
+                self._hub("backup", backup, *first)
+                self._hub(
+                    "restore", backup, "--state", own, "--listen", machine.address
+                )
+            self.start(machine.name)
+            self._wait(machine.name, HUB_PORT)
+        for machine in brokers:
+            self._wait(machine.name, BROKER_PORT)
+
+    def _cluster_member(
+        self, own: LabMachine
+    ) -> tuple[tuple[str, ...], dict[str, str]]:
+        from edge.lab.servers import ejabberd
+
+        peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER))
+        member = ejabberd.ClusterMember(
+            folder=own.state, address=own.address, peers=peers
+        )
+        prepared = ejabberd.prepare(self._rules, member)
+        return prepared.argv, dict(prepared.environment)
+
+    def _adopt(self) -> None:
+        if contexts.get(self.context)[1].hub:
+            return
+        self._wait(HUB, HUB_PORT)
+        self._log("edgectl hub adopt")
+        from hub.keys import identity  # imported late: other commands do not need it
+
+        proof = identity.fingerprint(identity.load(self.lab.hub.state))
+        self._edgectl("hub", "adopt", self.hub_url, "--fingerprint", proof)
+        for name in MIRRORED_REGISTRIES:
+            self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
+        for site in sorted({node.site for node in self.lab.nodes}):
+            count = sum(node.site == site for node in self.lab.nodes)
+            arguments = ("token", "create", "--site", site, "--expires", TOKEN_LIFETIME)
+            uses = str(count + SPARE_USES)
+            token = self._edgectl(*arguments, "--uses", uses)
+            files.write(self._token(site), token.encode())
+
+    def _wait(self, name: str, port: int) -> None:
+        """Wait until a server listens; raise `LabError` if it does not."""
+        end, program = time.monotonic() + LISTEN_TIMEOUT, self.program_of(name)
+        address = self.lab.machine(name).address
+        while self.substrate.pid_of(name, program) and time.monotonic() < end:
+            try:
+                socket.create_connection((address, port), 1).close()
+            except OSError:
+                time.sleep(POLL_INTERVAL)
+            else:
+                return
+        log = self.substrate.log_path(name, program)
+        raise LabError(f"cannot start the {name} of lab {self.lab.name}: see {log}")
+
+    def _hub_argv(self, machine: LabMachine) -> tuple[str, ...]:
+        state = str(machine.state)
+        return (sys.executable, "-Pm", "hub.cli", "run", "--state", state)
+
+    def _node_argv(self, machine: LabMachine) -> tuple[str, ...]:
+        return (
+            *(sys.executable, "-Pm", "node.cli", "run", "--name", machine.name),
+            *("--state", str(machine.state), "--run", str(_run_folder(machine))),
+            *("--podman", f"unix://{machine.socket}"),
+            *("--join", str(_join_file(machine))),
+        )
+
+    def _token(self, site: str) -> Path:
+        """Return the path of the operator's copy of a site's join file."""
+        return self.lab.folder / f"join-{site}.toml"
+
+    def _copy_join_file(self, machine: LabMachine) -> None:
+        """Give a new device its own copy of the join file, which it deletes later."""
+        token = self._token(machine.site)
+        if token.exists() and not (machine.state / CERTIFICATE_FILE).exists():
+            files.write(_join_file(machine), token.read_bytes())
+
+    @property
+    def _broker_script(self) -> Path:
+        return self.lab.folder / "mosquitto"
+
+    def _write_scripts(self) -> None:
+        broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
+        files.write(self._broker_script, broker.encode(), mode=EXECUTABLE)
+        root, python = shlex.quote(str(ROOT)), shlex.quote(sys.executable)
+        for hub in self.lab.machines_of_kind(HUB):
+            script = HUB_SCRIPT.format(root=root, python=python, state=hub.state)
+            self._write(hub, HUB_PROGRAM, script)
+        for node in self.lab.nodes:
+            command = " ".join(podman.command(node))
+            script = PODMAN_SCRIPT.format(command=command)
+            self._write(node, "podman", script)
+            script = NODE_SCRIPT.format(
+                root=root, python=python, state=node.state, run=_run_folder(node)
+            )
+            self._write(node, NODE_PROGRAM, script)
+
+    def _write(self, node: LabMachine, name: str, script: str) -> None:
+        path = node.etc / "bin" / name
+        files.write(path, script.encode(), mode=EXECUTABLE)
+
+    def _environment(self, machine: LabMachine) -> dict[str, str]:
+        return {
+            "HOME": str(machine.folder),
+            "PATH": programs.SEARCH_PATH,
+            "PYTHONPATH": str(ROOT),
+            "PYTHONUNBUFFERED": "1",
+            # Sites must meet at the leader, not at any address behind the hubs' name.
+            **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
+            "EDGE_NODE_HOOKS": str(podman.hooks_dir(machine)),
+        }
+
+    def _edgectl(self, *arguments: str, bare: bool = False) -> str:
+        """Run edgectl in this process, where it is loaded; return its stdout."""
+        context_args = () if bare else ("--context", self.context)
+        stdout, stderr = io.StringIO(), io.StringIO()
+        try:
+            with redirect_stdout(stdout), redirect_stderr(stderr):
+                main.main([*context_args, *arguments])
+        except SystemExit as ended:
+            if ended.code == ExitCode.INTERRUPTED:
+                raise KeyboardInterrupt from None
+            if ended.code:
+                raise self._failed("edgectl", arguments, stderr.getvalue()) from None
+        return stdout.getvalue()
+
+    def _hub(self, *arguments: str) -> None:
+        argv = (sys.executable, "-Pm", "hub.cli", *arguments)
+        done = subprocess.run(argv, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise self._failed(HUB_PROGRAM, arguments, done.stderr)
+
+    def _failed(self, program: str, arguments: Sequence[str], stderr: str) -> LabError:
+        command = " ".join((program, *arguments[:2]))
+        problem = stderr.strip() or "no error output"
+        return LabError(f"cannot bring up lab {self.lab.name}: {command}: {problem}")
+
+
+def _run_folder(machine: LabMachine) -> Path:
+    """Return edge-node's run folder, which is in memory and lost with the power."""
+    return machine.run / "node"
+
+
+def _join_file(machine: LabMachine) -> Path:
+    return machine.etc / "join.toml"
+
+
+def check_context(lab: LabLayout) -> None:
+    """Reject a lab name that is already the context of a real fleet."""
+    context = contexts.load().contexts.get(lab.name)
+    if (
+        context
+        and context.hub
+        and str(lab.subnet).rpartition(".")[0] not in context.hub
+        and urlsplit(context.hub).hostname != lab.server_host(HUB)
+    ):
+        problem = f"cannot bring up lab {lab.name}: another context has that name"
+        raise ConfigError(f"{problem}; use --name")

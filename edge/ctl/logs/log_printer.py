@@ -1,0 +1,142 @@
+"""Reads several logs concurrently and prints their lines in time order."""
+
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from queue import Empty, Queue
+
+from msgspec import Struct, field, structs
+
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.logs.lines import LogLine, LogTarget
+from edge.ctl.logs.log_merger import REORDER_DELAY, LogMerger
+from edge.ctl.logs.log_reader import LogReader, LogStream, LogUpdate
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import ExitCode, exit_code_for
+from edge.ctl.remote import call_client
+from edge.errors import EdgeError
+from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
+
+QUEUE_MAX = 64
+"""Updates queued for a slow terminal; beyond that, the devices are slowed down."""
+TICK = 0.05
+"""Seconds between checks for buffered lines that are due."""
+POLL_TIMEOUT = 20.0
+"""Seconds of one long poll."""
+RETRY_DELAY = 5.0
+WATCH_DELAY = 1.0
+"""Seconds before watching replicas, so that the hub serves the first lines first."""
+ReplicaRows = tuple[ReplicaRow, ...]
+
+
+class LogPrinter(Struct, kw_only=True):
+    """Reads and prints all logs of one `edgectl logs` command."""
+
+    fleet: Fleet
+    request: DeviceLogsRequest
+    format_line: Callable[[LogLine], bytes]
+    """Formats a line for printing, including the newline."""
+    find_targets: Callable[[ReplicaRows], tuple[LogTarget, ...]]
+    """Returns the logs to read, given the current replicas."""
+    _updates: Queue[LogUpdate | ReplicaRows] = field(
+        default_factory=lambda: Queue(QUEUE_MAX)
+    )
+    _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
+    _has_begun: threading.Event = field(default_factory=threading.Event)
+    _code: ExitCode = ExitCode.OK
+
+    def run(self, targets: tuple[LogTarget, ...]) -> ExitCode:
+        """Print until every log has ended; return the exit code."""
+        started = time.monotonic()
+        # Fetch device keys and prompt for the passphrase before any thread starts.
+        for target in targets:
+            call_client.verified_member(self.fleet, target.node)
+        _ = self.fleet.operator
+        is_alone = len(targets) == 1 and bool(targets[0].slot)
+        merger = LogMerger(
+            started_at=started,
+            awaited=set(targets),
+            delay=0.0 if is_alone else REORDER_DELAY,
+        )
+        for target in targets:
+            self._start_reader(target, self.request)
+        if self.request.follow:
+            threading.Thread(target=self._watch, name="replicas", daemon=True).start()
+        try:
+            while self._readers:
+                self._drain_updates(merger)
+                self._print(merger.pop_due(time.monotonic()))
+            self._print(merger.pop_due(time.monotonic(), is_over=True))
+        finally:
+            for log in self._readers.values():
+                log.close()
+        return self._code
+
+    def _start_reader(self, target: LogTarget, request: DeviceLogsRequest) -> None:
+        reader = LogReader(target, request, self._call, self._updates.put)
+        self._readers[target] = reader
+        threading.Thread(target=reader.run, name="log", daemon=True).start()
+
+    def _call(self, target: LogTarget, request: DeviceLogsRequest) -> LogStream:
+        if not target.slot:
+            return call_client.call(self.fleet, target.node, "logs", request)
+        fields = structs.asdict(request)
+        body = ReplicaLogsRequest(slot=target.slot, **fields)
+        return call_client.call(self.fleet, target.node, "log", body)
+
+    def _watch(self) -> None:
+        """Queue the replica list whenever it changes, as replicas move or are added."""
+        self._has_begun.wait(WATCH_DELAY)
+        hub, etag = self.fleet.new_hub_client(), ""
+        while True:
+            try:
+                rows, etag = hub.replicas_since("", etag, POLL_TIMEOUT if etag else 0.0)
+            except EdgeError:
+                time.sleep(RETRY_DELAY)
+            else:
+                if rows is not None:
+                    self._updates.put(tuple(rows))
+
+    def _drain_updates(self, merger: LogMerger) -> None:
+        """Wait briefly for an update, then handle all that are queued."""
+        with suppress(Empty):
+            update = self._updates.get(timeout=TICK)
+            self._has_begun.set()
+            for _ in range(QUEUE_MAX):
+                if isinstance(update, LogUpdate):
+                    self._handle_update(update, merger)
+                else:
+                    self._add_readers(update, merger.started_at)
+                update = self._updates.get_nowait()
+
+    def _handle_update(self, update: LogUpdate, merger: LogMerger) -> None:
+        merger.add(update.lines, time.monotonic())
+        if update.clock is not None:
+            merger.set_clock_offset(update.target.node, self.fleet.now() - update.clock)
+            merger.mark_caught_up(update.target)
+        if update.remark:
+            terminal.print_message(f"edgectl: {update.remark}")
+            merger.mark_caught_up(update.target)
+        if update.is_over:
+            merger.mark_caught_up(update.target)
+            del self._readers[update.target]
+        if update.end is not None:
+            terminal.print_message(f"edgectl: {update.end}")
+            self._code = self._code or exit_code_for(update.end)
+
+    def _add_readers(self, rows: ReplicaRows, started_at: float) -> None:
+        """Start reading new replicas' logs, from the time that this command started."""
+        with suppress(EdgeError):  # no replica is left, or the hub is down: retry later
+            for target in self.find_targets(rows):
+                if target not in self._readers:
+                    call_client.verified_member(self.fleet, target.node)
+                    since = time.monotonic() - started_at
+                    self._start_reader(
+                        target, structs.replace(self.request, lines=None, since=since)
+                    )
+
+    def _print(self, lines: Iterable[LogLine]) -> None:
+        if content := b"".join(map(self.format_line, lines)):
+            terminal.write(content)

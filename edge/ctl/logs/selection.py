@@ -1,0 +1,73 @@
+"""Resolves a name or label selector to the logs of replicas or whole devices."""
+
+from collections.abc import Callable, Collection, Iterable
+
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.logs.lines import LogTarget
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import targets
+
+STREAMS_MAX = 64
+"""The most logs read at once; each takes two connections to the hub."""
+BUILTIN_SELECTORS = ("site", "name")
+"""Device attributes that can be selected like labels."""
+
+
+def find_targets(
+    name: str,
+    labels: Iterable[tuple[str, str]],
+    replicas: Collection[ReplicaRow],
+    nodes: Callable[[], Collection[NodeRow]],
+) -> tuple[LogTarget, ...]:
+    """Return the logs to read; raise if there are none or too many.
+
+    A name that matches no replica may be a device. Without a name, all devices with the
+    labels are selected. ``nodes`` is called only if the device list is needed.
+    """
+    selector = dict(labels)
+    if selector:
+        selected = {row.name for row in _labelled(nodes(), selector)}
+        replicas = [row for row in replicas if row.node in selected]
+        if not selected:
+            problem = "cannot find a device with these labels"
+            raise not_found(f"{problem}; see `edgectl get nodes`")
+    if name:
+        matches = _named(name, replicas, nodes)
+    else:
+        matches = [LogTarget(node) for node in sorted(selected)]
+    if len(matches) > STREAMS_MAX:
+        problem = f"cannot read {len(matches)} logs at once: the limit is {STREAMS_MAX}"
+        raise CommandExit(
+            ExitCode.USAGE, f"{problem}; name a replica, or select devices with -l"
+        )
+    return tuple(matches)
+
+
+def _named(
+    name: str, rows: Iterable[ReplicaRow], nodes: Callable[[], Collection[NodeRow]]
+) -> list[LogTarget]:
+    try:
+        return [
+            LogTarget(row.node, row.slot)
+            for row in targets.matching_replicas(rows, name)
+        ]
+    except CommandExit:
+        if any(row.name == name for row in nodes()):
+            return [LogTarget(name)]
+        raise
+
+
+def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
+    from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
+
+    plain_labels = {
+        key: word for key, word in labels.items() if key not in BUILTIN_SELECTORS
+    }
+    matches = (
+        row
+        for row in rows
+        if all(
+            labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTORS
+        )
+    )
+    return device_rows.filter_by_labels(matches, plain_labels.items())

@@ -1,0 +1,170 @@
+"""Checks, step by step, whether one workload can call another (`edgectl net why`)."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from edge import revision_diff
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.findings import Finding, passed, problem, warning
+from edge.documents import Deployment, schemas
+from edge.model import Workload
+from edge.names import deployment_of
+from edge.services import explanations, firewalls, policy
+from edge.text_utils import closest_match, join_some
+
+DeploymentsByName = Mapping[str, Deployment]
+"""Deployments by name."""
+ReplicaRows = Sequence[ReplicaRow]
+
+
+def resolve_endpoints(
+    deployments: DeploymentsByName, caller: str, service: str
+) -> tuple[str, str]:
+    """Return the full names of caller and service: ``reports/daily``, ``shop/db``.
+
+    The service may be given by the short name that the caller uses. Raises if a name is
+    unknown or ambiguous.
+    """
+    known = {
+        f"{name}/{each.name}": each
+        for name, deployment in sorted(deployments.items())
+        for each in deployment.workloads
+    }
+    calling = _resolve(known, caller)
+    owner = deployment_of(calling)
+    short = policy.short_names(owner, deployments[owner].workloads, known[calling])
+    return calling, _resolve(known, short.get(service, service))
+
+
+def _resolve(known: Mapping[str, Workload], query: str) -> str:
+    matches = [name for name, each in known.items() if query in {name, each.name}]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        unclear = f"cannot choose: {query!r} matches {join_some(matches)}"
+        raise CommandExit(ExitCode.USAGE, f"{unclear}; name one of them")
+    near = closest_match(query, [*known, *(each.name for each in known.values())])
+    hint = f"did you mean {near}?" if near else "see `edgectl get deployments`"
+    raise not_found(f"cannot find a workload {query!r}; {hint}")
+
+
+def check_connectivity(
+    deployments: DeploymentsByName,
+    replicas: Iterable[ReplicaRow],
+    nodes: Iterable[NodeRow],
+    between: tuple[str, str],
+) -> tuple[Finding, ...]:
+    """Return a finding for each condition of a call that the hub's data can check.
+
+    ``between`` holds the full names of caller and service (`resolve_endpoints`).
+    """
+    caller, service = between
+    owner, _, name = service.partition("/")
+    is_open = (owner, name) in policy.fleet_wide_services(deployments)
+    copies, devices = tuple(replicas), tuple(nodes)
+    calling = [row for row in copies if row.node and _workload(row) == caller]
+    called = [row for row in copies if _workload(row) == service]
+    return (
+        *_check_policy(deployments, caller, service),
+        _check_service(deployments, service, called),
+        _check_caller(caller, calling),
+        *_check_reach(calling, called, devices, is_open=is_open),
+        *_check_firewalls(devices, {row.node for row in (*calling, *called)}),
+    )
+
+
+def _check_policy(
+    deployments: DeploymentsByName, caller: str, service: str
+) -> Iterator[Finding]:
+    """Yield the network policy result, and the names the caller has for the service."""
+    if why := explanations.explain_denied(deployments, caller, service):
+        yield problem("rule", why, "allow it in the manifest, then edgectl deploy")
+        return
+    yield passed("rule", explanations.explain_allowed(caller, service))
+    owner, _, workload = caller.partition("/")
+    reached = policy.reachable_services(deployments, owner, workload)
+    matches = [each for each in reached if each.service.name == service]
+    names = " and ".join(each.name for each in matches)
+    ports = join_some(map(revision_diff.format_served_port, matches[0].service.serves))
+    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows them there"
+    yield passed("names", f"{names}: {matches[0].address}, port {ports}", advice)
+
+
+def _check_service(
+    deployments: DeploymentsByName, service: str, called: ReplicaRows
+) -> Finding:
+    healthy = [row for row in called if row.healthy]
+    if not healthy:
+        why = next((f": {row.reason}" for row in called if row.reason), "")
+        text = f"{service} has no healthy replica{why}"
+        return problem("service", text, f"edgectl why {service}")
+    unhealthy = [row for row in called if not row.healthy]
+    others = f", not healthy: {_format_locations(unhealthy)}" if unhealthy else ""
+    owner, _, name = service.partition("/")
+    workloads = deployments[owner].workloads
+    is_probed = any(each.health for each in workloads if each.name == name)
+    advice = f"it has no health check: `edgectl logs {service}` may show if it listens"
+    text = f"healthy: {_format_locations(healthy)}{others}"
+    return passed("service", text, "" if is_probed else advice)
+
+
+def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
+    if calling:
+        return passed("caller", f"runs: {_format_locations(calling)}")
+    return problem("caller", f"{caller} is not running", f"edgectl why {caller}")
+
+
+def _check_reach(
+    calling: ReplicaRows,
+    called: ReplicaRows,
+    nodes: Iterable[NodeRow],
+    *,
+    is_open: bool,
+) -> Iterator[Finding]:
+    """Yield a finding for callers with no healthy replica in reach.
+
+    A service name resolves to replicas at the caller's site, and at other sites only if
+    the service ``is_open``. While any device of a site is too old for that, it resolves
+    only on the caller's own device.
+    """
+    since = schemas.FEATURE_SCHEMAS[schemas.NUMBERED]
+    old = {row.site for row in nodes if 0 < row.schema < since}
+    healthy = [row for row in called if row.healthy]
+    near = {_area(row, old) for row in healthy}
+    far = [row for row in calling if _area(row, old) not in near]
+    if not healthy or not far:
+        return
+    blocked_sites = {row.site for row in far} & {row.site for row in healthy}
+    if is_open and not blocked_sites:
+        return
+    advice = 'open it to other sites (`reach = "fleet"`), or run both at one site'
+    if blocked_sites:
+        advice = f"upgrade edge-node on every device of site {min(blocked_sites)}"
+    text = f"no healthy replica within reach: {_format_locations(far)}"
+    finding = problem if len(far) == len(calling) else warning
+    yield finding("reach", text, advice)
+
+
+def _area(row: ReplicaRow, old: set[str]) -> tuple[str, str]:
+    return row.site, row.node if row.site in old else ""
+
+
+def _check_firewalls(
+    nodes: Iterable[NodeRow], concerned: set[str]
+) -> Iterator[Finding]:
+    for row in nodes:
+        if row.firewall and row.name in concerned:
+            text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
+            # Calls to a service name pass firewalld; calls to the LAN do not.
+            finding = warning if row.firewall == firewalls.FIREWALLD else problem
+            yield finding(
+                "firewall", text, f"on it: {firewalls.fix_command(row.firewall)}"
+            )
+
+
+def _workload(row: ReplicaRow) -> str:
+    return f"{row.deployment}/{row.workload}"
+
+
+def _format_locations(rows: ReplicaRows) -> str:
+    return join_some(f"{row.replica} on {row.node or 'no device'}" for row in rows)

@@ -1,0 +1,166 @@
+"""Runs a simulation and formats its timeline and the outcome for each replica.
+
+Second 0 of the timeline is when all devices had found each other and everything ran.
+"""
+
+from collections.abc import Callable
+
+import msgspec
+
+from edge.ctl.output import tables
+from edge.sim.event_loop import TraceEntry
+from edge.sim.results import availability
+from edge.sim.results.availability import ReplicaSummary
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+
+WARMUP_SECONDS = 30.0
+"""The simulated time of the timeline's second 0."""
+PROGRESS_INTERVAL = 10.0
+"""Simulated seconds between progress updates."""
+HIDDEN_KINDS = frozenset({"alive", "moved"})
+"""Events that every device reports about every other; shown only in JSON."""
+GAP_MIN = 0.05
+"""Seconds; shorter outages are not reported."""
+
+
+class ReplicaOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """The outcome of a simulation for one replica."""
+
+    replica: str
+    nodes: tuple[str, ...]
+    """The devices that run it at the end."""
+    term: int
+    gaps: tuple[tuple[float, float], ...]
+    """Its outages, each as start and end."""
+    takeovers: int
+    doubled_seconds: float
+    why: str
+    """Why no device runs it, "" if one does."""
+    job: str = ""
+    """For a job: its final state and device."""
+
+
+class TimelineEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """One event in a simulation's timeline."""
+
+    at: float
+    node: str
+    kind: str
+    replica: str = ""
+    term: int = 0
+    text: str = ""
+
+
+class SimulationResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a simulation, as ``-o json`` prints it."""
+
+    seed: int
+    seconds: float
+    devices: dict[str, int]
+    """Site → number of devices."""
+    timeline: tuple[TimelineEntry, ...]
+    replicas: tuple[ReplicaOutcome, ...]
+    unmatched: tuple[str, ...]
+    """Workloads that match no device."""
+    digest: str
+    """A hash of every datagram; equal for the same scenario and Tutti version."""
+
+
+def run_simulation(
+    scenario: Scenario, tick: Callable[[float], None] = lambda _: None
+) -> SimulationResult:
+    """Run a scenario; ``tick`` is called with the simulated seconds of each step."""
+    world = Simulation(scenario)
+    _run(world, tick)
+    unmatched = world.hub.state.placement.unmatched
+    return SimulationResult(
+        seed=scenario.seed,
+        seconds=scenario.duration - WARMUP_SECONDS,
+        devices=dict(scenario.sites),
+        timeline=(*_initial_entries(world), *_lines(world)),
+        replicas=tuple(
+            _replica(each)
+            for each in availability.summarise_replicas(world, WARMUP_SECONDS)
+        ),
+        unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
+        digest=world.trace.digest,
+    )
+
+
+def format_result(result: SimulationResult) -> str:
+    """Format the timeline, followed by a table of replicas."""
+    lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_KINDS]
+    titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
+    rows = (_row(each) for each in result.replicas)
+    unmatched = [f"{each}: no device matches; see --label" for each in result.unmatched]
+    return "\n".join([*lines, "", tables.format_table(titles, rows), *unmatched])
+
+
+def _run(world: Simulation, tick: Callable[[float], None]) -> None:
+    end = world.scenario.duration
+    while world.kernel.now < end:
+        before = world.kernel.now
+        world.run(min(end, before + PROGRESS_INTERVAL))
+        tick(world.kernel.now - before)
+
+
+def _initial_entries(world: Simulation) -> list[TimelineEntry]:
+    """Return an entry for each replica that is running at second 0."""
+    ran = availability.running_at(world.container_runs, WARMUP_SECONDS)
+    return [
+        TimelineEntry(
+            at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term
+        )
+        for each in ran
+    ]
+
+
+def _lines(world: Simulation) -> list[TimelineEntry]:
+    return [_entry(each) for each in world.trace.lines if each.at > WARMUP_SECONDS]
+
+
+def _entry(line: TraceEntry) -> TimelineEntry:
+    return TimelineEntry(
+        at=round(line.at - WARMUP_SECONDS, 3),
+        node=line.node,
+        kind=line.kind.partition(" ")[0],
+        replica=line.slot,
+        term=line.term,
+        text=line.text,
+    )
+
+
+def _replica(fate: ReplicaSummary) -> ReplicaOutcome:
+    gaps = (
+        (a - WARMUP_SECONDS, b - WARMUP_SECONDS)
+        for a, b in fate.gaps
+        if b - a >= GAP_MIN
+    )
+    return ReplicaOutcome(
+        replica=fate.slot,
+        nodes=fate.nodes,
+        term=fate.term,
+        gaps=tuple((round(a, 3), round(b, 3)) for a, b in gaps),
+        takeovers=fate.takeovers,
+        doubled_seconds=round(fate.duplicate_seconds, 3),
+        why=fate.down_reason,
+        job=fate.job,
+    )
+
+
+def _line(entry: TimelineEntry) -> str:
+    term = f" (term {entry.term})" if entry.term else ""
+    subject = f"{entry.replica}{term}" if entry.replica else ""
+    detail = entry.text
+    if entry.kind == "takeover":  # the `dead` event already gave the reason
+        detail = detail.partition(" (")[0]
+    text = ": ".join(each for each in (subject, detail) if each)
+    return f"{entry.at:9.3f} s  {entry.node:<6}  {entry.kind:<9} {text}".rstrip()
+
+
+def _row(replica: ReplicaOutcome) -> tuple[str, ...]:
+    where = replica.job or ", ".join(replica.nodes) or f"none: {replica.why}"
+    downtime = " + ".join(f"{end - begin:.1f} s" for begin, end in replica.gaps)
+    twice = f"{replica.doubled_seconds:.1f} s" if replica.doubled_seconds else ""
+    return (replica.replica, where, downtime, str(replica.takeovers or ""), twice)

@@ -1,0 +1,90 @@
+"""Opens a remote call: finds the device's keys, handshakes and signs the command.
+
+The keys come from the device's member document, which an operator's token vouches for.
+The hub can therefore neither impersonate the device nor read the call.
+"""
+
+import os
+import time
+
+import msgspec
+
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote.stream import CallStream, FrameTransport
+from edge.documents import Command, Member
+from edge.model import Value
+from edge.remote import frames, handshake
+from edge.remote.channel import CallChannel
+from edge.remote.handshake import KEY_BYTES, EphemeralKey
+
+HANDSHAKE_TIMEOUT = 15.0
+"""Seconds for a device to answer the handshake; a mobile link needs about one."""
+
+
+def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
+    """Open a remote call and return its stream; raise if that fails.
+
+    ``name`` is a key in `node.remote.handlers`, and ``body`` its type from
+    `edge.remote.bodies`. Several calls may run at once, each in its own thread.
+    """
+    member = verified_member(fleet, node)
+    call_id, ephemeral = (
+        os.urandom(frames.ID_BYTES),
+        EphemeralKey(os.urandom(KEY_BYTES)),
+    )
+    wire = FrameTransport(
+        node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
+    )
+    wire.send(frames.GREETING, handshake.encode_greeting(ephemeral))
+    answer = _await_handshake(wire)
+    device_key = handshake.verify_introduction(
+        call_id, ephemeral, answer, member.keys.sign
+    )
+    command = Command(
+        fleet=fleet.context.fleet,
+        device=member.device,
+        nonce=device_key,
+        key=ephemeral.public,
+        call=name,
+        issued_at=fleet.now(),
+        body=msgspec.json.encode(body).decode(),
+    )
+    sealed = CallChannel(key=ephemeral.shared_key(device_key), is_device=False)
+    wire.send(frames.SEALED, sealed.seal(fleet.sign(command)))
+    return CallStream(sealed, wire)
+
+
+def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
+    """Return the replicas that a name may refer to; fetch all only if necessary."""
+    return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
+
+
+def verified_member(fleet: Fleet, node: str) -> Member:
+    """Return a device's verified member document; raise if unknown or revoked."""
+    if fleet.ledger.member_named(node) is None:
+        known = fleet.ledger.names.get(node)
+        if known is None:
+            fleet.fetch(*DEVICE_STREAMS)
+        else:
+            fleet.fetch("voucher/", "revocation", f"member/{known}")
+        fleet.print_warnings()
+    enrolled = fleet.ledger.member_named(node)
+    if enrolled is None:
+        raise not_found(f"cannot find a device {node!r}; see `edgectl get nodes`")
+    if fleet.ledger.is_revoked(enrolled.member.device):
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot call {node}: it was revoked")
+    return enrolled.member
+
+
+def _await_handshake(wire: FrameTransport) -> bytes:
+    deadline = time.monotonic() + HANDSHAKE_TIMEOUT
+    while (left := deadline - time.monotonic()) > 0:
+        for frame in wire.receive(left):
+            if frame.kind == frames.INTRODUCTION:
+                return frame.content
+    problem = f"cannot connect to {wire.node}: it does not answer"
+    raise CommandExit(
+        ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {wire.node}`"
+    )

@@ -1,0 +1,98 @@
+"""Sends one remote call to many devices, with limited concurrency and a timeout."""
+
+from collections.abc import Collection, Iterable, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+
+import msgspec
+from msgspec import Struct
+
+from edge.api.nodes import NodeRow
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.remote import call_client
+from edge.errors import EdgeError, WireError
+from edge.model import MIB, Value
+from edge.remote.bodies import DescribeRequest
+
+DEVICES_MAX = 20
+"""Devices queried when none is named, to keep the report readable."""
+CONCURRENCY = 5
+TIMEOUT = 60.0
+"""Seconds for all devices together; the rest then count as unreachable."""
+EVENTS_PER_DEVICE = 200
+RESPONSE_MAX = 2 * MIB
+"""Bytes; a device with a hundred containers sends about a tenth of it."""
+
+
+class FanoutResult(Struct, frozen=True, kw_only=True):
+    """The devices' responses, and the error of each device that gave none."""
+
+    responses: Mapping[str, object]
+    errors: Mapping[str, str]
+
+
+def devices_by_priority(rows: Iterable[NodeRow]) -> tuple[str, ...]:
+    """Return the devices to query: online ones first, unhealthy before healthy."""
+    known = [row for row in rows if row.state != "revoked"]
+    known.sort(key=lambda row: (not row.reporting, row.state == "ready", row.name))
+    return tuple(row.name for row in known)
+
+
+def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
+    """Return the self-description of the named devices, or of up to `DEVICES_MAX`."""
+    skipped: dict[str, str] = {}
+    names = tuple(named) or devices_by_priority(fleet.hub.nodes())
+    if not named and (more := len(names) - DEVICES_MAX) > 0:
+        names = names[:DEVICES_MAX]
+        skipped["the others"] = f"{more} were not queried; name the ones you need"
+    result = call_devices(
+        fleet, names, "describe", DescribeRequest(events=EVENTS_PER_DEVICE), TIMEOUT
+    )
+    return FanoutResult(responses=result.responses, errors={**skipped, **result.errors})
+
+
+def call_devices(
+    fleet: Fleet,
+    names: Iterable[str],
+    call: str,
+    body: Value,
+    within: float | None = None,
+) -> FanoutResult:
+    """Return each device's JSON response; ``within`` is the timeout for all."""
+    responses: dict[str, object] = {}
+    errors: dict[str, str] = {}
+    # Threads must not prompt for a passphrase or fetch device keys from the hub.
+    _ = fleet.operator
+    pool = ThreadPoolExecutor(CONCURRENCY, "inquiry")
+    futures: dict[Future[object], str] = {}
+    for name in names:
+        try:
+            call_client.verified_member(fleet, name)
+        except EdgeError as error:
+            errors[name] = str(error)
+        else:
+            futures[pool.submit(_call_device, fleet, name, call, body)] = name
+    done, late = wait(futures, within)
+    pool.shutdown(wait=False, cancel_futures=True)
+    errors |= {futures[future]: f"it did not answer in {within:g} s" for future in late}
+    for future in done:
+        name = futures[future]
+        try:
+            responses[name] = future.result()
+        except EdgeError as error:
+            errors[name] = str(error)
+    return FanoutResult(responses=dict(sorted(responses.items())), errors=errors)
+
+
+def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
+    response = b""
+    try:
+        with call_client.call(fleet, name, call, body) as stream:
+            while (piece := stream.take(TIMEOUT)) is not None:
+                response += piece
+                if len(response) > RESPONSE_MAX:
+                    raise WireError(f"the response exceeds {RESPONSE_MAX // MIB} MiB")
+        return msgspec.json.decode(response)
+    except TimeoutError as error:
+        raise WireError(f"the response stalled for {TIMEOUT:g} s") from error
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise WireError(f"cannot parse the response: {error}") from error

@@ -1,0 +1,101 @@
+"""Presents a deploy without rollout settings as a rollout of one wave.
+
+Its devices report no bake time, so the replica states decide:
+
+- Done: every expected replica runs the revision, and passes its health check if it has
+  one.
+- Failed: a device reported that it cannot run the replica, or a crash loop, with the
+  last log lines. Devices of the first release do not report that; there, too many
+  restarts count as failure.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from edge import units
+from edge.api.deployments import FailureRow, Status
+from edge.api.nodes import ReplicaRow
+from edge.ctl.hub.rollout_views import RolloutView, UnitView
+from edge.model import WELL, Workload
+from edge.names import workload_of
+from edge.runs import dependencies
+
+RESTARTS_MAX = 6
+"""Restarts after which a replica counts as failed even without a failure report.
+
+A current device reports after three; the margin lets it collect the last log lines.
+"""
+
+
+def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> RolloutView:
+    """Return the rollout state of the newest revision, with one unit per replica."""
+    failing = {(each.slot, each.node): each for each in status.failures}
+    jobs = _awaited_jobs(workloads)
+    replicas = tuple(
+        _unit(row, status.version, failing, is_job=row.workload in jobs)
+        for row in status.replicas
+        if row.wanted
+    )
+    # The hub explains unscheduled replicas; they are not waited for.
+    is_up = all(each.proved for each in replicas if each.node)
+    phase = "done" if is_up and _is_decided(status, workloads) else "rolling"
+    return RolloutView(
+        name=status.name,
+        version=status.version,
+        phase="failed" if any(each.bad for each in replicas) else phase,
+        wave=1,
+        waves=1,
+        units=replicas,
+    )
+
+
+def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
+    """Return the jobs whose completion a deploy waits for."""
+    known = {each.name: each for each in workloads}
+    causes = {
+        e.name: known[dependencies.root_job(e.name, known)].run
+        for e in workloads
+        if e.run
+    }
+    return {name for name, cause in causes.items() if cause and cause.is_once}
+
+
+def _unit(
+    row: ReplicaRow,
+    version: int,
+    failing: Mapping[tuple[str, str], FailureRow],
+    *,
+    is_job: bool,
+) -> UnitView:
+    """Convert a replica row; without a health check, running counts as healthy."""
+    is_up = row.revision == version and row.state in WELL and row.healthy
+    is_current = row.revision == row.wanted == version and row.node != ""
+    failure = None if row.healthy else failing.get((row.slot, row.node))
+    is_crash_looping = row.restarts >= RESTARTS_MAX and not row.healthy
+    # For a job, the failure report with its log lines follows the state shortly.
+    is_refused = row.state == "failed" and not is_job
+    reason = (failure.reason if failure else "") or row.reason
+    return UnitView(
+        slot=row.slot,
+        node=row.node,
+        site=row.site,
+        wave=1,
+        version=row.revision,
+        wanted=row.wanted,
+        state=row.state,
+        healthy=is_up,
+        proved=is_up,
+        bad=is_current and (is_refused or is_crash_looping or failure is not None),
+        reason=units.format_restarts(reason, row.restarts) if not is_up else "",
+        log=failure.log if failure else None,
+    )
+
+
+def _is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
+    """Return whether the hub has placed, or explained, every replica asked for."""
+    placed = [workload_of(each.slot) for each in status.expected]
+    failed = [each.workload for each in status.unplaced]
+    return all(
+        placed.count(each.name) + failed.count(each.name)
+        >= (1 if each.every else each.replicas)
+        for each in workloads
+    )

@@ -1,0 +1,221 @@
+"""Describes what a drain or deletion will do to replicas, and which ones remain.
+
+The hub and the devices do the work (`hub.placement.moves`, `node.failover.state_machine`);
+this module only reports on it.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from types import MappingProxyType
+
+from msgspec.structs import replace
+
+from edge import placement
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.model import Failover
+from edge.names import Slot, deployment_of
+from edge.placement import (
+    Held,
+    NodeView,
+    colocation,
+    replica_counts,
+    slot_kinds,
+    volumes,
+)
+from edge.text_utils import join_some, pluralise
+
+DRAIN_BEHAVIOUR: Mapping[Failover, str] = {
+    "available": "stays until its replacement is healthy",
+    "strict": "stops here before it starts elsewhere",
+    "none": "stops here and is rescheduled by the hub",
+}
+NO_DATA: Mapping[str, Sequence[str]] = MappingProxyType({})
+PER_DEVICE_BEHAVIOUR = "stops here: it runs on every device that is not drained"
+
+
+def describe_drain(
+    rows: Iterable[ReplicaRow],
+    names: frozenset[str],
+    deployments: Mapping[str, Deployment],
+    data: Mapping[str, Sequence[str]] = NO_DATA,
+    staying: Collection[str] = (),
+) -> tuple[str, ...]:
+    """Describe what happens to each replica on the drained devices.
+
+    ``data`` is from `volumes_by_slot`, and ``staying`` from `slots_staying`.
+    """
+    notes = []
+    for row in rows:
+        if row.node not in names or not row.wanted:
+            continue
+        subject = f"{row.deployment}/{row.replica} on {row.node}"
+        stored = join_some(data.get(row.slot, ()))
+        if row.slot in staying:
+            why = (
+                f"its data is in {stored}"
+                if stored
+                else "a co-located replica has data"
+            )
+            notes.append(f"{subject} stays there: {why}")
+            continue
+        notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
+        if stored:
+            notes.append(f"warning: {subject} leaves its data in {stored} behind")
+    return tuple(notes)
+
+
+def as_drained(
+    nodes: Iterable[NodeView], names: frozenset[str], *, leave_data: bool
+) -> tuple[NodeView, ...]:
+    """Return the fleet as it will be once these devices are drained."""
+    result = []
+    for node in nodes:
+        labels = {k: v for k, v in node.labels.items() if k != volumes.LEAVE_DATA_LABEL}
+        labels |= {volumes.LEAVE_DATA_LABEL: "true"} if leave_data else {}
+        drained = replace(node, scheduling="drained", labels=labels)
+        result.append(drained if node.name in names else node)
+    return tuple(result)
+
+
+def volumes_by_slot(
+    nodes: Iterable[NodeView], current: Mapping[Slot, Held]
+) -> dict[str, tuple[str, ...]]:
+    """Return the volumes of each replica that could move away from ``nodes``."""
+    by_name = {node.name: node for node in nodes}
+    return {
+        slot: volumes.data_on_node(by_name[held.node], slot, held.workload)
+        for slot, held in current.items()
+        if held.node in by_name and not slot_kinds.is_per_device(held.workload)
+    }
+
+
+def slots_staying(
+    nodes: Iterable[NodeView],
+    current: Mapping[Slot, Held],
+    deployments: Mapping[str, Deployment],
+    names: frozenset[str],
+) -> tuple[Slot, ...]:
+    """Return the replicas that the hub leaves on drained devices, with their data."""
+    on_drained = {slot: held for slot, held in current.items() if held.node in names}
+    counts = replica_counts.count_replicas(current)
+    sized = [
+        replica_counts.with_replica_counts(deployments[name], counts)
+        for name in set(map(deployment_of, on_drained))
+    ]
+    places = placement.assign(sized, nodes, current).places
+    return tuple(slot for slot in sorted(on_drained) if places.get(slot) in names)
+
+
+def eviction_warnings(
+    nodes: Iterable[NodeView],
+    current: Mapping[Slot, Held],
+    deployments: Mapping[str, Deployment],
+) -> tuple[str, ...]:
+    """Warn of replicas with data that the relabelled ``nodes`` may no longer run."""
+    by_name = {node.name: node for node in nodes}
+    warnings = []
+    for slot, held in sorted(current.items()):
+        node = by_name.get(held.node)
+        if node is None or slot_kinds.is_per_device(held.workload):
+            continue
+        data = volumes.data_on_node(node, slot, held.workload)
+        group = colocation.colocated_workloads(
+            deployments[deployment_of(slot)], held.workload
+        )
+        if data and any(
+            placement.eligible(each, site=node.site, labels=node.labels)
+            for each in group
+        ):
+            warnings.append(
+                f"{slot} has to leave {node.name}; its data in {join_some(data)} stays there"
+            )
+    return tuple(warnings)
+
+
+def remaining_replicas(
+    rows: Iterable[ReplicaRow], names: frozenset[str]
+) -> tuple[ReplicaRow, ...]:
+    """Return the replicas that are, or may still be, on the named devices.
+
+    An offline device learns of the drain when it reconnects.
+    """
+    return tuple(
+        row
+        for row in rows
+        if row.node in names and (row.wanted or row.state != "unknown")
+    )
+
+
+def rows_for_slots(
+    rows: Iterable[ReplicaRow], slots: Iterable[str]
+) -> tuple[ReplicaRow, ...]:
+    """Return the rows of these slots on any device, including their replacements."""
+    wanted = set(slots)
+    return tuple(row for row in rows if row.slot in wanted)
+
+
+def describe_deletion(
+    deployment: Deployment, rows: Iterable[ReplicaRow]
+) -> tuple[str, ...]:
+    """Describe the effects of deleting a deployment, one line each."""
+    name, placed = deployment.name, [row for row in rows if row.node]
+    places = join_some(sorted({row.node for row in placed}))
+    runs = (
+        f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
+    )
+    secrets = sorted(
+        {each for workload in deployment.workloads for each in workload.secrets}
+    )
+    volumes = sorted(
+        {
+            volume.source
+            for workload in deployment.workloads
+            for volume in workload.volumes
+            if not volume.source.startswith("/")
+        }
+    )
+    return (
+        f"deleting {name} (revision {deployment.version}) stops {runs}",
+        *(
+            [f"its secrets are removed from devices: {join_some(secrets)}"]
+            if secrets
+            else ()
+        ),
+        *(
+            [f"its volumes stay on the devices: {join_some(volumes)}"]
+            if volumes
+            else ()
+        ),
+    )
+
+
+def is_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
+    """Return whether no online device has a replica of the deleted deployment.
+
+    An offline device stops its replicas when it reconnects.
+    """
+    return all(row.state == "unknown" for row in rows)
+
+
+def format_replicas(rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
+    """Return one line for each replica, with its device and state."""
+    return tuple(_line(row) for row in rows)
+
+
+def _line(row: ReplicaRow) -> str:
+    place = f" on {row.node}" if row.node else ""
+    state = "healthy" if row.healthy else row.state
+    is_behind = row.revision and row.wanted and row.revision != row.wanted
+    revision = f" at revision {row.revision}" if is_behind else ""
+    reason = f" ({row.reason})" if row.reason else ""
+    return f"{row.replica}{place}: {state}{revision}{reason}"
+
+
+def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> str:
+    if "@" in row.slot:
+        return PER_DEVICE_BEHAVIOUR
+    deployment = deployments.get(row.deployment)
+    for workload in deployment.workloads if deployment else ():
+        if workload.name == row.workload:
+            return DRAIN_BEHAVIOUR[workload.failover]
+    return "stops here: its deployment was deleted"

@@ -1,0 +1,136 @@
+"""Fetches old revisions of a deployment from the hub, and verifies them.
+
+The hub is not trusted. Each revision names its parent by digest, so the newest one,
+which was verified on arrival, authenticates the whole chain, even if the old signing
+keys were since removed. A revision outside the chain (the hub lost one in between) is
+accepted only if its signers are still operators.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from edge import trust
+from edge.api.deployments import Revision
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.rollout.outcome import ROLLED_BACK_PHASES
+from edge.documents import Deployment, Tombstone
+from edge.errors import RequestError, TrustError
+from edge.trust import Head, Ledger, Refused
+
+ZERO_DIGEST = "sha256:" + "0" * 64
+RevisionDocument = Deployment | Tombstone
+
+
+def fetch_revision(
+    opened: Fleet, newest: Deployment, number: int, rows: Iterable[Revision]
+) -> Deployment:
+    """Fetch an old revision; raise `TrustError` if it cannot be verified.
+
+    ``rows`` is the hub's list of stored revisions.
+    """
+    between = sorted(row.version for row in rows if number <= row.version)
+    documents = (
+        opened.hub.revision(newest.name, each)
+        for each in reversed(between)
+        if each < newest.version
+    )
+    revision = verify_chain(newest, documents, opened.ledger, opened.now())
+    if not isinstance(revision, Deployment) or revision.version != number:
+        problem = f"cannot trust revision {number} of {newest.name}"
+        raise TrustError("wrong-version", f"{problem}: the hub returned another one")
+    return revision
+
+
+def running_fallback(
+    opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
+) -> tuple[Deployment, ...]:
+    """Return the rollback target if some replicas still run it.
+
+    The result is empty if the hub no longer has that revision; a plan works without it.
+    """
+    if newest is None or not newest.fallback:
+        return ()
+    old = newest.fallback
+    if all(row.deployment != newest.name or row.revision != old for row in rows):
+        return ()
+    try:
+        revisions = opened.hub.revisions(newest.name)
+        return (fetch_revision(opened, newest, old, revisions),)
+    except (RequestError, TrustError):
+        return ()
+
+
+def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
+    """Return whether the revision was rolled back, so redeploying needs a new number.
+
+    Devices never retry a revision that failed on them.
+    """
+    if not newest.fallback:
+        return False
+    stage, _ = opened.hub.rollout(newest.name)
+    if stage is None or stage.version != newest.version:
+        return False
+    return stage.phase in ROLLED_BACK_PHASES
+
+
+def verify_ancestor(
+    data: bytes, child: RevisionDocument, ledger: Ledger, now: float | None = None
+) -> RevisionDocument:
+    """Verify that ``data`` is the parent of ``child``; raise `TrustError` if not.
+
+    With ``now`` (epoch seconds), any earlier revision is accepted if its signers are
+    still operators.
+    """
+    verdict = trust.judge(data, _reset_history(ledger, child), now, is_held=True)
+    if isinstance(verdict, Refused):
+        problem = f"cannot trust an old revision of {child.name}: {verdict.problem}"
+        raise TrustError(verdict.reason, problem)
+    document = verdict.document
+    is_same_stream = (
+        isinstance(document, RevisionDocument) and document.stream == child.stream
+    )
+    if not isinstance(document, RevisionDocument) or not is_same_stream:
+        raise _chain_error(child, "the hub returned another document")
+    if document.version >= child.version:
+        raise _chain_error(
+            child, f"the hub returned revision {document.version} instead"
+        )
+    if now is None and verdict.digest != child.parent:
+        raise _chain_error(child, "the hub's document is not its parent")
+    return document
+
+
+def verify_chain(
+    newest: Deployment, documents: Iterable[bytes], ledger: Ledger, now: float
+) -> RevisionDocument:
+    """Verify and return the last of ``documents``: older revisions, newest first.
+
+    Raises `TrustError` if neither the parent chain nor a current operator's signature
+    authenticates it.
+    """
+    revision: RevisionDocument = newest
+    last, is_chained = b"", True
+    for last in documents:
+        try:
+            revision = (
+                verify_ancestor(last, revision, ledger) if is_chained else revision
+            )
+        except TrustError:
+            is_chained = False
+    return revision if is_chained else verify_ancestor(last, newest, ledger, now)
+
+
+def _reset_history(ledger: Ledger, child: RevisionDocument) -> Ledger:
+    """Return the trust ledger with this deployment's history reset, but its owner kept.
+
+    Otherwise every old revision would be rejected as a replay.
+    """
+    head = ledger.head(child.stream)
+    owned = Head(counter=(0,), digest=ZERO_DIGEST, scope=head.scope if head else "")
+    return replace(ledger, heads={**ledger.heads, child.stream: owned})
+
+
+def _chain_error(child: RevisionDocument, why: str) -> TrustError:
+    problem = f"cannot trust the parent of {child.name} revision {child.version}: {why}"
+    return TrustError("not-of-this-line", problem)

@@ -1,0 +1,93 @@
+"""Asks the user to approve new devices before they get secrets or labels.
+
+A leaked join file adds devices that look like any other. The prompt shows name, site,
+join time and the id that the device itself displays, so the user can tell them apart
+before anything is sealed to them.
+"""
+
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+
+import click
+
+from edge.api.nodes import NodeRow
+from edge.ctl.fleet import approval
+from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
+from edge.documents import Node
+from edge.text_utils import join_some
+
+APPROVAL_ADVICE = "if they are yours, add --yes, or run `edgectl node approve` for each"
+
+
+def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:
+    """Return the approval prompt; without a terminal, only ``--yes`` approves."""
+    joined = {row.id: row.joined_at for row in rows}
+
+    def ask(devices: Sequence[MemberDevice]) -> bool:
+        terminal.print_message("these devices are not approved yet:")
+        for device in devices:
+            terminal.print_message(
+                f"  {describe_device(device, joined.get(device.id, 0.0))}"
+            )
+        if is_yes:
+            return True
+        if not sys.stdin.isatty():
+            terminal.print_message(f"warning: they get no secrets: {APPROVAL_ADVICE}")
+            return False
+        return click.confirm("Approve these devices to receive secrets?", err=True)
+
+    return ask
+
+
+def describe_device(device: MemberDevice, joined_at: float) -> str:
+    """Return the details that identify a device; its own status shows the same id."""
+    when = f" {tables.format_time(joined_at)} UTC" if joined_at else ""
+    token = device.enrolled.member.voucher
+    return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
+
+
+def label_documents(
+    opened: Fleet, rows: FleetStatus, *, is_yes: bool
+) -> tuple[Node, ...]:
+    """Return node documents for the devices that lack one of their wanted labels.
+
+    The first node document also approves a device, so the user must confirm it.
+    """
+    if not rows.labels:
+        return ()
+    opened.fetch(*DEVICE_STREAMS)
+    known = {each.name: each for each in approval.devices(opened.ledger)}
+    if unknown := sorted(rows.labels.keys() - known.keys()):
+        raise not_found(f"cannot label {join_some(unknown)}: there is no such device")
+    wanted = rows.labels.items()
+    lacking = [known[n] for n, e in wanted if not e.items() <= known[n].labels.items()]
+    unapproved = [each for each in lacking if each.node is None]
+    _require_approval(opened, unapproved, rows, is_yes=is_yes)
+    return tuple(_labelled(opened, each, rows.labels[each.name]) for each in lacking)
+
+
+def _require_approval(
+    opened: Fleet, devices: Sequence[MemberDevice], rows: FleetStatus, *, is_yes: bool
+) -> None:
+    """Raise unless the user confirms that these new devices are theirs."""
+    for device in devices:
+        seen, now = opened.store.first_seen, opened.now()
+        if why := approval.bulk_rejection_reason(device, opened.ledger, seen, now):
+            advice = f"if it is yours, run `edgectl node approve {device.name}`"
+            raise CommandExit(
+                ExitCode.FAILURE, f"cannot label {device.name}: {why}; {advice}"
+            )
+    ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
+    if devices and not ask(devices):
+        names = join_some(device.name for device in devices)
+        problem = f"cannot label {names}: not approved yet"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {APPROVAL_ADVICE}")
+
+
+def _labelled(opened: Fleet, device: MemberDevice, labels: Mapping[str, str]) -> Node:
+    pairs = [f"{key}={value}" for key, value in labels.items()]
+    return approval.with_label_changes(opened.next_node_document(device), pairs)

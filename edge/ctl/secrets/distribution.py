@@ -1,0 +1,279 @@
+"""Builds the documents that get each secret to every device that needs it.
+
+For a deployment these are an approval for each recipient that has none, and a sealed
+copy for every device and operator that lacks the newest version. A value is decrypted,
+from the copy sealed to this operator, only if a copy is missing.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+
+import msgspec
+from msgspec import Struct, field
+
+from edge import trust
+from edge.ctl.fleet import approval
+from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet
+from edge.ctl.secrets import recipients, sealed
+from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility
+from edge.ctl.secrets.sealed import PlainSecret
+from edge.documents import Deployment, Document, Node
+from edge.errors import TrustError
+from edge.placement import NodeView
+from edge.text_utils import pluralise
+
+
+class SecretChanges(Struct, kw_only=True):
+    """The approvals and sealed secrets to submit, in order, with notes for the user."""
+
+    documents: list[Document] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
+    """Full names of the deployment's secrets that were never set."""
+    sealed: dict[str, frozenset[str]] = field(default_factory=dict)
+    """Full name → the devices that will hold the secret."""
+    to_approve: frozenset[str] = frozenset()
+    """Devices that the user will be asked to approve."""
+    denied: dict[str, dict[str, str]] = field(default_factory=dict)
+    """Full name → device that needs the secret but does not get it → reason."""
+
+    def add(self, other: "SecretChanges") -> None:
+        """Append the documents and notes of ``other``."""
+        self.documents += other.documents
+        self.notes += other.notes
+
+    @property
+    def awaits_approval(self) -> bool:
+        """Whether a device lacks a secret only because it is not approved."""
+        return any(
+            REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values()
+        )
+
+
+class SecretDistributor(Struct, kw_only=True):
+    """Builds `SecretChanges` for several secrets, approving each device only once."""
+
+    holders: SecretEligibility
+    approved: set[str] = field(default_factory=set)
+    """Ids of the devices whose approval is already in a `SecretChanges`."""
+    given: Mapping[str, bytes] = field(default_factory=dict)
+    """Short name → secret value that comes with the deployment."""
+
+    def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
+        """Return the approvals and sealed copies that a deployment still needs."""
+        changes = SecretChanges(
+            notes=list(recipients.fact_selector_problems(deployment))
+        )
+        existing = self._existing(changes, deployment)
+        self.holders.prompt_for_recipients(deployment, existing)
+        for name in existing:
+            full = f"{deployment.name}/{name}"
+            devices = self._recipients(changes, deployment, name)
+            heads = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
+            keys = self.recipient_keys(devices, deployment.scope)
+            lacking = sealed.recipients_without(
+                heads, sealed.newest_version(heads), keys
+            )
+            self._approve(changes, devices, deployment.scope)
+            if (new := self._new_value(full, deployment.scope, keys)) is not None:
+                self._seal(changes, new, keys)
+            elif lacking:
+                value = self._value(full, deployment.scope)
+                self._seal(changes, value, {each: keys[each] for each in lacking})
+        return changes
+
+    def preview(self, deployment: Deployment) -> SecretChanges:
+        """Predict `seal_for_deployment` without the operator's key, for a plan."""
+        changes = SecretChanges(
+            notes=list(recipients.fact_selector_problems(deployment))
+        )
+        existing, new = self._existing(changes, deployment), set()
+        for name in recipients.secret_names(deployment):
+            devices = self._recipients(changes, deployment, name)
+            new |= {
+                device.name
+                for device in devices
+                if name in existing
+                and self.holders.needs_approval(device, deployment.scope)
+            }
+            full = f"{deployment.name}/{name}"
+            copies = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
+            if name in self.given and not sealed.newest_version(copies):
+                changes.notes.append(f"sets secret {full}")
+        changes.to_approve = frozenset(new)
+        changes.notes += [f"asks you to approve {name}" for name in sorted(new)]
+        return changes
+
+    def seal_new_value(
+        self, value: PlainSecret, deployment: Deployment | None, name: str
+    ) -> SecretChanges:
+        """Seal a new value for all of its recipients."""
+        changes = SecretChanges()
+        devices: tuple[MemberDevice, ...] = ()
+        if deployment is not None:
+            devices = self._recipients(changes, deployment, name)
+        self._approve(changes, devices, value.scope)
+        self._seal(changes, value, self.recipient_keys(devices, value.scope))
+        return changes
+
+    def share_value(
+        self, value: PlainSecret, devices: Iterable[MemberDevice], title: str
+    ) -> SecretChanges:
+        """Seal an existing value for those devices and operators that lack it."""
+        changes = SecretChanges()
+        known = tuple(devices)
+        keys = self.recipient_keys(known, value.scope)
+        heads = sealed.copy_versions(self._opened.ledger, value.name, value.scope)
+        lacking = sealed.recipients_without(heads, value.version, keys)
+        self._approve(changes, known, value.scope)
+        if lacking:
+            self._seal(changes, value, {each: keys[each] for each in lacking}, title)
+        return changes
+
+    def approve_all(self) -> SecretChanges:
+        """Return an approval for every unapproved device, if the user confirms."""
+        changes, newcomers = SecretChanges(), self.holders.unapproved_devices()
+        self.holders.prompt_for_approval(newcomers)
+        known = (each for each in newcomers if each.id in self.holders.admitted)
+        self._approve(changes, known, "")
+        return changes
+
+    def recipient_keys(
+        self, devices: Iterable[MemberDevice], scope: str
+    ) -> dict[str, str]:
+        """Return recipient → sealing key of devices and of a scope's operators."""
+        keys = {each.id: each.enrolled.member.keys.seal for each in devices}
+        opened = self._opened
+        return {**keys, **sealed.operator_keys(opened.trust, scope, opened.now())}
+
+    @property
+    def _opened(self) -> Fleet:
+        return self.holders.opened
+
+    def _existing(
+        self, changes: SecretChanges, deployment: Deployment
+    ) -> tuple[str, ...]:
+        """Return the short names of existing secrets; record the missing ones."""
+        existing, ledger = [], self._opened.ledger
+        for name in recipients.secret_names(deployment):
+            full = f"{deployment.name}/{name}"
+            copies = sealed.copy_versions(ledger, full, deployment.scope)
+            if sealed.newest_version(copies) or name in self.given:
+                existing.append(name)
+                continue
+            changes.missing.append(full)
+            if sealed.newest_version(ledger.secrets.get(full, {})):
+                changes.notes.append(sealed.other_scope_message(full, deployment.scope))
+        return tuple(existing)
+
+    def _recipients(
+        self, changes: SecretChanges, deployment: Deployment, name: str
+    ) -> tuple[MemberDevice, ...]:
+        """Return a secret's recipients, and record the devices that are denied it."""
+        devices = self.holders.recipients_of(deployment, name)
+        full = f"{deployment.name}/{name}"
+        changes.sealed[full] = frozenset(device.name for device in devices)
+        changes.denied[full] = self.holders.denied_devices(deployment, name, devices)
+        return devices
+
+    def _approve(
+        self, changes: SecretChanges, devices: Iterable[MemberDevice], scope: str
+    ) -> None:
+        for device in devices:
+            if (
+                not self.holders.needs_approval(device, scope)
+                or device.id in self.approved
+            ):
+                continue
+            self.approved.add(device.id)
+            version = self._opened.store.next_version(f"node/{device.id}")
+            now, limit = self._opened.now(), self.holders.approval_scope(device)
+            changes.documents.append(
+                approval.node_document(device, version, limit, now)
+            )
+            changes.notes.append(f"approved {device.name} ({device.id})")
+
+    def _seal(
+        self,
+        changes: SecretChanges,
+        value: PlainSecret,
+        keys: dict[str, str],
+        title: str = "",
+    ) -> None:
+        signer, now = self._opened.operator.signer, self._opened.now()
+        copies = sealed.seal_secret(value, keys, signer, now)
+        changes.documents += copies
+        count = sum(
+            not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys
+        )
+        recipients_text = pluralise(count, "device")
+        changes.notes.append(f"sealed {title or value.name} for {recipients_text}")
+
+    def _new_value(
+        self, name: str, scope: str, keys: Iterable[str]
+    ) -> PlainSecret | None:
+        """Return the value that comes with the deployment, None if it is unchanged."""
+        content = self.given.get(name.partition("/")[2])
+        if content is None:
+            return None
+        opened = self._opened
+        if sealed.newest_version(sealed.copy_versions(opened.ledger, name, scope)):
+            with suppress(TrustError):  # if it cannot be decrypted, set it again
+                if self._value(name, scope).content == content:
+                    return None
+        streams = (f"secret/{name}/{recipient}" for recipient in keys)
+        version = max(opened.store.next_version(stream) for stream in streams)
+        return PlainSecret(
+            fleet=opened.context.fleet,
+            name=name,
+            version=version,
+            content=sealed.check_value(content),
+            scope=scope,
+        )
+
+    def _value(self, name: str, scope: str) -> PlainSecret:
+        """Return a secret's newest value, from the copy sealed to this operator."""
+        opened = self._opened
+        version = sealed.newest_version(
+            sealed.copy_versions(opened.ledger, name, scope)
+        )
+        box = opened.boxes.get(name)
+        if box is None or box.version < version or box.scope != scope:
+            problem = f"cannot open secret {name}: its newest version was not sealed"
+            advice = "ask the operator who set it to run `edgectl secret sync`"
+            raise TrustError("not-sealed-to-us", f"{problem} to you; {advice}")
+        content = trust.open_secret(box, opened.operator.opener, opened.ledger)
+        return PlainSecret(
+            fleet=box.fleet, name=name, version=version, content=content, scope=scope
+        )
+
+
+def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
+    """Fetch device documents, and the secrets whose names start with ``secrets``."""
+    opened.fetch(*DEVICE_STREAMS, f"secret/{secrets}")
+
+
+def views_after_submit(
+    views: Iterable[NodeView], changes: SecretChanges
+) -> tuple[NodeView, ...]:
+    """Return the devices as the hub will see them once ``changes`` are submitted.
+
+    A secret that was never set counts as sealed, because setting it is all that is
+    left.
+    """
+    approved = {each.name for each in changes.documents if isinstance(each, Node)}
+    approved |= changes.to_approve
+    return tuple(
+        msgspec.structs.replace(
+            view,
+            sealed=view.sealed | _sealed_to(view.name, changes),
+            ready=view.ready or view.name in approved,
+        )
+        for view in views
+    )
+
+
+def _sealed_to(node: str, changes: SecretChanges) -> frozenset[str]:
+    held = (name for name, holders in changes.sealed.items() if node in holders)
+    return frozenset((*held, *changes.missing))

@@ -1,0 +1,284 @@
+"""Decides which devices may hold secrets: only those that an operator approved.
+
+A join key may have leaked, so nothing is sealed to a device until an operator approves
+its exact keys. New devices that pass the checks in `edge.ctl.fleet.approval` are shown
+to the user, who approves or declines them all together.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+import msgspec
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge import trust
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.fleet import approval, device_rows
+from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.secrets import recipients
+from edge.ctl.secrets.recipients import RecipientCandidates
+from edge.documents import Deployment
+from edge.trust import authority
+
+REASON_UNAPPROVED = "it is not approved"
+REASON_UNKNOWN_TOKEN = (
+    "its join token is no longer trusted: revoke it, and let it join again"
+)
+
+ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
+"""Shows new devices to the user; returns whether the user approves them."""
+
+
+class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """Unsigned status from the hub; it only chooses among already allowed devices."""
+
+    nodes: tuple[NodeRow, ...]
+    replicas: tuple[ReplicaRow, ...]
+    labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """Device → labels that it will get before placement."""
+    voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Site → names of the voters that it will get with the same change."""
+
+
+class SecretEligibility(Struct, kw_only=True):
+    """The fleet's devices, and the rules for which of them may receive secrets."""
+
+    opened: Fleet
+    rows: FleetStatus
+    prompt: ApprovalPrompt
+    placement: RecipientCandidates
+    """All devices that the hub reports, allowed or not, and the current placement."""
+    members: dict[str, MemberDevice] = field(default_factory=dict)
+    """The devices that are not revoked, by name."""
+    untrusted: dict[str, str] = field(default_factory=dict)
+    """Device name → why it gets no secrets, whether approved or not."""
+    admitted: set[str] = field(default_factory=set)
+    """Ids of the new devices that the user approved during this command."""
+    is_declined: bool = False
+    """Whether the user declined; then no new device gets any secret."""
+    allowed: dict[str, dict[str, MemberDevice]] = field(default_factory=dict)
+    """Cache of scope → eligible devices by name; cleared after each prompt."""
+
+    def prompt_for_recipients(
+        self, deployment: Deployment, names: Iterable[str]
+    ) -> None:
+        """Ask the user to approve new devices that would get these secrets."""
+        scope = deployment.scope
+        new = {d.id for d in self.members.values() if self.needs_approval(d, scope)}
+        unapproved = {
+            device.id: device
+            for name in (names if new else ())  # computing recipients is slow
+            for device in self.recipients_of(deployment, name)
+            if device.id in new
+        }
+        self.prompt_for_approval(unapproved.values())
+
+    def prompt_for_approval(self, devices: Iterable[MemberDevice]) -> None:
+        """Ask the user to approve those devices that are not admitted yet."""
+        unknown = [each for each in devices if each.id not in self.admitted]
+        if unknown:
+            self.allowed.clear()
+        if unknown and self.prompt(unknown):
+            self.admitted |= {each.id for each in unknown}
+        elif unknown:
+            self.is_declined = True
+
+    def eligible_devices(
+        self, devices: Iterable[MemberDevice], scope: str
+    ) -> tuple[MemberDevice, ...]:
+        """Return the devices that may hold a scope's secrets; prompt for new ones."""
+        candidates = [
+            each for each in devices if self.denial_reason(each, scope) is None
+        ]
+        self.prompt_for_approval(
+            each for each in candidates if self.needs_approval(each, scope)
+        )
+        return tuple(
+            each for each in candidates if self.denial_reason(each, scope) is None
+        )
+
+    def unapproved_devices(self) -> tuple[MemberDevice, ...]:
+        """Return the devices that no current operator has approved for any scope."""
+        return tuple(
+            device
+            for device in self.members.values()
+            if not trust.approvers(self.opened.ledger, device.id)
+            and self._problem(device) is None
+        )
+
+    def recipients_of(
+        self, deployment: Deployment, name: str
+    ) -> tuple[MemberDevice, ...]:
+        """Return the devices that get secret ``name`` of a deployment."""
+        eligible = self._allowed(deployment.scope)
+        return self._chosen(deployment, name, eligible.values())
+
+    def _chosen(
+        self, deployment: Deployment, name: str, eligible: Iterable[MemberDevice]
+    ) -> tuple[MemberDevice, ...]:
+        """Return which of the eligible devices get the secret."""
+        names = {device.name for device in eligible}
+        sites = RecipientCandidates(
+            nodes=tuple(view for view in self.placement.nodes if view.name in names),
+            current=self.placement.current,
+        )
+        chosen: set[str] = {*recipients.choose_recipients(deployment, name, sites)}
+        chosen |= names & self._users(deployment, name)
+        return tuple(self.members[node] for node in sorted(chosen))
+
+    def denied_devices(
+        self, deployment: Deployment, name: str, holders: Iterable[MemberDevice]
+    ) -> dict[str, str]:
+        """Return the devices that need a secret and do not get it, with the reason."""
+        devices = self.members.values()
+        holding = {device.name for device in holders}
+        needing = self._users(deployment, name)
+        needing |= recipients.per_device_consumers(deployment, name, devices)
+        needing |= self._denied_without_substitute(deployment, name, holding)
+        denied = needing - holding
+        known = {
+            node: self.denial_reason(self.members[node], deployment.scope)
+            or "it was not selected"
+            for node in sorted(denied)
+        }
+        return known | dict.fromkeys(
+            self._non_members(deployment, name), REASON_UNKNOWN_TOKEN
+        )
+
+    def _denied_without_substitute(
+        self, deployment: Deployment, name: str, holding: set[str]
+    ) -> set[str]:
+        """Return the denied devices that were to get a secret and have no substitute.
+
+        They run nothing yet, because replicas wait for a device that holds their
+        secrets. While some device holds it, only missing approvals count; other devices
+        may never become eligible.
+        """
+        eligible = self._allowed(deployment.scope)
+        refused = {
+            node: self.denial_reason(device, deployment.scope)
+            for node, device in self.members.items()
+            if node not in eligible
+        }
+        waiting = [
+            self.members[node]
+            for node, why in refused.items()
+            if not holding or why == REASON_UNAPPROVED
+        ]
+        if not waiting:
+            return set()
+        chosen = self._chosen(deployment, name, (*eligible.values(), *waiting))
+        if len(chosen) <= len(holding):
+            return set()
+        return {device.name for device in chosen if device.name in refused}
+
+    def ineligible_devices(self) -> dict[str, str]:
+        """Return the devices that get none of this operator's secrets, with reasons."""
+        scope = self.opened.own_operator.scope.name
+        reasons = {
+            name: self.denial_reason(each, scope) for name, each in self.members.items()
+        }
+        return {name: why for name, why in sorted(reasons.items()) if why}
+
+    def needs_approval(self, device: MemberDevice, scope: str) -> bool:
+        """Return whether no current operator approved the device for this scope."""
+        return not trust.approvers(self.opened.ledger, device.id) & {"", scope}
+
+    def denial_reason(self, device: MemberDevice, scope: str) -> str | None:
+        """Return why a device may not get a scope's secrets, None if it may.
+
+        An approval within a scope is valid only for that scope's secrets.
+        """
+        if device.name in self.untrusted:
+            return self.untrusted[device.name]
+        if not self.needs_approval(device, scope):
+            return None
+        if (problem := self._problem(device)) is not None:
+            return problem
+        if (token_scope := self.approval_scope(device)) not in {"", scope}:
+            advice = _approve_advice(device)
+            return f"its join token is for scope {token_scope!r} alone; {advice}"
+        if self.is_declined and device.id not in self.admitted:
+            return REASON_UNAPPROVED
+        return None
+
+    def approval_scope(self, device: MemberDevice) -> str:
+        """Return the scope of a bulk approval, which never exceeds the join token's.
+
+        Otherwise a scoped token would give access to the secrets of the whole fleet.
+        """
+        voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
+        return self.opened.own_operator.scope.name or voucher.scope
+
+    def _allowed(self, scope: str) -> dict[str, MemberDevice]:
+        """Return the devices that may hold a scope's secrets, by name; cached."""
+        if scope not in self.allowed:
+            self.allowed[scope] = {
+                name: device
+                for name, device in self.members.items()
+                if self.denial_reason(device, scope) is None
+            }
+        return self.allowed[scope]
+
+    def _problem(self, device: MemberDevice) -> str | None:
+        """Return why a new device is not even offered for approval."""
+        if device.name in self.untrusted:
+            return self.untrusted[device.name]
+        opened = self.opened
+        if not authority.covers_device(
+            opened.own_operator.scope, device.site, device.labels
+        ):
+            return "it is outside your scope, and no other operator approved it"
+        seen = opened.store.first_seen
+        why = approval.bulk_rejection_reason(device, opened.ledger, seen, opened.now())
+        return f"{why}; {_approve_advice(device)}" if why else None
+
+    def _non_members(self, deployment: Deployment, name: str) -> list[str]:
+        """Return devices that run a consumer of the secret but are no longer members.
+
+        Such devices were admitted by an operator who has since been removed.
+        """
+        reading = {each.name for each in deployment.workloads if name in each.secrets}
+        revoked = {row.name for row in self.rows.nodes if row.state == "revoked"}
+        running = {
+            row.node
+            for row in self.rows.replicas
+            if row.deployment == deployment.name and row.workload in reading
+        }
+        return sorted(running - self.members.keys() - revoked - {""})
+
+    def _users(self, deployment: Deployment, name: str) -> set[str]:
+        running = {
+            (row.workload, row.node)
+            for row in self.rows.replicas
+            if row.deployment == deployment.name
+        }
+        return recipients.current_consumers(deployment, name, self.members, running)
+
+
+def _approve_advice(device: MemberDevice) -> str:
+    return f"if it is yours, run `edgectl node approve {device.name}`"
+
+
+def load_eligibility(
+    opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt
+) -> SecretEligibility:
+    """Build a `SecretEligibility` from the newest device documents."""
+    ledger = opened.ledger
+    sites = RecipientCandidates(
+        nodes=device_rows.add_labels(
+            device_rows.node_views(rows.nodes, ledger), rows.labels
+        ),
+        current=device_rows.current_assignments(
+            rows.replicas, ledger.deployments.values()
+        ),
+    )
+    result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=sites)
+    for device in approval.devices(ledger):
+        labels = {**device.labels, **rows.labels.get(device.name, {})}
+        result.members[device.name] = replace(device, labels=labels)
+        doubt = trust.doubt(ledger, device.id)
+        if doubt is not None:
+            result.untrusted[device.name] = doubt.problem
+    return result

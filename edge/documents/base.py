@@ -1,0 +1,52 @@
+"""The base class of all documents, and the field types that they share."""
+
+from functools import cache
+from typing import Annotated, Literal
+
+from msgspec import Meta, structs
+
+from edge import envelope, model
+from edge.names import KEY_SPELLING, Name
+
+Scheduling = Literal["active", "cordoned", "drained"]
+PEM_MAX = 16 * 1024
+Id = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}\Z")]
+Recipient = Annotated[
+    str, Meta(pattern=rf"\A([a-z0-9-]{{1,63}}|operator:{KEY_SPELLING})\Z")
+]
+SecretName = Annotated[
+    str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
+]
+Parent = Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")]
+Box = Annotated[
+    str, Meta(max_length=160 * 1024)
+]  # a 64 KiB secret, base64-encoded three times
+Ids = Annotated[tuple[Id, ...], Meta(max_length=10_000)]
+Threshold = Annotated[int, Meta(ge=1, le=envelope.SIGNATURES_MAX // 2)]
+"""Half of an envelope's signatures: in a rotation, old and new root keys both sign."""
+Subject = Annotated[
+    str, Meta(pattern=r"\A(view\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
+]
+
+struct_fields = cache(structs.fields)
+"""A cached `msgspec.structs.fields`, which otherwise recomputes them on each call."""
+
+
+class Document(model.Value, frozen=True):
+    """Base class of signed documents; each names the fleet that it belongs to."""
+
+    fleet: Name
+
+    @property
+    def stream(self) -> str:
+        """Return the name of this document's version sequence, or "" for none."""
+        return ""
+
+    @property
+    def counter(self) -> tuple[int, ...]:
+        """Return the document's position in its stream; larger is newer.
+
+        It defaults to ``version``; documents signed by machines override it.
+        """
+        version: int | None = getattr(self, "version", None)
+        return (version,) if self.stream and version is not None else ()

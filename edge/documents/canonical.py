@@ -1,0 +1,58 @@
+"""Canonicalises values for which msgspec would allow two encodings.
+
+msgspec omits defaults, but a float or struct only if it *is* the default object. So an
+explicit ``"stop_after":10.0`` would round-trip, as a second encoding of the same
+document. Negative zero is likewise a second encoding of zero.
+"""
+
+import functools
+import typing
+from typing import Any, TypeVar
+
+import msgspec
+
+from edge.documents.base import struct_fields
+
+Part = TypeVar("Part")
+
+
+def canonicalise(part: Part) -> Part:
+    """Replace values equal to a default with the default object, and -0.0 with 0.0."""
+    if isinstance(part, float):
+        return part or 0.0  # type: ignore[return-value]  # a float stays a float
+    if isinstance(part, tuple):
+        parts = tuple(canonicalise(each) for each in part)
+        changed = any(new is not old for new, old in zip(parts, part, strict=True))
+        return parts if changed else part  # type: ignore[return-value]
+    return _canonical_struct(part) if isinstance(part, msgspec.Struct) else part
+
+
+def _canonical_struct(part: Any) -> Any:  # noqa: ANN401 - any struct, and the same back
+    changes = {}
+    shape: type[msgspec.Struct] = type(part)
+    for name, default in _ambiguous(shape):
+        original = getattr(part, name)
+        value = canonicalise(original)
+        if value == default:
+            value = default
+        if value is not original:
+            changes[name] = value
+    return msgspec.structs.replace(part, **changes) if changes else part
+
+
+@functools.cache
+def _ambiguous(shape: type[msgspec.Struct]) -> tuple[tuple[str, object], ...]:
+    """Return the fields that may have a second encoding, with their defaults."""
+    return tuple(
+        (field.name, field.default)
+        for field in struct_fields(shape)
+        if isinstance(field.default, msgspec.Struct) or _may_be_ambiguous(field.type)
+    )
+
+
+def _may_be_ambiguous(hint: Any) -> bool:  # noqa: ANN401 - a type, or a generic of types
+    if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
+        return bool(_ambiguous(hint))
+    return hint is float or any(
+        _may_be_ambiguous(each) for each in typing.get_args(hint)
+    )

@@ -1,0 +1,279 @@
+"""Documents that operators sign: deployments, enrolment, secrets and revocations."""
+
+from typing import Annotated, Literal
+
+from msgspec import Meta
+
+from edge import model
+from edge.documents.base import (
+    Box,
+    Document,
+    Id,
+    Ids,
+    Parent,
+    Recipient,
+    Scheduling,
+    SecretName,
+)
+from edge.model import Since
+from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
+from edge.rollout.shapes import Rollout
+
+COMMAND_MAX = 16 * 1024
+"""Maximum characters in a command's body; larger data uses the call's stream."""
+
+
+class Deployment(Document, frozen=True, tag="deployment"):
+    """One signed revision of a deployment, resolved from its manifest."""
+
+    name: Name
+    version: Counter
+    issued_at: Seconds
+    workloads: Annotated[tuple[model.Workload, ...], Meta(min_length=1, max_length=64)]
+    parent: Parent = ""
+    scope: Short = ""
+    rollout: Rollout | None = None
+    """How it replaces the previous revision; None: everywhere at once, unmonitored."""
+    fallback: Counter = 0
+    """The revision to roll back to; 0 for none."""
+    set: Annotated[Short, Since(7)] = ""
+    """The name of the manifest folder (`edgectl apply`) that it belongs to."""
+    together: Annotated[bool, Since(8)] = False
+    """Whether all its workloads are placed on one device and move together."""
+
+    @property
+    def stream(self) -> str:
+        """Return the deployment's own stream, shared with its tombstone."""
+        return f"deployment/{self.name}"
+
+
+class Tombstone(Document, frozen=True, tag="tombstone"):
+    """The deletion of a deployment; a later revision may recreate it."""
+
+    name: Name
+    version: Counter
+    issued_at: Seconds
+    parent: Parent = ""
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the stream of the deleted deployment."""
+        return f"deployment/{self.name}"
+
+
+class Control(Document, frozen=True, tag="control"):
+    """An operator's command for a running rollout; only the newest one applies.
+
+    ``promote`` takes the next step without waiting: the next wave, or the switch of a
+    blue-green rollout. ``abort`` rolls back to the fallback revision everywhere.
+    """
+
+    name: Name
+    version: Counter
+    """The version of this command in its own stream."""
+    target: Counter
+    """The deployment revision it applies to; it has no effect on any other."""
+    action: Literal["pause", "resume", "promote", "abort"]
+    issued_at: Seconds
+    wave: Counter = 0
+    """Waves up to this one, counted from 0, are open without health proofs.
+
+    A promote sets it and later commands repeat it, so that offline devices catch up.
+    """
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the stream of rollout commands for this deployment."""
+        return f"control/{self.name}"
+
+
+class Voucher(Document, frozen=True, tag="voucher"):
+    """An enrolment voucher: lets a join key add some devices within a time window."""
+
+    id: Id
+    key: KeyText
+    site: Name
+    uses: Annotated[int, Meta(ge=1, le=1_000_000)]
+    opens_at: Seconds
+    closes_at: Seconds
+    issued_at: Seconds
+    labels: Labels = {}
+    approve: bool = False
+    """Whether its devices run nothing before an operator signs their node document."""
+    scope: Short = ""
+    """The scope of its devices, which also limits approving them in bulk."""
+    replaces: Annotated[Short, Since(3)] = ""
+    """The name of a revoked device that the new device takes over, or ""."""
+
+    @property
+    def stream(self) -> str:
+        """Return the voucher's own stream: one id, one content."""
+        return f"voucher/{self.id}"
+
+    @property
+    def counter(self) -> tuple[int, ...]:
+        """Return 1: a voucher never changes."""
+        return (1,)
+
+
+class Node(Document, frozen=True, tag="node"):
+    """An operator's approval of a device, with its labels and scheduling state."""
+
+    name: Name
+    device: Id
+    version: Counter
+    member: Digest
+    """Digest of the member document that was approved."""
+    site: Name
+    issued_at: Seconds
+    labels: Labels = {}
+    scheduling: Scheduling = "active"
+    scope: Short = ""
+    """The approver's scope: secrets of other scopes are not sealed to the device."""
+
+    @property
+    def stream(self) -> str:
+        """Return the device's own stream."""
+        return f"node/{self.device}"
+
+
+class Voters(Document, frozen=True, tag="voters"):
+    """The devices of a site that vote on the leases of ``strict`` replicas.
+
+    A majority must agree. Each version adds or removes at most one voter, so that the
+    majorities of consecutive versions overlap.
+    """
+
+    site: Name
+    version: Counter
+    voters: Annotated[tuple[Id, ...], Meta(min_length=1, max_length=15)]
+    issued_at: Seconds
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the stream of the site."""
+        return f"voters/{self.site}"
+
+
+class Maintenance(Document, frozen=True, tag="maintenance"):
+    """A maintenance window, during which the hub raises no new alerts for a site."""
+
+    site: Name
+    version: Counter
+    until: Annotated[Seconds, Since(5)]
+    """When the window ends; a time in the past ends it immediately."""
+    issued_at: Seconds
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the stream of the site."""
+        return f"maintenance/{self.site}"
+
+
+class SiteSettings(Document, frozen=True, tag="site"):
+    """Settings for the services that a site's devices offer to their LAN."""
+
+    site: Annotated[Name, Since(6)]
+    version: Counter
+    issued_at: Seconds
+    dns: bool = False
+    """Whether the devices serve DNS on the LAN for ports published site-wide."""
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the stream of the site."""
+        return f"site/{self.site}"
+
+
+class Secret(Document, frozen=True, tag="secret"):
+    """A secret encrypted for one recipient; ``box`` holds a signed `SecretValue`."""
+
+    name: SecretName
+    """``deployment/short-name``."""
+    version: Counter
+    recipient: Recipient
+    """A device id, or ``operator:<public signing key>``."""
+    box: Box
+    issued_at: Seconds
+    scope: Short = ""
+    """The deployment's scope; with another one the secret cannot be opened."""
+
+    @property
+    def stream(self) -> str:
+        """Return one stream for each secret and recipient."""
+        return f"secret/{self.name}/{self.recipient}"
+
+
+class SecretValue(Document, frozen=True, tag="secret-value"):
+    """The plaintext of a `Secret`; also signed, so that re-wrapping is detected."""
+
+    name: SecretName
+    version: Counter
+    recipient: Recipient
+    value: Box
+    """Base64url of the secret's bytes."""
+
+
+class Revocation(Document, frozen=True, tag="revocation"):
+    """The list of revoked devices and vouchers; each version includes the last."""
+
+    version: Counter
+    issued_at: Seconds
+    devices: Ids = ()
+    vouchers: Ids = ()
+
+    @property
+    def stream(self) -> str:
+        """Return the one revocation stream."""
+        return "revocation"
+
+
+class Integration(Document, frozen=True, tag="integration"):
+    """Enables a read-only integration, such as Prometheus or Home Assistant."""
+
+    name: Annotated[Name, Since(5)]
+    kind: Literal["prometheus", "home-assistant"]
+    version: Counter
+    issued_at: Seconds
+    is_on: bool = True
+    token: Digest | Literal[""] = ""
+    """Digest of the token that the integration sends to the hub; "" if it needs none.
+    """
+
+    @property
+    def stream(self) -> str:
+        """Return the integration's own stream."""
+        return f"integration/{self.name}"
+
+
+class Session(Document, frozen=True, tag="session"):
+    """An operator's response to a login challenge; grants read access to one hub."""
+
+    nonce: Short
+    hub: KeyText
+    """The hub's public key, so that one hub cannot replay it to another."""
+
+
+class Command(Document, frozen=True, tag="command"):
+    """An operator's signed remote call to one device; encrypted, and never stored.
+
+    It includes the key that the device generated for this call, so it is valid only
+    once and only for minutes (`edge.remote`).
+    """
+
+    device: Id
+    nonce: KeyText
+    """The device's ephemeral public key for this call."""
+    key: KeyText
+    """The operator's ephemeral public key; the two keys encrypt the rest of the call.
+    """
+    call: Annotated[Short, Since(5)]
+    """The operation: a name in the device's table (`node.remote.handlers`)."""
+    issued_at: Seconds
+    body: Annotated[str, Meta(max_length=COMMAND_MAX)] = ""
+    """The call's arguments, as JSON."""

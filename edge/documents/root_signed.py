@@ -1,0 +1,68 @@
+"""The trust document, in which the root key authorises operators and hubs."""
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from edge import model
+from edge.documents.base import PEM_MAX, Document, Threshold
+from edge.names import Counter, KeyText, Labels, Name, Seconds, Short, Text
+
+
+class KeySet(model.Value, frozen=True):
+    """Public keys, and how many distinct ones must sign."""
+
+    keys: Annotated[tuple[KeyText, ...], Meta(min_length=1, max_length=16)]
+    threshold: Threshold = 1
+
+
+class Scope(model.Value, frozen=True):
+    """The sites and labels that an operator is limited to; empty means unlimited."""
+
+    name: Short = ""
+    sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
+    labels: Labels = {}
+    host: bool = False
+    """Whether its workloads may access the host: folders, hardware, network and kernel
+    (`edge.trust.host_access`). The empty scope may. This field was added later but has no
+    `Since`, because trust documents were signed with it as schema 1."""
+
+
+class Operator(model.Value, frozen=True):
+    """A person authorised to deploy: signing key, sealing key, scope and expiry."""
+
+    name: Short
+    key: KeyText
+    seal: KeyText
+    expires_at: Seconds
+    scope: Scope = Scope()
+
+
+class HubSite(model.Value, frozen=True):
+    """A trusted hub: its signing key, its URL and its broker's URL."""
+
+    key: KeyText
+    url: Text
+    broker: Text
+
+
+class Trust(Document, frozen=True, tag="trust"):
+    """The fleet's authorised keys; version N+1 is also signed by N's root keys."""
+
+    version: Counter
+    issued_at: Seconds
+    root: KeySet
+    operators: Annotated[tuple[Operator, ...], Meta(max_length=64)]
+    operator_threshold: Threshold = 1
+    hubs: Annotated[tuple[HubSite, ...], Meta(max_length=16)] = ()
+    hub_threshold: Threshold = 1
+    generation: Counter = 1
+    """Raised by root when a hub is restored, which invalidates older hub documents."""
+    ca: Annotated[str, Meta(max_length=PEM_MAX)] = ""
+    """The TLS CA certificate in PEM, optionally followed by the hub's keys, sealed to
+    root (`edge.trust.hubkeys`)."""
+
+    @property
+    def stream(self) -> str:
+        """Return the one trust stream."""
+        return "trust"

@@ -1,0 +1,103 @@
+"""The structured fields of events, for programs that group and chart them.
+
+Every field is optional. Older devices send none, and fields that follow from the
+subject are never sent, to save bytes on metered links.
+"""
+
+from typing import Annotated, TypedDict
+
+import msgspec
+from msgspec import Meta, structs
+
+from edge.names import SLOT_PATTERN, Counter, Seconds, deployment_of, is_name
+
+EVENT_BYTES_MAX = 2048
+"""The largest event that a device may send to the hub; see docs/protocol.md."""
+KIND_MAX, SUBJECT_MAX = 64, 256
+DEPLOYMENT_STREAMS = frozenset({"deployment", "control", "secret"})
+"""Stream kinds whose second path segment is a deployment name."""
+Short = Annotated[str, Meta(max_length=SUBJECT_MAX)]
+
+
+class DeviceEventFields(TypedDict, total=False):
+    """The fields that a device can set; `edge.api.hub.Event` documents each."""
+
+    peer: str
+    version: int
+    term: int
+    cause: str
+    operator: str
+    dead_after: float
+    taken_after: float
+    served_after: float
+    run: str
+    outcome: str
+    attempt: int
+    code: int
+    took: float
+
+
+class EventFields(DeviceEventFields, total=False):
+    """The fields that the hub can set on an event."""
+
+    site: str
+    node: str
+    deployment: str
+    slot: str
+
+
+class EventDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The structured fields of a device's event, as stored and sent."""
+
+    peer: Short = ""
+    version: Counter = 0
+    term: Counter = 0
+    cause: Short = ""
+    operator: Short = ""
+    dead_after: Seconds = 0.0
+    taken_after: Seconds = 0.0
+    served_after: Seconds = 0.0
+    run: Short = ""
+    outcome: Short = ""
+    attempt: Counter = 0
+    code: Counter = 0
+    took: Seconds = 0.0
+
+
+class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
+    """An event as a device sends it; the broker authenticates the sender."""
+
+    at: Annotated[Seconds, Meta(description="by the clock of the device")]
+    kind: Annotated[str, Meta(max_length=KIND_MAX)]
+    subject: Short
+    text: Annotated[str, Meta(max_length=EVENT_BYTES_MAX)]
+    ago: Annotated[
+        Seconds, Meta(description="seconds between the event and this message")
+    ] = 0.0
+
+
+def fields_from_subject(subject: str) -> EventFields:
+    """Derive the slot and deployment fields from an event's subject."""
+    if SLOT_PATTERN.fullmatch(subject):
+        return EventFields(slot=subject, deployment=deployment_of(subject))
+    stream, _, rest = subject.partition("/")
+    name = rest.partition("/")[0]
+    names_deployment = stream in DEPLOYMENT_STREAMS and is_name(name)
+    return EventFields(deployment=name) if names_deployment else EventFields()
+
+
+def encode(event: DeviceEvent) -> bytes:
+    """Encode an event for the hub, truncating it to the size limit."""
+    fitting = structs.replace(
+        event,
+        kind=event.kind[:KIND_MAX],
+        subject=event.subject[:SUBJECT_MAX],
+        cause=event.cause[:SUBJECT_MAX],
+    )
+    data = msgspec.json.encode(fitting)
+    while len(data) > EVENT_BYTES_MAX and fitting.text:
+        # A character takes at most six bytes, so this ends after a few rounds.
+        fewer = max(1, (len(data) - EVENT_BYTES_MAX) // 6)
+        fitting = structs.replace(fitting, text=fitting.text[:-fewer])
+        data = msgspec.json.encode(fitting)
+    return data

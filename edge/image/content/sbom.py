@@ -1,0 +1,125 @@
+"""Generate an image's software bill of materials (SBOM) as SPDX 2.3 JSON.
+
+Field names follow the SPDX 2.3 specification and the package URLs (purl) of Debian and
+PyPI. The only timestamp is the build's SOURCE_DATE_EPOCH.
+"""
+
+import hashlib
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+SPDX_NAMESPACE = "https://spdx.org/spdxdocs"
+"""The namespace that SPDX offers to documents without a URL of their own."""
+IMAGE_SPDX_ID = "SPDXRef-Image"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class SbomEntry:
+    """An installed package; ``url`` is its purl, ``origin`` its source package."""
+
+    name: str
+    version: str
+    url: str
+    origin: str = ""
+
+
+def parse_debian_packages(
+    listing: str, distribution: str = "debian-12"
+) -> list[SbomEntry]:
+    """Parse lines of the form ``name=version=arch=source=source_version``."""
+    entries = []
+    for line in listing.splitlines():
+        name, version, arch, source, source_version = line.split("=")
+        url = f"pkg:deb/debian/{name}@{version}?arch={arch}&distro={distribution}"
+        origin = f"{source} {source_version}"
+        entries.append(SbomEntry(name=name, version=version, url=url, origin=origin))
+    return sorted(entries)
+
+
+def parse_requirements(lock: str) -> list[SbomEntry]:
+    """Parse the ``name==version`` lines of a requirements file."""
+    pins = (
+        line.split()[0].split("==")
+        for line in lock.splitlines()
+        if "==" in line and line[:1].isalnum()
+    )
+    return sorted(
+        SbomEntry(name=name, version=version, url=f"pkg:pypi/{name}@{version}")
+        for name, version in pins
+    )
+
+
+def render_purl_list(entries: Iterable[SbomEntry]) -> str:
+    """Return one package URL per line, for comparing two images."""
+    return "".join(f"{entry.url}\n" for entry in sorted(entries, key=lambda e: e.url))
+
+
+def render_spdx(
+    title: str, version: str, entries: Iterable[SbomEntry], epoch: int
+) -> str:
+    """Return an image's SBOM; ``version`` is the digest of its root file system."""
+    listed = list(entries)
+    created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    name = f"{title} {version[:12]}"
+    digest = hashlib.sha256(
+        render_purl_list(listed).encode() + version.encode()
+    ).hexdigest()
+    document = {
+        "spdxVersion": "SPDX-2.3",
+        "dataLicense": "CC0-1.0",
+        "SPDXID": "SPDXRef-DOCUMENT",
+        "name": name,
+        "documentNamespace": f"{SPDX_NAMESPACE}/tutti-{digest}",
+        "creationInfo": {"created": created, "creators": ["Tool: edgectl"]},
+        "documentDescribes": [IMAGE_SPDX_ID],
+        "packages": [_image(title, version), *map(_package, listed)],
+        "relationships": [_contains(entry) for entry in listed],
+    }
+    return json.dumps(document, indent=1) + "\n"
+
+
+def _image(title: str, version: str) -> dict[str, Any]:
+    return {
+        "SPDXID": IMAGE_SPDX_ID,
+        "name": title,
+        "downloadLocation": "NOASSERTION",
+        "filesAnalyzed": False,
+        "checksums": [{"algorithm": "SHA256", "checksumValue": version}],
+    }
+
+
+def _package(entry: SbomEntry) -> dict[str, Any]:
+    fields = {
+        "SPDXID": _spdx_id(entry),
+        "name": entry.name,
+        "versionInfo": entry.version,
+        "downloadLocation": "NOASSERTION",
+        "filesAnalyzed": False,
+        "externalRefs": [
+            {
+                "referenceCategory": "PACKAGE-MANAGER",
+                "referenceType": "purl",
+                "referenceLocator": entry.url,
+            }
+        ],
+    }
+    source = {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
+    return fields | source
+
+
+def _contains(entry: SbomEntry) -> dict[str, str]:
+    return {
+        "spdxElementId": IMAGE_SPDX_ID,
+        "relationshipType": "CONTAINS",
+        "relatedSpdxElement": _spdx_id(entry),
+    }
+
+
+def _spdx_id(entry: SbomEntry) -> str:
+    """Return an SPDX ID, which may contain only letters, digits, dots and dashes."""
+    kind = entry.url.split(":", 1)[1].split("/", 1)[0]
+    safe = "".join(c if c.isalnum() or c in ".-" else "-" for c in entry.name)
+    return f"SPDXRef-{kind}-{safe}"

@@ -1,0 +1,32 @@
+"""The systemd-boot files of an image: their paths, its settings and the boot entry.
+
+An entry's file name holds its remaining boot attempts, as in ``tutti-a+3.conf``. The
+boot loader counts them down, and the device removes the counter after a successful boot
+(docs/firmware.md).
+"""
+
+from collections.abc import Mapping
+
+LOADER_PATHS: Mapping[str, str] = {
+    "amd64": "EFI/BOOT/BOOTX64.EFI",
+    "arm64": "EFI/BOOT/BOOTAA64.EFI",
+}
+"""The fallback paths at which UEFI firmware looks for a boot loader."""
+CONFIG_PATH = "loader/loader.conf"
+ENTRY_PATH = "loader/entries/tutti-a+3.conf"
+KERNEL_PATH = "a/vmlinuz"
+INITRD_PATH = "a/initrd.img"
+LOADER_CONFIG = "timeout 0\neditor no\ndefault tutti-*\n"
+"""The editor is off, so nobody can change the kernel command line at the keyboard."""
+
+
+def render_entry(title: str, options: str) -> str:
+    """Render the boot entry for slot A."""
+    lines = (
+        f"title {title}",
+        "version 1",
+        f"linux /{KERNEL_PATH}",
+        f"initrd /{INITRD_PATH}",
+        f"options {options}",
+    )
+    return "\n".join(lines) + "\n"

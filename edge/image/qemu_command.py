@@ -1,0 +1,110 @@
+"""The QEMU command line of a virtual device in which an image is tested.
+
+The device has one CPU, 512 MiB, UEFI, a disk, Ethernet, a watchdog and a serial
+console.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+DEFAULT_MEMORY_MIB = 512
+"""The memory of the smallest devices that Tutti supports."""
+QEMU_PROGRAMS: Mapping[str, str] = {
+    "amd64": "qemu-system-x86_64",
+    "arm64": "qemu-system-aarch64",
+}
+# q35 has the bus that the watchdog needs. Emulating the standard pointer authentication
+# halves the speed.
+MACHINE_ARGS: Mapping[str, tuple[str, ...]] = {
+    "amd64": ("-machine", "q35", "-cpu", "max"),
+    "arm64": ("-machine", "virt", "-cpu", "max,pauth-impdef=on"),
+}
+UEFI_CODE_FILES: Mapping[str, str] = {
+    "amd64": "/usr/share/OVMF/OVMF_CODE_4M.fd",
+    "arm64": "/usr/share/AAVMF/AAVMF_CODE.fd",
+}
+UEFI_VARS_FILES: Mapping[str, str] = {
+    "amd64": "/usr/share/OVMF/OVMF_VARS_4M.fd",
+    "arm64": "/usr/share/AAVMF/AAVMF_VARS.fd",
+}
+"""The factory defaults of the UEFI variables."""
+FIRMWARE_PACKAGES: Mapping[str, str] = {"amd64": "ovmf", "arm64": "qemu-efi-aarch64"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VmHardware:
+    """The hardware of a virtual device.
+
+    ``tap`` is the TAP interface it connects to, or "" for QEMU's user network, where
+    the host is 10.0.2.2. ``memory`` is in MiB, and ``disk_size`` in qemu-img's
+    notation. The first of ``accelerators`` that works is used; "tcg" works everywhere.
+    ``clock`` is the time at power-on, as for ``-rtc base=``. ``extra_args`` are passed
+    to QEMU.
+    """
+
+    architecture: str
+    serial: str
+    mac: str
+    tap: str = ""
+    memory: int = DEFAULT_MEMORY_MIB
+    disk_size: str = "4G"
+    accelerators: tuple[str, ...] = ("tcg",)
+    clock: str = "utc"
+    extra_args: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VmFiles:
+    """The paths of a virtual device's disk, UEFI variables and console log."""
+
+    disk: str
+    variables: str
+    console: str
+
+
+def build_command(
+    hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()
+) -> list[str]:
+    """Return the QEMU command, with QMP on its stdin and stdout.
+
+    ``prefix`` is a command that enters a namespace first. QEMU is killed when its
+    parent exits.
+    """
+    arch = hardware.architecture
+    return [
+        *("setpriv", "--pdeathsig", "KILL", *prefix),
+        QEMU_PROGRAMS[arch],
+        *MACHINE_ARGS[arch],
+        *(word for each in hardware.accelerators for word in ("-accel", each)),
+        *("-rtc", f"base={hardware.clock}"),
+        *("-smp", "1", "-m", str(hardware.memory), "-display", "none", "-nodefaults"),
+        *_flash(UEFI_CODE_FILES[arch], "on"),
+        *_flash(state.variables, "off"),
+        *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
+        *("-netdev", _network(hardware.tap)),
+        *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),
+        *(
+            "-smbios",
+            f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}",
+        ),
+        *("-device", "i6300esb", "-watchdog-action", "reset"),
+        *("-device", "virtio-rng-pci"),
+        *("-chardev", f"file,id=console,append=on,path={_escape(state.console)}"),
+        *("-serial", "chardev:console", "-qmp", "stdio"),
+        *hardware.extra_args,
+    ]
+
+
+def _flash(path: str, readonly: str) -> tuple[str, str]:
+    return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={_escape(path)}")
+
+
+def _network(tap: str) -> str:
+    if not tap:
+        return "user,id=lan"
+    return f"tap,id=lan,ifname={tap},script=no,downscript=no"
+
+
+def _escape(path: str) -> str:
+    """Escape a path for a QEMU option by doubling its commas."""
+    return path.replace(",", ",,")

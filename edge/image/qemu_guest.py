@@ -1,0 +1,201 @@
+"""Boot an image in QEMU: power it on and off, and read its console.
+
+A `QemuGuest` keeps its disk (an overlay on the image) and its UEFI variables in a
+folder, so it restarts as the same device. The image is never changed. Start it from a
+long-lived thread, because QEMU is killed when that thread ends.
+"""
+
+import math
+import shutil
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+from edge.errors import ImageError
+from edge.image import qemu_command
+from edge.image.content import tools
+from edge.image.qemu_command import VmFiles, VmHardware
+
+START_CHECK_DELAY = 0.5
+"""Seconds to wait for QEMU to fail at start-up."""
+SHUTDOWN_TIMEOUT = 60.0
+"""Seconds. With TCG emulation on a busy machine, a shutdown takes half of this."""
+KILL_TIMEOUT = 5.0
+POLL_INTERVAL = 0.1
+MAX_ERROR_CHARS = 2000
+"""Characters of console output that an error message quotes."""
+QMP_HANDSHAKE = b'{"execute":"qmp_capabilities"}\n'
+QMP_POWERDOWN = b'{"execute":"system_powerdown"}\n'
+
+
+class QemuGuest:
+    """A virtual device that boots from an image."""
+
+    def __init__(
+        self,
+        image: Path,
+        folder: Path,
+        hardware: VmHardware,
+        prefix: tuple[str, ...] = (),
+    ) -> None:
+        """``prefix`` is a command that enters the namespace of ``hardware.tap``."""
+        self.folder = folder
+        self.hardware = hardware
+        self._image = image
+        self._prefix = prefix
+        self._process: subprocess.Popen[bytes] | None = None
+        self._console_offset = 0
+
+    def start(self) -> None:
+        """Power the device on, unless it is already running.
+
+        Raises:
+            ImageError: a program or firmware is missing, or QEMU fails to start.
+        """
+        if self.is_running:
+            return
+        self._prepare()
+        command = qemu_command.build_command(self.hardware, self._files, self._prefix)
+        for program in (command[0], *self._prefix[:1], self._program):
+            tools.find_program(program)
+        with (
+            (self.folder / "qmp.log").open("wb") as qmp_log,
+            self._log.open("wb") as log,
+        ):
+            self._process = subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=qmp_log,
+                stderr=log,
+                env=tools.clean_environment(),
+                start_new_session=True,
+            )
+        self._check_started()
+        self._send_qmp(QMP_HANDSHAKE)
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
+
+    def kill(self) -> None:
+        """Cut the power immediately, so that nothing more is written."""
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait(KILL_TIMEOUT)
+            self._close()
+
+    def power_off(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
+        """Press the power button, and cut the power after ``timeout`` seconds."""
+        self.press_power_button()
+        if not self._ends_within(timeout):
+            self.kill()
+        self._close()
+
+    def press_power_button(self) -> None:
+        self._send_qmp(QMP_POWERDOWN)
+
+    def console(self) -> str:
+        """Return the serial console output since the last start."""
+        path = Path(self._files.console)
+        if not path.exists():
+            return ""
+        with path.open("rb") as file:
+            file.seek(self._console_offset)
+            return file.read().decode(errors="replace").replace("\r", "")
+
+    def wait_for(self, text: str, seconds: float) -> str:
+        """Wait until ``text`` appears on the console; return the console output.
+
+        Raises:
+            ImageError: the time ran out, or the device is off.
+        """
+        for _ in range(math.ceil(seconds / POLL_INTERVAL) + 1):
+            is_running = self.is_running
+            output = self.console()
+            if text in output:
+                return output
+            if not is_running or self._ends_within(POLL_INTERVAL):
+                break
+        detail = f"after {seconds:g} s" if self.is_running else "(powered off)"
+        problem = f"cannot see {text!r} on the console of {self.folder.name} {detail}"
+        raise ImageError(
+            f"{problem}; last output:\n{self.console()[-MAX_ERROR_CHARS:]}"
+        )
+
+    @property
+    def pid(self) -> int:
+        """QEMU's process ID, or 0 while the device is off."""
+        return self._process.pid if self._process and self.is_running else 0
+
+    def factory_reset(self) -> None:
+        """Power off and delete the device's disk and UEFI variables."""
+        self.kill()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    @property
+    def _files(self) -> VmFiles:
+        return VmFiles(
+            disk=str(self.folder / "disk.qcow2"),
+            variables=str(self.folder / "variables.fd"),
+            console=str(self.folder / "console.log"),
+        )
+
+    @property
+    def _log(self) -> Path:
+        return self.folder / "qemu.log"
+
+    @property
+    def _program(self) -> str:
+        return qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
+
+    def _prepare(self) -> None:
+        """Create the disk and UEFI variables, unless they exist for this image."""
+        image, stamp_file = self._image.resolve(), self.folder / "image"
+        stat = image.stat()
+        stamp = f"{image} {stat.st_size} {stat.st_mtime_ns}\n"
+        if not stamp_file.exists() or stamp_file.read_text() != stamp:
+            self.factory_reset()
+            self.folder.mkdir(parents=True)
+            self._create_disk(image)
+            stamp_file.write_text(stamp)
+        console = Path(self._files.console)
+        self._console_offset = console.stat().st_size if console.exists() else 0
+
+    def _create_disk(self, image: Path) -> None:
+        factory = Path(qemu_command.UEFI_VARS_FILES[self.hardware.architecture])
+        if not factory.exists():
+            package = qemu_command.FIRMWARE_PACKAGES[self.hardware.architecture]
+            problem = f"cannot find {factory}: install the Debian package {package}"
+            raise ImageError(problem)
+        shutil.copyfile(factory, self._files.variables)
+        base = ("-f", "qcow2", "-b", str(image), "-F", "raw")
+        size = self.hardware.disk_size
+        tools.run_command("qemu-img", "create", "-q", *base, self._files.disk, size)
+
+    def _check_started(self) -> None:
+        if not self._ends_within(START_CHECK_DELAY):
+            return
+        self._close()
+        log = self._log.read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
+        raise ImageError(f"cannot power on {self.folder.name}: {log}")
+
+    def _ends_within(self, seconds: float) -> bool:
+        if self._process is not None:
+            try:
+                self._process.wait(seconds)
+            except subprocess.TimeoutExpired:
+                return False
+        return True
+
+    def _send_qmp(self, command: bytes) -> None:
+        """Send a QMP command; do nothing if QEMU has exited."""
+        if self._process is None or self._process.stdin is None:
+            return
+        with suppress(OSError, ValueError):
+            self._process.stdin.write(command)
+            self._process.stdin.flush()
+
+    def _close(self) -> None:
+        if self._process is not None and self._process.stdin is not None:
+            with suppress(OSError):
+                self._process.stdin.close()

@@ -1,0 +1,76 @@
+"""Detect missing Python dependencies and name the pip extra that provides them.
+
+Each kind of machine installs only its own extra, so the others may be missing.
+"""
+
+import sys
+from importlib import import_module
+from importlib.util import find_spec
+
+TUTTI_PACKAGES = ("edge", "hub", "netmesh", "node")
+"""Tutti's own top-level packages."""
+EXTRA_MODULES = {
+    "cli": ("click", "cryptography", "sqlalchemy", "tomli", "yaml"),
+    "hub": (
+        *("alembic", "cryptography", "jinja2", "paho", "sqlalchemy", "starlette"),
+        *("uvicorn", "zeroconf"),
+    ),
+    "node": ("paho", "podman", "requests", "segno", "zeroconf"),
+}
+"""The modules that Tutti imports from each extra. The lab needs all three extras."""
+
+
+class MissingExtraHandler:
+    """Context manager that turns a missing dependency into an exit with advice."""
+
+    def __init__(self, program: str, extra: str) -> None:
+        self._program, self._extra = program, extra
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _tb: object) -> None:
+        if isinstance(error, Exception) and (
+            advice := explain_import_error(error, self._extra)
+        ):
+            sys.exit(f"{self._program}: {advice}")
+
+
+def explain_import_error(error: Exception, extra: str) -> str:
+    """Return install advice if ``error`` is a missing dependency, else ""."""
+    module = error.name if isinstance(error, ModuleNotFoundError) else ""
+    name = (module or "").partition(".")[0]
+    if not name or name in TUTTI_PACKAGES:
+        return ""
+    is_own = name in EXTRA_MODULES[extra] or not any(
+        name in each for each in EXTRA_MODULES.values()
+    )
+    return _install_advice(name, extra if is_own else ",".join(EXTRA_MODULES))
+
+
+def explain_missing(*extras: str) -> str:
+    """Return install advice if a module of these extras is missing, else ""."""
+    modules = (name for extra in extras for name in EXTRA_MODULES[extra])
+    name = next((each for each in modules if find_spec(each) is None), "")
+    return _install_advice(name, ",".join(extras)) if name else ""
+
+
+def _install_advice(name: str, extra: str) -> str:
+    """Name this environment's pip: another one would install to the wrong place."""
+    problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
+    if find_spec("pip") is not None:
+        return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
+    advice = "create an environment that has it (docs/install.md, With pip)"
+    return f"{problem}; {advice}: pip install {spec}"
+
+
+def import_msgspec() -> None:
+    """Import msgspec without `typing_extensions`, which it loads if installed.
+
+    Python 3.11 does not need that module, and its 8 ms are a tenth of a short command.
+    """
+    name = "typing_extensions"
+    if name not in sys.modules:
+        sys.modules[name] = None  # type: ignore[assignment]  # makes the import fail
+        import_module("msgspec")
+        del sys.modules[name]

@@ -1,0 +1,26 @@
+"""The OCI hook file that makes Podman create a container's veth pair.
+
+Standard library only, because every `edge-node` command imports it.
+"""
+
+import json
+
+ADDRESS_ANNOTATION = "tutti.address"
+"""The annotation that holds a container's address and triggers the hook."""
+HOOKS_DIR = "/usr/share/containers/oci/hooks.d"
+"""The directory in which every Podman version looks for hooks."""
+FILE_NAME = "tutti.json"
+SCRIPT_PATH = "node/containers/network/cable.sh"
+"""Path of the hook script, relative to site-packages."""
+
+
+def render(site: str = __file__.rpartition("/edge/")[0]) -> str:
+    """Return the hook's JSON file; ``site`` is the site-packages directory."""
+    config = {
+        "version": "1.0.0",
+        # Run through sh, because some installers drop the executable bit.
+        "hook": {"path": "/bin/sh", "args": ["sh", f"{site}/{SCRIPT_PATH}"]},
+        "when": {"annotations": {f"^{ADDRESS_ANNOTATION.replace('.', '[.]')}$": "."}},
+        "stages": ["createRuntime"],
+    }
+    return json.dumps(config, indent=2) + "\n"

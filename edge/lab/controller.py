@@ -1,0 +1,241 @@
+"""Bring a lab up and down, and control its machines' power, links and processes.
+
+`LabController` combines the switch, the machines, the registry with its sample images,
+the Podman sockets, and the processes that callers start on the machines. It reads all
+state from the host each time, so any command can follow a crash of any other. Commands
+run one at a time, under a lock on the lab's folder.
+"""
+
+import fcntl
+import os
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from edge import files
+from edge.errors import LabError
+from edge.lab import podman, power, processes, programs, sockets, state
+from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.network import filters, hosts, switch
+from edge.lab.registry import sample_images, server
+
+STOP_TIMEOUT = 5.0  # seconds between SIGTERM and SIGKILL
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MachineStatus:
+    """A machine's current state. ``loss`` is packet loss in per cent, each way."""
+
+    machine: LabMachine
+    powered: bool
+    connected: bool
+    loss: float
+
+
+class LabController:
+    """Controls the machines of one lab. Every method raises `LabError` on failure."""
+
+    def __init__(self, lab: LabLayout) -> None:
+        self.lab = lab
+
+    def up(self) -> None:
+        """Create whatever is missing. A new lab is removed again if that fails.
+
+        In an existing lab, this boots the machines that are powered off.
+        """
+        programs.check_requirements()
+        state.check_claim(self.lab)
+        existing = state.load(self.lab.name, self.lab.home)
+        if existing is not None and existing != self.lab:
+            problem = f"cannot bring up lab {self.lab.name}: the name is taken"
+            raise LabError(f"{problem}; run `edgectl lab down` first, or use --name")
+        with self._locked():
+            state.claim_name(self.lab)
+            try:
+                self._up()
+                if existing is None:
+                    server.check_reachable(self.lab, self.lab.hub)
+            except BaseException:
+                if existing is None:
+                    self._down()
+                raise
+
+    def down(self) -> None:
+        """Remove the lab and everything that it left behind, if it exists.
+
+        Use the layout from `edge.lab.state.recover`, which works without a record.
+        """
+        state.check_claim(self.lab)
+        with self._locked():
+            self._down()
+
+    def boot(self, name: str) -> LabMachine:
+        """Power a machine on. Its disk is as the last power loss left it."""
+        machine = self.lab.machine(name)
+        with self._locked():
+            if _is_powered(self.lab, machine):
+                raise LabError(f"cannot boot {name}: it is already on; kill it first")
+            self._boot(machine)
+            sockets.ensure_listening(self.lab)
+        return machine
+
+    def kill(self, name: str) -> None:
+        """Cut a machine's power: first its link, then all its processes."""
+        machine = self.lab.machine(name)
+        with self._locked():
+            power.power_off(self.lab, machine)
+
+    def cut(self, name: str) -> None:
+        """Disconnect a machine's network link."""
+        switch.set_link(self.lab, self._powered(name), up=False)
+
+    def heal(self, name: str) -> None:
+        """Reconnect a machine's network link and end its packet loss."""
+        machine = self._powered(name)
+        filters.set_loss(self.lab, machine, 0)
+        switch.set_link(self.lab, machine, up=True)
+
+    def set_loss(self, name: str, percent: float) -> None:
+        """Drop ``percent`` of the packets in each direction; 0 ends the loss."""
+        filters.set_loss(self.lab, self.lab.machine(name), percent)
+
+    def statuses(self) -> tuple[MachineStatus, ...]:
+        """Return the current state of every machine."""
+        ports, losses = switch.port_states(self.lab), filters.loss_percentages(self.lab)
+        return tuple(
+            MachineStatus(
+                machine=machine,
+                powered=machine.namespace_path.exists() and machine.port in ports,
+                connected=ports.get(machine.port, False),
+                loss=losses.get(machine.port, 0.0),
+            )
+            for machine in self.lab.machines
+        )
+
+    def command_prefix(self, name: str) -> tuple[str, ...]:
+        """Return the prefix that runs a command line on a machine."""
+        return ("nsenter", f"--net={self._powered(name).namespace_path}")
+
+    def podman(self, name: str) -> tuple[str, ...]:
+        """Return the command line for a node's Podman, without a subcommand."""
+        machine = self._powered(name)
+        if not machine.has_podman:
+            raise LabError(f"cannot run podman on {name}: only nodes run containers")
+        return podman.command(machine)
+
+    def start(
+        self, name: str, title: str, argv: Sequence[str], environ: Mapping[str, str]
+    ) -> int:
+        """Start a detached process on a machine and return its PID.
+
+        ``title`` identifies it for `stop_process`, `pid_of` and `log_path`. ``environ``
+        is its complete environment; nothing is inherited.
+        """
+        machine = self._powered(name)
+        if self.pid_of(name, title) is not None:
+            raise LabError(f"cannot start {title} on {name}: it is already running")
+        process = processes.start(
+            argv,
+            environ=environ,
+            log=self.log_path(name, title),
+            namespace=machine.namespace_path,
+        )
+        processes.save_record(self._record(name, title), process)
+        return process.pid
+
+    def stop_process(
+        self, name: str, title: str, *, within: float = STOP_TIMEOUT
+    ) -> None:
+        """Stop a process from `start`, if it is running: SIGTERM, then SIGKILL."""
+        path = self._record(name, title)
+        process = processes.load_record(path)
+        if process is not None:
+            processes.terminate(process, within=within)
+        files.remove(path)
+
+    def pid_of(self, name: str, title: str) -> int | None:
+        """Return the PID of a process from `start`, or None if it has exited."""
+        process = processes.load_record(self._record(name, title))
+        return process.pid if process else None
+
+    def log_path(self, name: str, title: str) -> Path:
+        """Return the log file of a process from `start`. It survives reboots."""
+        return self.lab.logs / f"{name}.{title}.log"
+
+    def _up(self) -> None:
+        state.save(self.lab)
+        switch.create(self.lab)
+        hosts.add_entries(self.lab)
+        server.start(self.lab)
+        for machine in self.lab.machines:
+            if not _is_powered(self.lab, machine):
+                self._boot(machine)
+        sockets.ensure_listening(self.lab)
+        server.wait_until_ready(self.lab)
+        sample_images.push(self.lab)
+
+    def _boot(self, machine: LabMachine) -> None:
+        # Clean up anything left by a crash or a host reboot, as a power loss would.
+        power.power_off(self.lab, machine)
+        power.power_on(self.lab, machine)
+
+    def _down(self) -> None:
+        sockets.stop(self.lab)
+        for machine in self.lab.machines:
+            power.power_off(self.lab, machine)
+        server.stop(self.lab)
+        switch.remove(self.lab)
+        hosts.remove(self.lab)
+        # Unmount first, or removing the folders would also empty the mounts.
+        power.unmount(self.lab.run, self.lab.folder)
+        shutil.rmtree(self.lab.run, ignore_errors=True)
+        state.release_name(self.lab)
+        _remove(self.lab.folder)
+
+    def _powered(self, name: str) -> LabMachine:
+        machine = self.lab.machine(name)
+        if not machine.namespace_path.exists():
+            raise LabError(f"cannot reach {name}: it is powered off; boot it first")
+        return machine
+
+    def _record(self, name: str, title: str) -> Path:
+        return self.lab.process_dir / f"{name}.{title}"
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Lock the lab's folder against other commands, creating it if needed."""
+        descriptor = _lock(self.lab.folder)
+        try:
+            yield
+        finally:
+            os.close(descriptor)
+
+
+def _remove(folder: Path) -> None:
+    try:
+        shutil.rmtree(folder)
+    except OSError as error:
+        raise LabError(f"cannot remove {folder}: {error.strerror}") from error
+
+
+def _lock(folder: Path) -> int:
+    while True:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        if _is_same(folder, descriptor):
+            return descriptor
+        os.close(descriptor)  # `down` removed it while we waited
+
+
+def _is_same(folder: Path, descriptor: int) -> bool:
+    try:
+        return os.path.samestat(folder.stat(), os.fstat(descriptor))
+    except FileNotFoundError:
+        return False
+
+
+def _is_powered(lab: LabLayout, machine: LabMachine) -> bool:
+    return machine.namespace_path.exists() and machine.port in switch.port_states(lab)

@@ -1,0 +1,188 @@
+"""A lab's virtual switch: a Linux bridge with a veth pair to each machine.
+
+The bridge has its own namespace, so the host's firewall does not see traffic between
+machines, whatever ``bridge-nf-call-iptables`` is set to. The host has one veth pair to
+it and needs neither forwarding nor NAT. Packet loss is in `edge.lab.network.filters`,
+and latency in `edge.lab.network.delay`.
+"""
+
+import json
+import re
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from edge.errors import LabError
+from edge.lab import processes, programs
+from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.processes import NetnsId
+from edge.lab.state import NETNS_DIR
+
+BRIDGE = "lan"
+HOST_PORT = "host"
+HOST_NETNS = Path("/proc/self/ns/net")
+MIN_ROUTE_PREFIX = 8  # wider routes are VPN catch-alls, which ours overrides
+MACHINE_INTERFACE = "eth0"
+RAW_SUFFIX = ".raw"  # added to a port's name while a delay proxy replaces it
+
+
+def create(lab: LabLayout) -> None:
+    """Create the switch and the host's veth pair, unless both exist.
+
+    Raises:
+        LabError: another interface of the host uses the subnet.
+    """
+    if (NETNS_DIR / lab.lan).exists() and _host_link(lab) is not None:
+        return
+    _refuse_overlap(lab)
+    remove(lab)
+    programs.run_command("ip", "netns", "add", lab.lan)
+    ip_batch(
+        f"link add name {lab.lan} address {lab.host_mac} type veth"
+        f" peer name {HOST_PORT} netns {lab.lan}",
+        f"address add {lab.host_address}/{lab.subnet.prefixlen} dev {lab.lan}",
+        f"link set dev {lab.lan} up",
+    )
+    ip_batch(
+        "link set dev lo up",
+        f"link add name {BRIDGE} type bridge mcast_snooping 0",
+        f"link set dev {BRIDGE} up",
+        f"link set dev {HOST_PORT} master {BRIDGE} up",
+        namespace=lab.lan,
+    )
+
+
+def remove(lab: LabLayout) -> None:
+    """Remove the switch and all its veth pairs, if it exists."""
+    # Delete the veth pair first: the kernel cleans up a deleted namespace only later.
+    if _host_link(lab) is not None:
+        programs.run_command("ip", "link", "delete", "dev", lab.lan)
+    inside = processes.namespace_id(NETNS_DIR / lab.lan)
+    if inside is not None and inside != processes.namespace_id(HOST_NETNS):
+        processes.kill_matching(processes.in_namespace(inside))
+    remove_namespace(lab.lan)
+
+
+def attach(lab: LabLayout, machine: LabMachine) -> None:
+    """Create a machine's namespace and its veth pair to the switch."""
+    programs.run_command("ip", "netns", "add", machine.namespace)
+    ip_batch(
+        f"link add name {machine.port} type veth peer name {MACHINE_INTERFACE}"
+        f" address {machine.mac} netns {machine.namespace}",
+        f"link set dev {machine.port} master {BRIDGE} up",
+        namespace=lab.lan,
+    )
+    prefix = lab.subnet.prefixlen
+    ip_batch(
+        "link set dev lo up",
+        f"address add {machine.address}/{prefix} broadcast + dev {MACHINE_INTERFACE}",
+        f"link set dev {MACHINE_INTERFACE} up",
+        f"route add default via {lab.host_address}",
+        namespace=machine.namespace,
+    )
+
+
+def detach(lab: LabLayout, machine: LabMachine) -> None:
+    """Remove a machine's veth pair and namespace, if they exist."""
+    for name in link_states(lab).keys() & {machine.port, raw_port(machine)}:
+        programs.run_command("ip", "-n", lab.lan, "link", "delete", "dev", name)
+    remove_namespace(machine.namespace)
+
+
+def set_link(lab: LabLayout, machine: LabMachine, *, up: bool) -> None:
+    """Set a machine's switch port up or down. The machine sees the carrier change."""
+    state = "up" if up else "down"
+    programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", machine.port, state)
+    if (raw := raw_port(machine)) in link_states(lab):
+        programs.run_command("ip", "-n", lab.lan, "link", "set", "dev", raw, state)
+
+
+def port_states(lab: LabLayout) -> dict[str, bool]:
+    """Return whether each of the switch's machine ports is up."""
+    skip = ("lo", BRIDGE, HOST_PORT)
+    return {
+        name: is_up
+        for name, is_up in link_states(lab).items()
+        if name not in skip and "." not in name
+    }
+
+
+def link_states(lab: LabLayout) -> dict[str, bool]:
+    """Return every interface in the switch, and whether it is up."""
+    if not (NETNS_DIR / lab.lan).exists():
+        return {}
+    listing = json.loads(
+        programs.run_command("ip", "-n", lab.lan, "-json", "link", "show")
+    )
+    return {link["ifname"]: "UP" in link["flags"] for link in listing}
+
+
+def raw_port(machine: LabMachine) -> str:
+    """Return the name of a machine's port while a delay proxy replaces it."""
+    return f"{machine.port}{RAW_SUFFIX}"
+
+
+def ip_batch(*lines: str, namespace: str | None = None) -> None:
+    """Run ``ip`` commands as one batch, optionally in a namespace."""
+    inside = ("-n", namespace) if namespace else ()
+    programs.run_command("ip", *inside, "-batch", "-", text="\n".join(lines) + "\n")
+
+
+def container_namespaces(machine: LabMachine) -> frozenset[str]:
+    """Return the network namespaces that are attached to the machine's bridges.
+
+    Podman creates one named ``netns-<uuid>`` for each container with its own network.
+    Only the veth pair shows which machine it belongs to.
+    """
+    if not machine.namespace_path.exists():
+        return frozenset()
+    links = programs.run_command(
+        "ip", "-n", machine.namespace, "link", "show", "type", "veth"
+    )
+    return frozenset(re.findall(r"link-netns (netns-\S+)", links))
+
+
+def podman_namespace_names(networks: frozenset[NetnsId]) -> frozenset[str]:
+    """Return the names of those ``networks`` that Podman created for containers.
+
+    This also finds a namespace that is not attached yet, because the power was cut
+    while Podman was setting it up.
+    """
+    return frozenset(
+        path.name
+        for path in NETNS_DIR.glob("netns-*")
+        if processes.namespace_id(path) in networks
+    )
+
+
+def remove_namespace(name: str) -> None:
+    """Remove a namespace by name, if it exists."""
+    if (NETNS_DIR / name).exists():
+        programs.run_command("ip", "netns", "delete", name)
+
+
+def host_routes() -> list[tuple[str, IPv4Network]]:
+    """Return the host's IPv4 routes as (interface, network) pairs."""
+    output = programs.run_command(
+        "ip", "-json", "-4", "route", "show", "to", "root", "0/0"
+    )
+    pairs = (
+        (route.get("dev", ""), IPv4Network(route["dst"]))
+        for route in json.loads(output)
+        if route["dst"] != "default"
+    )
+    return [each for each in pairs if each[1].prefixlen >= MIN_ROUTE_PREFIX]
+
+
+def _refuse_overlap(lab: LabLayout) -> None:
+    """Two interfaces on the same subnet would misroute each other's packets."""
+    for device, network in host_routes():
+        if device != lab.lan and network.overlaps(lab.subnet):
+            problem = f"cannot use {lab.subnet} for lab {lab.name}: {device} uses it"
+            raise LabError(f"{problem}; choose another one with --subnet")
+
+
+def _host_link(lab: LabLayout) -> str | None:
+    links = json.loads(
+        programs.run_command("ip", "-json", "link", "show", "type", "veth")
+    )
+    return next((link["ifname"] for link in links if link["ifname"] == lab.lan), None)

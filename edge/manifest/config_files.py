@@ -1,0 +1,108 @@
+"""Config files that are signed with a manifest, and ``@{label}`` placeholders.
+
+`parse` sees only the manifest. The caller supplies the files through `with_files`.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+import msgspec
+
+from edge import names
+from edge.manifest import converters, kernel, mounts, scalars
+from edge.manifest.drafts import Draft, FileDraft, Manifest
+from edge.manifest.fields import Place, TomlTable, convert_at
+from edge.model import FILE_MAX, FILES_MAX
+from edge.names import FACT_PREFIX
+from edge.placement import substitution
+
+MAX_FILE_COUNT = 64  # `edge.model.Workload.files`
+FileReader = Callable[[str], bytes]
+"""Returns a file's content by its name in the manifest; raises `OSError`."""
+
+
+def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
+    """Return a workload's files, each with its container path and source name."""
+    taken = {each.target: "a volume" for each in mounts.read_volumes(table)}
+    taken |= {each.target: "a tmpfs mount" for each in mounts.read_tmpfs(table)}
+    taken |= dict.fromkeys(mounts.read_secrets(table).values(), "a secret")
+    folders = mounts.secret_folders(table)
+    drafts = []
+    for target, value, place in table.read_entries("files", MAX_FILE_COUNT):
+        convert_at(target, converters.parse_path, place)
+        _check_target(target, taken, folders, place)
+        drafts.append(
+            FileDraft(target, convert_at(value, scalars.parse_text, place), place)
+        )
+    return tuple(drafts)
+
+
+def read_reload_signal(table: TomlTable) -> str:
+    """Return the signal that makes the workload reload its files, or ""."""
+    if "reload" in table and "files" not in table:
+        problem = "cannot use `reload` without `files`"
+        raise table.error("reload", problem)
+    return table.read("reload", kernel.parse_signal, "")
+
+
+def _check_target(
+    target: str, taken: Mapping[str, str], folders: set[str], place: Place
+) -> None:
+    if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
+        problem = f"cannot put a file at {target}: it is a system path"
+        raise place.error(problem)
+    if target in taken:
+        raise place.error(f"cannot put a file at {target}: {taken[target]} is there")
+    if target.rpartition("/")[0] in folders:
+        problem = f"cannot put a file at {target}: secrets replace that folder"
+        raise place.error(f"{problem}; use another one")
+
+
+def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...]:
+    """Return the label keys used as ``@{key}``; raise for an invalid key."""
+    keys = substitution.referenced_labels(texts.values())
+    for key in keys:
+        if not names.LABEL_KEY.fullmatch(key) or key.startswith(FACT_PREFIX):
+            problem = f"cannot use @{{{key}}}: write a label that you gave the device"
+            raise place.error(f"{problem}, or @@{{ for a literal @{{")
+    return keys
+
+
+def with_files(manifest: Manifest, read: FileReader) -> Manifest:
+    """Return the manifest with the content of all its files loaded."""
+    drafts = tuple(_with_files(each, read) for each in manifest.workloads)
+    return replace(manifest, workloads=drafts)
+
+
+def _with_files(draft: Draft, read: FileReader) -> Draft:
+    if not draft.files:
+        return draft
+    contents = {each.target: _read_text(each, read) for each in draft.files}
+    place = draft.files[0].place
+    if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
+        problem = f"cannot sign {size} bytes of files for a workload"
+        raise place.error(f"{problem}: at most {FILES_MAX}; put them into an image")
+    label_keys = {*draft.template.values, *placeholder_labels(contents, place)}
+    template = msgspec.structs.replace(
+        draft.template, files=contents, values=tuple(sorted(label_keys))
+    )
+    return replace(draft, template=template)
+
+
+def _read_text(file: FileDraft, read: FileReader) -> str:
+    try:
+        content = read(file.source)
+    except OSError as error:
+        why = error.strerror or error
+        raise file.place.error(f"cannot read {file.source}: {why}") from error
+    if len(content) > FILE_MAX:
+        problem = f"cannot sign {file.source}: it has more than {FILE_MAX} bytes"
+        raise file.place.error(f"{problem}; put it into an image")
+    try:
+        text = content.decode()
+    except UnicodeDecodeError:
+        text = "\0"
+    if "\0" in text:
+        problem = f"cannot sign {file.source}: it is not UTF-8 text"
+        raise file.place.error(f"{problem}; put it into an image")
+    return text

@@ -1,0 +1,228 @@
+"""Parses TOML text into a `Manifest`: top-level keys and checks across workloads.
+
+The size limit is checked before anything is parsed.
+"""
+
+import re
+from dataclasses import replace
+
+import msgspec
+import tomli
+
+from edge import text_utils
+from edge.errors import ManifestError
+from edge.manifest import converters, fields, rollout, scalars, workloads
+from edge.manifest.drafts import Draft, Manifest
+from edge.manifest.fields import Place, Source, TomlTable
+from edge.model import Workload
+from edge.names import DeploymentName
+from edge.placement import ports, slot_kinds
+from edge.placement.substitution import NODE_LABEL
+
+MAX_MANIFEST_BYTES = 64 * 1024  # bytes; a quarter of the largest document it may become
+WORKLOADS_MAX = 64  # `edge.documents.Deployment.workloads`
+TOP_LEVEL_KEYS = {
+    "name": "",
+    "workload": "",
+    "rollout": "",
+    "together": "",
+    "version": "revisions are numbered automatically; remove it",
+    "services": "a Compose file is not a manifest; write [workload.NAME] tables",
+}
+
+_DUPLICATE = re.compile(r"twice|overwrite|Duplicate")
+
+
+def parse(text: str, *, file: str = "") -> Manifest:
+    """Parse a manifest; ``file`` is only used in error messages.
+
+    Raises `ManifestError`, with path and line, for the first problem.
+    """
+    place = Place(source=Source(text=text, file=file))
+    root = TomlTable(content=load_toml(place), place=place)
+    root.check_keys(TOP_LEVEL_KEYS)
+    if "name" not in root:
+        raise place.error('cannot deploy without a name: write name = "…" at the top')
+    name = root.read("name", converters.parse_name, "")
+    tables = list(root.read_entries("workload", WORKLOADS_MAX))
+    if not tables:
+        raise place.error("cannot deploy without a workload: write [workload.NAME]")
+    tables.sort(key=lambda table: table[0])
+    drafts = [
+        workloads.read_workload(
+            fields.convert_at(key, converters.parse_name, at),
+            TomlTable(content=fields.expect_table(value, at), place=at),
+            name,
+        )
+        for key, value, at in tables
+    ]
+    for draft in drafts:
+        if problem := _broker_problem(draft.template, drafts):
+            raise place.at("workload", draft.name, "run", "topic").error(problem)
+    is_together = root.read("together", scalars.parse_bool, default=False)
+    if any(draft.template.needs for draft in drafts):
+        drafts = _resolve_needs(drafts, root, is_together=is_together)
+    if is_together:
+        places = [at for _, _, at in tables]
+        _check_colocation([*zip(drafts, places, strict=True)])
+    _check_shared_disks(drafts, place, is_together=is_together)
+    return Manifest(
+        name=DeploymentName(name),
+        workloads=tuple(drafts),
+        rollout=rollout.read_rollout(root, [draft.template for draft in drafts]),
+        together=is_together,
+        file=file,
+    )
+
+
+def bound(written: Manifest, node: str, text: str) -> Manifest:
+    """Return the manifest with all workloads pinned to one device by a label.
+
+    ``text`` is the manifest's source, for error positions. The caller labels the
+    device. Raises `ManifestError` if there are several workloads without ``together``,
+    or if a workload must also run on other devices.
+    """
+    place = Place(source=Source(text=text, file=written.file))
+    if len(written.workloads) > 1 and not written.together:
+        problem = f"cannot pin several independent workloads to {node}"
+        raise place.error(f"{problem}: write together = true at the top")
+    pinned = []
+    for draft in written.workloads:
+        at, template = place.at("workload", draft.name), draft.template
+        if template.every:
+            problem = f"cannot pin it to {node}: it is {slot_kinds.describe_replicas(template)}"
+            raise at.at("every").error(problem)
+        if template.require.get(NODE_LABEL, node) != node:
+            required = f"{NODE_LABEL}={template.require[NODE_LABEL]}"
+            problem = f"cannot pin it to {node}: it requires {required}"
+            raise at.at("require").error(problem)
+        require = {**template.require, NODE_LABEL: node}
+        template = msgspec.structs.replace(template, require=require)
+        pinned.append(replace(draft, template=template))
+    _check_shared_disks(pinned, place, is_together=written.together)
+    return replace(written, workloads=tuple(pinned))
+
+
+def _check_shared_disks(drafts: list[Draft], top: Place, *, is_together: bool) -> None:
+    machines = [(e.template, top.at("workload", e.name)) for e in drafts if e.disk]
+    if machines:
+        from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
+
+        virtual_machines.check_shared_disks(machines, is_together=is_together)
+
+
+def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
+    """Return why a function could never reach its MQTT broker, or ""."""
+    if function.run is None or not function.run.topic:
+        return ""
+    from edge.runs import mqtt_trigger  # noqa: PLC0415 - few manifests have a function
+
+    source = mqtt_trigger.parse_source(function.run.topic)
+    host = source.host
+    if source.is_address:
+        return ""
+    known = {draft.partition("/")[2] for draft in function.calls}
+    for draft in drafts:
+        if draft.template.serves or draft.is_exposed:
+            known |= {draft.name, *draft.template.aliases}
+    problem = f"cannot subscribe to {host}"
+    if host in known:
+        advice = 'with network = "none"; remove `network`'
+        return f"{problem} {advice}" if function.network == "none" else ""
+    if any(draft.name == host for draft in drafts):
+        return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
+    advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
+    return f"{problem}: {function.name} may call no such workload; {advice}"
+
+
+def _check_colocation(drafts: list[tuple[Draft, Place]]) -> None:
+    """Raise if ``together`` workloads cannot share a device or fail over as a group."""
+    active = [(each.template, at) for each, at in drafts]
+    active = [(each, at) for each, at in active if each.every or each.replicas]
+    for index, (workload, place) in enumerate(active):
+        if workload.failover == "strict":
+            problem = 'cannot use "strict" with `together`: leases are per workload'
+            advice = 'write "available" or "none", or remove `together`'
+            raise place.at("failover").error(f"{problem}; {advice}")
+        if workload.scale:
+            problem = "cannot autoscale while all replicas share one device"
+            advice = "write a number, or remove `together`"
+            raise place.at("replicas").error(f"{problem}: {advice}")
+        if workload.replicas > 1 and workload.ports:
+            problem = f"cannot publish a port {workload.replicas} times on one device"
+            raise place.at("ports").error(f"{problem}, and `together` is true")
+        for other, _ in active[:index]:
+            if conflict := _colocation_conflict(other, workload):
+                key, problem = conflict
+                raise place.at(key).error(f"{problem}, and `together` is true")
+
+
+def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:
+    """Return the field of ``other`` that prevents co-location, and the reason."""
+    for key in ("every", "failover", "rejoin"):
+        first_value, other_value = getattr(first, key), getattr(other, key)
+        if first_value != other_value:
+            has, wants = (
+                scalars.quote_value(first_value),
+                scalars.quote_value(other_value),
+            )
+            return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
+    if first.sites and other.sites and not set(first.sites) & set(other.sites):
+        return "sites", f"cannot run without a site in common with {first.name}"
+    for key, value in other.require.items():
+        if first.require.get(key, value) != value:
+            labels = f"{key}={value}, where {first.name} requires {first.require[key]}"
+            return "require", f"cannot require {labels}"
+    for port in other.ports:
+        if any(ports.conflicts(port, each) for each in first.ports):
+            return (
+                "ports",
+                f"cannot publish port {ports.format_port(port)} as {first.name} does",
+            )
+    return None
+
+
+def _resolve_needs(
+    drafts: list[Draft], root: TomlTable, *, is_together: bool
+) -> list[Draft]:
+    """Validate ``needs``; a step without placement keys inherits its placement."""
+    from edge.runs import dependencies  # noqa: PLC0415 - few manifests have any
+
+    written = fields.expect_table(root.content["workload"], root.place)
+    unplaced = [
+        name
+        for name, each in written.items()
+        if isinstance(each, dict)
+        and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
+    ]
+    workloads = dependencies.inherit_placement(
+        {each.name: each.template for each in drafts}, unplaced
+    )
+    if fault := dependencies.find_problem(workloads, is_together=is_together):
+        at = root.place.at("workload", fault.workload, "needs", fault.position)
+        raise at.error(fault.problem)
+    return [replace(each, template=workloads[each.name]) for each in drafts]
+
+
+def load_toml(place: Place) -> dict[str, object]:
+    """Return the TOML document; raise `ManifestError` if it is invalid or too large."""
+    try:
+        size = len(place.source.text.encode())
+        if size > MAX_MANIFEST_BYTES:
+            raise place.error(
+                f"cannot read {size} bytes: the limit is {MAX_MANIFEST_BYTES}"
+            )
+        return dict(tomli.loads(place.source.text))
+    except tomli.TOMLDecodeError as error:
+        raise _syntax_error(error, place.source) from error
+    except (ValueError, RecursionError) as error:
+        raise place.error(f"cannot read this as TOML: {error}") from error
+
+
+def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError:
+    """Convert a tomli error to a `ManifestError`; duplicate keys get their own text."""
+    problem = f"cannot read this as TOML: {error.msg}, column {error.colno}"
+    if _DUPLICATE.search(error.msg):
+        problem = f"cannot use one name twice: {error.msg}, column {error.colno}"
+    problem += text_utils.pasted_character_hint(source.text, error.lineno, error.colno)
+    return ManifestError(problem, file=source.file, line=error.lineno)

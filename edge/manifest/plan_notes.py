@@ -1,0 +1,100 @@
+"""Security warnings and notes that `edgectl plan` shows for a workload.
+
+`weakenings` lists every setting that relaxes the hardened defaults. `notes` lists
+behaviour that may be unexpected. Each text follows the workload's name: "web: keeps the
+capability NET_ADMIN".
+"""
+
+from urllib.parse import urlsplit
+
+from edge.model import Resources, Volume, Workload
+
+DEFAULT_PIDS = Resources().pids
+DEFAULT_STANDBYS = 2  # `edge.model.Workload.takers`
+ROOT_USERS = ("root", "0")
+LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
+PRIORITY_ULIMITS = frozenset({"nice", "rtprio"})
+
+
+def weakenings(workload: Workload) -> tuple[str, ...]:
+    """Return a warning for each setting that is less secure than its default."""
+    return (*_security(workload), *_host_access(workload), *_process(workload))
+
+
+def _security(workload: Workload) -> list[str]:
+    security = workload.security
+    word = "capability" if len(security.capabilities) == 1 else "capabilities"
+    capabilities = ", ".join(security.capabilities)
+    warnings = [f"keeps the {word} {capabilities}"] if capabilities else []
+    if security.privileges:
+        warnings.append("set-uid programs in it may gain privileges")
+    if not security.seccomp:
+        warnings.append("may make every system call, seccomp is off")
+    return warnings
+
+
+def _host_access(workload: Workload) -> list[str]:
+    warnings = [f"uses the device's {device}" for device in workload.devices]
+    warnings += [
+        _host_path(volume) for volume in workload.volumes if _is_host_path(volume)
+    ]
+    if workload.network == "host":
+        warnings.append("uses the host network, with all its interfaces and ports")
+    return warnings
+
+
+def _process(workload: Workload) -> list[str]:
+    warnings = []
+    if workload.resources.pids > DEFAULT_PIDS:
+        pids = workload.resources.pids
+        warnings.append(
+            f"may start {pids} processes and threads (default: {DEFAULT_PIDS})"
+        )
+    warnings += [
+        f"may raise its own CPU priority (ulimits.{name})"
+        for name in sorted(PRIORITY_ULIMITS & workload.ulimits.keys())
+    ]
+    if not workload.init:
+        warnings.append("runs without an init process, so its image must provide one")
+    if workload.user.partition(":")[0] in ROOT_USERS:
+        warnings.append("runs as root in the container, overriding the image's user")
+    if workload.secrets and workload.takers > DEFAULT_STANDBYS:
+        takers = workload.takers
+        warnings.append(
+            f"up to {takers} standbys hold its secrets (default: {DEFAULT_STANDBYS})"
+        )
+    return warnings
+
+
+def _is_host_path(volume: Volume) -> bool:
+    return volume.source.startswith("/")
+
+
+def _host_path(volume: Volume) -> str:
+    verb = "reads" if volume.read_only else "reads and writes"
+    return f"{verb} {volume.source} on the device"
+
+
+def notes(workload: Workload) -> tuple[str, ...]:
+    """Return notes on behaviour that the manifest's author may not expect."""
+    texts = []
+    volumes = sorted({volume.source for volume in workload.volumes})
+    if workload.failover != "none" and volumes:
+        texts.append(f"data in {', '.join(volumes)} does not move on failover")
+    if not workload.every and not workload.replicas:
+        texts.append("has replicas = 0 and runs nowhere")
+    if workload.scale:
+        load = f"CPU use is above {workload.scale.cpu} % of `cpus`"
+        texts.append(f"scales up to {workload.scale.max} replicas while {load}")
+    if _probes_device(workload):
+        advice = 'to probe the container, omit "localhost": "http://:80/", ":80"'
+        texts.append(f"its health check probes the device itself; {advice}")
+    return tuple(texts)
+
+
+def _probes_device(workload: Workload) -> bool:
+    """Return whether a probe targets localhost, which here means the device."""
+    health = workload.health
+    if health is None or workload.network != "bridge":
+        return False
+    return urlsplit(health.http or f"//{health.tcp}").hostname in LOOPBACK_HOSTS

@@ -1,0 +1,135 @@
+"""Validates virtual machine workloads (those with ``disk``): images and data disks.
+
+Keys that would affect the QEMU container instead of the guest are rejected.
+"""
+
+from collections.abc import Sequence
+
+from edge import names
+from edge.manifest import references, scalars, sections
+from edge.manifest.fields import Place, TomlTable
+from edge.model import MIB, Volume, Workload
+from edge.placement import slot_kinds
+from edge.placement.substitution import NODE_LABEL
+from edge.virtual_machines import DISKS_FOLDER, QEMU_IMAGE
+
+MEMORY_MIN = 16 * MIB  # anything less is a unit mistake
+SERIAL_MAX = 20  # characters; virtio's limit for a disk's serial number
+DISKS_MAX = 16  # each takes one of the 32 slots of the guest's PCI bus
+_SET_BY_GUEST = "the guest operating system controls this; remove it"
+_NO_ENV = "environment variables cannot be passed to a guest"
+UNSUPPORTED_KEYS = {
+    "image": "write `image` for a container, or `disk` for a virtual machine",
+    **dict.fromkeys(("command", "entrypoint", "user", "working_folder"), _SET_BY_GUEST),
+    **dict.fromkeys(("groups", "init", "security", "shm_size"), _SET_BY_GUEST),
+    **dict.fromkeys(("sysctls", "tmpfs", "ulimits"), _SET_BY_GUEST),
+    "devices": "hardware cannot be passed through to a guest; remove it",
+    "env": f"{_NO_ENV}; write `files`",
+    "reload": "a guest reboots when its files change; remove it",
+    "run": "a guest has no exit code; write `hours`, or use a container",
+    "stop_signal": "a guest is stopped with its power button; remove it",
+    "telemetry": "a guest cannot reach the telemetry socket; remove it",
+}
+
+
+def images(table: TomlTable) -> tuple[str, str]:
+    """Return the QEMU and disk image names; raise for container-only keys.
+
+    By default the QEMU image is in the same registry folder as the disk image.
+    """
+    for key in ("disk", "qemu"):
+        table.read(key, references.reference, None)
+    for key in table.content:
+        if key in UNSUPPORTED_KEYS:
+            raise table.error(
+                key, f"cannot have `{key}` with `disk`: {UNSUPPORTED_KEYS[key]}"
+            )
+    disk = str(table.content["disk"])
+    return str(
+        table.content.get("qemu", f"{disk.rpartition('/')[0]}/{QEMU_IMAGE}")
+    ), disk
+
+
+def read_disks(table: TomlTable) -> tuple[Volume, ...]:
+    """Return a guest's data disks; each is stored in a volume of the same name."""
+    disks = table.read_list("volumes", _parse_disk)
+    if len(disks) > DISKS_MAX:
+        problem = f"cannot give a guest {len(disks)} disks: at most {DISKS_MAX}"
+        raise table.error("volumes", problem)
+    for index, disk in enumerate(disks):
+        if any(disk.source == other.source for other in disks[:index]):
+            problem = f"cannot have two disks called {disk.source}: rename one"
+            raise table.place.at("volumes", index).error(problem)
+    return disks
+
+
+def _parse_disk(value: object) -> Volume:
+    name, _, size = scalars.parse_text(value).partition(":")
+    if "/" in name or not size[:1].isdecimal():
+        raise scalars.invalid_value(
+            value, 'a guest needs a disk size: write "data:20GiB"'
+        )
+    if not names.is_name(name):
+        raise scalars.invalid_value(value, f"a disk's name is {names.NAME_RULE}")
+    if len(name) > SERIAL_MAX:
+        raise scalars.invalid_value(
+            value, f"a disk's name has at most {SERIAL_MAX} characters"
+        )
+    rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
+    return Volume(source=name, target=f"{DISKS_FOLDER}/{name}", size=rounded)
+
+
+def check_guest(table: TomlTable, workload: Workload) -> None:
+    """Raise for a value that is valid for a container but not for a guest."""
+    at = table.place.at
+    if workload.resources.memory < MEMORY_MIN:
+        problem = f"cannot boot a guest with less than {MEMORY_MIN // MIB}MiB of memory"
+        advice = 'write resources = { memory = "512MiB" }'
+        raise at("resources", "memory").error(f"{problem}: {advice}")
+    if workload.network == "host":
+        problem = "cannot use the host network for a guest"
+        raise at("network").error(f"{problem}: remove it and write `ports`")
+    if workload.health and not workload.health.http:
+        key = next(
+            each for each in sections.PROBE_KINDS if getattr(workload.health, each)
+        )
+        problem = f"cannot probe a guest by {key}: that would only check QEMU"
+        raise at("health", key).error(f'{problem}; write http = "http://:80/"')
+    for name, target in workload.secrets.items():
+        if not target.startswith("/"):
+            problem = f"cannot keep a secret in {target}: {_NO_ENV}"
+            raise at("secrets", name).error(f'{problem}; write "/run/secrets/{name}"')
+
+
+def check_shared_disks(
+    guests: Sequence[tuple[Workload, Place]], *, is_together: bool
+) -> None:
+    """Raise if two guests would use the same disk on one device; QEMU locks it.
+
+    The same disk name on two devices means two disks, and guests with ``hours`` may run
+    at different times.
+    """
+    with_disks = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
+    for index, (guest, place) in enumerate(with_disks):
+        count = guest.scale.max if guest.scale else guest.replicas
+        if count > 1 and (is_together or NODE_LABEL in guest.require):
+            problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
+            advice = "give each guest its own workload and disk"
+            raise place.at("replicas").error(f"{problem} on one device: {advice}")
+        for other, _ in with_disks[:index]:
+            shared = {e.source for e in guest.volumes} & {
+                e.source for e in other.volumes
+            }
+            timed = guest.hours and other.hours
+            if shared and not timed and (is_together or _share_devices(guest, other)):
+                problem = f"cannot share disk {min(shared)} with {other.name}"
+                advice = "only one guest can use a disk; rename one"
+                raise place.at("volumes").error(f"{problem} on one device: {advice}")
+
+
+def _share_devices(first: Workload, second: Workload) -> bool:
+    """Return whether two workloads are bound to the same devices."""
+    if NODE_LABEL in first.require:
+        return first.require[NODE_LABEL] == second.require.get(NODE_LABEL)
+    ours, theirs = ((each.every, each.require, each.sites) for each in (first, second))
+    return ours == theirs and first.every not in {"", slot_kinds.EVERY_SITE}

@@ -1,0 +1,96 @@
+"""Co-location (affinity): workloads that are placed, moved and failed over as one.
+
+All their replicas are on one device. For per-device and per-site workloads, the
+co-located slots have the same suffix: ``@n1``, ``~shop-7``.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Protocol
+
+from edge.documents import schemas
+from edge.model import Workload
+from edge.names import Slot, deployment_of, parts_of
+from edge.placement.filters import Ask
+
+
+class Request(Protocol):
+    """A deployment to be scheduled, such as `edge.documents.Deployment`."""
+
+    @property
+    def name(self) -> str:
+        """Return the deployment's name, which is unique among the requests."""
+
+    @property
+    def workloads(self) -> tuple[Workload, ...]:
+        """Return its workloads."""
+
+    @property
+    def together(self) -> bool:
+        """Return whether its workloads must share a device."""
+
+
+def colocated_workloads(request: Request, workload: Workload) -> tuple[Workload, ...]:
+    """Return the workloads that share a device with one, itself included, by name."""
+    if not request.together:
+        return (workload,)
+    members = (each for each in request.workloads if each.every or each.replicas)
+    return tuple(sorted(members, key=lambda each: each.name))
+
+
+def ask(
+    request: Request,
+    workload: Workload,
+    needs: tuple[int, str] = (schemas.FIRST_SCHEMA, ""),
+    copy: int = 1,
+) -> Ask:
+    """Build the scheduling request for a replica and the replicas co-located with it.
+
+    ``copy`` is the replica's number, if it has one.
+    """
+    if not request.together:
+        return Ask(deployment=request.name, workload=workload, needs=needs)
+    own = 0 if workload.every else copy
+    others = tuple(
+        Ask(deployment=request.name, workload=each, needs=needs, copy=number)
+        for each in colocated_workloads(request, workload)
+        for number in _numbers(each)
+        if (each.name, number) != (workload.name, own)
+    )
+    return Ask(
+        deployment=request.name,
+        workload=workload,
+        needs=needs,
+        copy=own,
+        beside=others,
+    )
+
+
+def _numbers(workload: Workload) -> Iterable[int]:
+    """Return the replica numbers on one device; (0,) for an `every` workload."""
+    return (0,) if workload.every else range(1, workload.replicas + 1)
+
+
+def colocated_slots(request: Ask, slot: Slot) -> Iterator[tuple[Slot, Ask]]:
+    """Yield a slot and its co-located slots, each with its scheduling request."""
+    yield slot, request
+    for member in request.beside:
+        yield sibling_slot(slot, member), member
+
+
+def sibling_slot(slot: Slot, other: Ask) -> Slot:
+    """Return the slot of ``other`` that must share a device with ``slot``."""
+    _, separator, suffix = parts_of(slot)
+    name = f"{other.workload.name}{separator}{other.copy or suffix}"
+    return Slot(f"{deployment_of(slot)}/{name}")
+
+
+def replica_number(slot: str) -> int:
+    """Return a slot's replica number; 0 for a per-device or per-site slot."""
+    _, separator, suffix = parts_of(slot)
+    return int(suffix) if separator == "." else 0
+
+
+def group_key(slot: str) -> str:
+    """Return the key that the co-located slots of a deployment have in common."""
+    _, separator, suffix = parts_of(slot)
+    return separator if separator == "." else f"{separator}{suffix}"

@@ -1,0 +1,106 @@
+"""Device files (``/dev/…``) passed to containers: their syntax and availability.
+
+The syntax is Docker's: ``/dev/ttyUSB0``, optionally with the path inside the container,
+``/dev/serial/by-id/usb-stick:/dev/ttyACM0``, and with permissions, ``:r``.
+
+A machine has hundreds of names in /dev. Its report lists the commonly requested ones
+(`LISTED_PATTERN`), and gives a three-character hash (a *mark*) for each of the others.
+About one absent name in a thousand collides with a reported hash; the machine itself
+then reports that the file is missing.
+"""
+
+import base64
+import hashlib
+import re
+from collections.abc import Collection, Iterable
+
+import msgspec
+
+LISTED_PATTERN = re.compile(
+    r"/dev/(video[0-9]+|tty(USB|ACM|AMA)[0-9]+|i2c-[0-9]+|spidev[0-9.]+"
+    r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
+)
+"""Names that a report lists in full, since the first release."""
+UNIVERSAL_PATTERN = re.compile(
+    r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
+    r"|std(in|out|err))"
+)
+"""Names that every Linux machine has, and that are therefore not reported."""
+HASH_LENGTH = 3  # base64 characters: 18 bits
+HASHES_MAX = 1024
+"""The most hashes in a report; only large machines have more device files."""
+TOO_MANY_HASHES = "*"
+"""Reported instead of hashes by a machine with more than `HASHES_MAX` names."""
+FULL_ACCESS = "rwm"
+_ENTRY = re.compile(
+    r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?"
+)
+
+
+class DeviceMapping(msgspec.Struct, frozen=True):
+    """A device file, or a folder of them, that a manifest passes to a container."""
+
+    source: str
+    """Its path on the host."""
+    inside: str
+    """Its path in the container."""
+    access: str
+    """Letters as in ``docker run --device``: read, write, mknod."""
+
+
+def parse_mapping(entry: str) -> DeviceMapping:
+    """Parse one entry of a workload's ``devices``."""
+    match = _ENTRY.fullmatch(entry)
+    if match is None:
+        return DeviceMapping(entry, entry, FULL_ACCESS)
+    source = match["source"]
+    return DeviceMapping(
+        source, match["inside"] or source, match["access"] or FULL_ACCESS
+    )
+
+
+def format_mapping(device: DeviceMapping) -> str:
+    """Return the shortest ``devices`` entry for a mapping."""
+    inside = f":{device.inside}" if device.inside != device.source else ""
+    access = f":{device.access}" if set(device.access) != set(FULL_ACCESS) else ""
+    return f"{device.source}{inside}{access}"
+
+
+def hash_names(names: Iterable[str]) -> str:
+    """Return the concatenated hashes of device file names, for a report."""
+    hashes = sorted({_hash(each) for each in names})
+    return "".join(hashes) if len(hashes) <= HASHES_MAX else TOO_MANY_HASHES
+
+
+def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
+    """Return why a machine cannot provide a ``devices`` entry, or None if it can.
+
+    ``listed`` are the names that it reports in full, ``hashes`` those of all others.
+    """
+    name = parse_mapping(entry).source
+    if name in listed or UNIVERSAL_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
+        return None
+    if not hashes and not LISTED_PATTERN.fullmatch(name):
+        return f"does not report whether it has {name}: upgrade its edge-node"
+    mark = _hash(name)
+    is_present = any(
+        mark == hashes[i : i + HASH_LENGTH] for i in range(0, len(hashes), HASH_LENGTH)
+    )
+    return None if is_present else f"has no {name}"
+
+
+def available_paths(
+    entries: Iterable[str], listed: Collection[str], hashes: str
+) -> tuple[str, ...]:
+    """Return the sorted host paths of the entries that a machine can provide."""
+    names = {
+        parse_mapping(each).source
+        for each in entries
+        if not reason(each, listed, hashes)
+    }
+    return tuple(sorted(names))
+
+
+def _hash(name: str) -> str:
+    digest = hashlib.sha256(name.encode()).digest()
+    return base64.urlsafe_b64encode(digest)[:HASH_LENGTH].decode()

@@ -1,0 +1,55 @@
+"""Substitutes a device's label values for ``@{label}`` in a workload's env and files.
+
+Operators sign a device's labels, so a hub cannot change these values. ``@{site}`` and
+``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.model import Workload
+
+SITE_LABEL, NODE_LABEL = "site", "node"
+PLACEHOLDER = re.compile(r"@(@?)\{([^{}\n]*)\}")
+
+
+def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
+    """Return the distinct labels that these texts refer to.
+
+    An escaped placeholder counts as `NODE_LABEL`, so that the text is still processed.
+    """
+    matches = (mark for text in texts for mark in PLACEHOLDER.finditer(text))
+    return tuple(sorted({NODE_LABEL if mark[1] else mark[2] for mark in matches}))
+
+
+def substitute(text: str, values: Mapping[str, str]) -> str:
+    """Replace placeholders with their values; leave unknown ones unchanged."""
+
+    def value(mark: re.Match[str]) -> str:
+        return mark[0][1:] if mark[1] else values.get(mark[2], mark[0])
+
+    return PLACEHOLDER.sub(value, text)
+
+
+def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
+    """Return the first label that a workload refers to and a device lacks, or ""."""
+    required = (
+        each for each in workload.values if each not in {SITE_LABEL, NODE_LABEL}
+    )
+    return next((each for each in required if each not in labels), "")
+
+
+def substitute_workload(workload: Workload, values: Mapping[str, str]) -> Workload:
+    """Return a workload with one device's values substituted in its env and files."""
+    if not workload.values:
+        return workload
+    return replace(
+        workload,
+        env={name: substitute(text, values) for name, text in workload.env.items()},
+        files={
+            place: substitute(text, values) for place, text in workload.files.items()
+        },
+        values=(),
+    )

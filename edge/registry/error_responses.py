@@ -1,0 +1,120 @@
+"""Turns a registry's error responses into exceptions, with retry delays."""
+
+from email.utils import parsedate_to_datetime
+
+import msgspec
+
+from edge import text_utils
+from edge.errors import EdgeError, RequestError, TemporaryError
+
+UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = (
+    401,
+    403,
+    404,
+    429,
+    500,
+)
+DEFAULT_RETRY_AFTER = 60.0  # seconds
+TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
+TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (
+    b"HTTPS",
+    1000,
+)  # in Go's and nginx's error pages
+MINUTE, HOUR = 60, 3600  # seconds
+MESSAGE_MAX = 160  # characters
+
+
+class RegistryErrorResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """An error response from a registry, with the request that caused it."""
+
+    registry: str
+    path: str
+    """The requested path; "" for a token request."""
+    status: int
+    body: bytes = b""
+    retry_after: str = ""
+    has_login: bool = False
+
+
+class _ErrorEntry(msgspec.Struct, frozen=True):
+    message: str = ""
+
+
+class _ErrorBody(msgspec.Struct, frozen=True):
+    """``errors`` as in distribution-spec, or ``details`` as token services send."""
+
+    errors: tuple[_ErrorEntry, ...] = ()
+    details: str = ""
+
+
+def to_exception(response: RegistryErrorResponse, now: float) -> EdgeError:
+    """Return the exception for an error response; ``now`` is in epoch seconds."""
+    status, name = response.status, response.registry
+    message = _error_message(response.body)
+    detail = f": {message}" if message else ""
+    if status in {UNAUTHORISED, FORBIDDEN}:
+        return login_error(name, has_login=response.has_login, detail=detail)
+    if status == NOT_FOUND:
+        resource = response.path.removeprefix("/v2/") or "a token"
+        problem = f"cannot find {resource} at {name}: it does not exist in the registry"
+        return RequestError(status, "not-found", problem)
+    if status == TOO_MANY_REQUESTS or status >= SERVER_ERROR:
+        delay = parse_retry_after(response.retry_after, now)
+        problem = f"cannot use registry {name} now: it returned HTTP {status}{detail}"
+        advice = f"; try again in {_duration(delay)}"
+        if status == TOO_MANY_REQUESTS and not response.has_login:
+            advice += f", or log in: {login_command(name)}"
+        return TemporaryError(problem + advice, retry_after=delay)
+    if TLS_REQUIRED_MARKER in response.body[:MARKER_SEARCH_BYTES]:
+        problem = f"cannot use registry {name} without TLS: it requires HTTPS"
+        return RequestError(status, "wants-tls", problem)
+    problem = f"cannot use registry {name}: it returned HTTP {status}{detail}"
+    return RequestError(status, "refused", problem)
+
+
+def login_error(registry: str, *, has_login: bool, detail: str = "") -> RequestError:
+    """Return the error for missing or rejected credentials."""
+    if has_login:
+        problem = f"cannot log in to registry {registry}: credentials rejected{detail}"
+        advice = f"renew it with {login_command(registry)}"
+        return RequestError(UNAUTHORISED, "login-refused", f"{problem}; {advice}")
+    problem = f"cannot read from registry {registry} without logging in{detail}"
+    advice = f"log in with {login_command(registry)}"
+    return RequestError(UNAUTHORISED, "login-needed", f"{problem}; {advice}")
+
+
+def login_command(registry: str) -> str:
+    """Return the `edgectl` command that logs in to a registry."""
+    return f"`edgectl registry login {registry}`"
+
+
+def parse_retry_after(retry_after: str, now: float) -> float:
+    """Return the delay in seconds for ``Retry-After``, a number or a date."""
+    text = retry_after.strip()
+    if text.isdecimal():
+        seconds = float(text)
+        return max(0.0, seconds - now) if seconds > TIMESTAMP_MIN else seconds
+    try:
+        return max(0.0, parsedate_to_datetime(text).timestamp() - now)
+    except (ValueError, TypeError, OverflowError):
+        return DEFAULT_RETRY_AFTER
+
+
+def _error_message(body: bytes) -> str:
+    """Return the registry's own error message, sanitised for display."""
+    try:
+        parsed = msgspec.json.decode(body, type=_ErrorBody)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return ""
+    message = next(
+        (each.message for each in parsed.errors if each.message), parsed.details
+    )
+    return text_utils.one_line(message, MESSAGE_MAX).rstrip(".")
+
+
+def _duration(seconds: float) -> str:
+    if seconds < 2 * MINUTE:
+        return f"{seconds:.0f} s"
+    if seconds < 2 * HOUR:
+        return f"{seconds / MINUTE:.0f} min"
+    return f"{seconds / HOUR:.0f} h"

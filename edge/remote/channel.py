@@ -1,0 +1,164 @@
+"""One end of a remote call's encrypted stream, with credit-based flow control.
+
+Each end may send only as much as the other has granted. Consumed data is granted again
+in a credit message. So a stream that is not read stops, and never fills a hub or a
+device, or delays a deployment.
+
+Records are numbered. A duplicate is ignored, and a missing one ends the call, because a
+gap would corrupt a transferred file.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from edge.errors import WireError
+from edge.sealing import PairKey
+
+WINDOW_BYTES = 128 * 1024
+"""Bytes in flight in one direction: half a second on a mobile link."""
+CHUNK_MAX = 16 * 1024
+"""Bytes per chunk; a deployment waits behind at most one."""
+CHUNK_OVERHEAD = 32
+"""Bytes charged per chunk on top of its content, since empty ones use memory too."""
+NUMBER_BYTES = 8
+NONCE_PADDING = bytes(24 - 1 - NUMBER_BYTES)  # to libsodium's 24 bytes
+DATA, CREDIT, FINISH, END = b"d", b"c", b"f", b"e"
+
+
+class CallEnd(msgspec.Struct, frozen=True, kw_only=True):
+    """The outcome of a call; an empty ``reason`` means success."""
+
+    reason: str = ""
+    problem: str = ""
+
+
+class DataChunk(msgspec.Struct, frozen=True):
+    """A chunk of stream data from the peer."""
+
+    content: bytes
+
+
+class CreditGranted(msgspec.Struct, frozen=True):
+    """The peer has room for more data."""
+
+
+class EndOfStream(msgspec.Struct, frozen=True):
+    """The peer will send no more data, but still receives."""
+
+
+ChannelEvent = DataChunk | CreditGranted | EndOfStream | CallEnd
+
+
+def split_chunks(content: bytes) -> Iterator[bytes]:
+    """Split content into chunks; empty content yields one empty chunk."""
+    for offset in range(0, max(len(content), 1), CHUNK_MAX):
+        yield content[offset : offset + CHUNK_MAX]
+
+
+def chunk_cost(chunk: bytes) -> int:
+    """Return how much flow control credit a chunk uses."""
+    return len(chunk) + CHUNK_OVERHEAD
+
+
+class CallChannel(msgspec.Struct, kw_only=True):
+    """One end of a call; ``is_device`` is in the nonce, to prevent reflection."""
+
+    key: PairKey
+    is_device: bool
+    send_credit: int = WINDOW_BYTES
+    """Bytes that the peer can still accept."""
+    _sent: int = 0
+    _received: int = 0
+    _granted: int = WINDOW_BYTES
+    """Bytes that the peer may still send."""
+    _consumed: int = 0
+    """Bytes consumed here and not yet granted again."""
+
+    def can_send(self, chunk: bytes) -> bool:
+        """Return whether there is enough credit to send a chunk."""
+        return self.send_credit >= chunk_cost(chunk)
+
+    def encode_chunk(self, content: bytes) -> bytes:
+        """Encrypt a chunk of the stream; check `can_send` first."""
+        self.send_credit -= chunk_cost(content)
+        return self.seal(DATA + content)
+
+    def consume(self, chunk: bytes) -> bytes:
+        """Record a consumed chunk; return a credit message if one is due, else b""."""
+        self._consumed += chunk_cost(chunk)
+        if self._consumed < WINDOW_BYTES // 4:
+            return b""
+        return self.encode_credit()
+
+    def encode_credit(self) -> bytes:
+        """Return an encrypted credit message; with zero credit it is a keepalive."""
+        amount, self._consumed = self._consumed, 0
+        self._granted += amount
+        return self.seal(CREDIT + amount.to_bytes(4, "big"))
+
+    def encode_end_of_stream(self) -> bytes:
+        """Return the encrypted message that no more data will be sent."""
+        return self.seal(FINISH)
+
+    def encode_end(self, outcome: CallEnd) -> bytes:
+        """Return the encrypted message that ends the call."""
+        return self.seal(END + msgspec.json.encode(outcome))
+
+    def seal(self, content: bytes) -> bytes:
+        """Encrypt a record, and prefix it with its sequence number."""
+        number = self._sent.to_bytes(NUMBER_BYTES, "big")
+        self._sent += 1
+        return number + self.key.seal(_nonce(number, is_device=self.is_device), content)
+
+    def open(self, record: bytes) -> bytes | None:
+        """Decrypt a record from the peer; return None for a duplicate.
+
+        Raises `WireError` if it is not authentic or follows a gap.
+        """
+        number, box = record[:NUMBER_BYTES], record[NUMBER_BYTES:]
+        count = int.from_bytes(number, "big")
+        if count < self._received:
+            return None
+        nonce = _nonce(number.rjust(NUMBER_BYTES), is_device=not self.is_device)
+        content = self.key.open(nonce, box)
+        if content is None:
+            raise WireError("cannot decrypt call data: it is not from the peer")
+        if count > self._received:
+            raise WireError("cannot continue the call: some data was lost")
+        self._received += 1
+        return content
+
+    def receive(self, record: bytes) -> ChannelEvent | None:
+        """Decrypt and decode a record from the peer; return None for a duplicate.
+
+        Raises `WireError` for a protocol violation, which ends the call.
+        """
+        content = self.open(record)
+        if content is None:
+            return None
+        kind, rest = content[:1], content[1:]
+        if kind == DATA:
+            self._granted -= chunk_cost(rest)
+            if self._granted < 0:
+                raise WireError("cannot accept call data: flow control limit exceeded")
+            return DataChunk(rest)
+        if kind == CREDIT:
+            self.send_credit = min(
+                self.send_credit + int.from_bytes(rest, "big"), WINDOW_BYTES
+            )
+            return CreditGranted()
+        return EndOfStream() if kind == FINISH else _end(kind, rest)
+
+
+def _end(kind: bytes, rest: bytes) -> CallEnd:
+    try:
+        if kind == END:
+            return msgspec.json.decode(rest, type=CallEnd)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise WireError("cannot read how a call ended") from error
+    raise WireError("cannot read call data: unknown message type")
+
+
+def _nonce(number: bytes, *, is_device: bool) -> bytes:
+    return bytes([is_device]) + NONCE_PADDING + number

@@ -1,0 +1,79 @@
+"""The handshake of a remote call: an authenticated ephemeral key exchange.
+
+1. The operator sends a greeting with an ephemeral key.
+2. The device sends an introduction: its own ephemeral key, and a signature over both.
+3. The operator's signed `Command` names both keys, and is encrypted like all later
+   data.
+
+This authenticates both sides and gives forward secrecy. The device's ephemeral key is
+also the command's nonce: it is valid for one command, and only for minutes.
+"""
+
+from edge import envelope, sealing
+from edge.errors import TrustError
+from edge.remote.frames import ID_BYTES
+from edge.sealing import PairKey, Signer
+
+KEY_BYTES = 32
+SIGNATURE_BYTES = 64
+INTRODUCTION_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
+"""A payload type of its own, so that no document signature can be used in its place."""
+
+
+class EphemeralKey:
+    """An X25519 key that is generated for one call."""
+
+    def __init__(self, private: bytes) -> None:
+        """``private`` is 32 random bytes, used for nothing else."""
+        self._private = private
+        self.public = sealing.exchange_public(private)
+
+    def __repr__(self) -> str:
+        """Omit the private key."""
+        return f"EphemeralKey({self.public})"
+
+    def shared_key(self, public: str) -> PairKey:
+        """Derive the key shared with the owner of ``public``."""
+        return PairKey(self._private, public)
+
+
+def encode_greeting(own_key: EphemeralKey) -> bytes:
+    """Return the operator's first handshake message."""
+    return sealing.from_text(own_key.public)
+
+
+def decode_greeting(content: bytes) -> str:
+    """Return the operator's ephemeral key; raise `TrustError` if it is invalid."""
+    public = sealing.to_text(content)
+    if len(content) != KEY_BYTES or not sealing.can_seal(public):
+        raise TrustError("malformed", "cannot answer a greeting: it has no usable key")
+    return public
+
+
+def encode_introduction(
+    call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer
+) -> bytes:
+    """Return the device's ephemeral key, signed for this call and peer key."""
+    return sealing.from_text(own_key.public) + signer.sign(
+        _transcript(call, peer_key, own_key.public)
+    )
+
+
+def verify_introduction(
+    call: bytes, own_key: EphemeralKey, content: bytes, device: str
+) -> str:
+    """Return the device's ephemeral key; raise `TrustError` if it is forged."""
+    peer_key = sealing.to_text(content[:KEY_BYTES])
+    signature = sealing.to_text(content[KEY_BYTES:])
+    is_complete = len(content) == KEY_BYTES + SIGNATURE_BYTES
+    signed = _transcript(call, own_key.public, peer_key)
+    if not is_complete or not sealing.is_signed(device, signed, signature):
+        problem = "cannot call the device: the response is not signed by it"
+        raise TrustError("wrong-device", problem)
+    return peer_key
+
+
+def _transcript(call: bytes, operator: str, device: str) -> bytes:
+    assert len(call) == ID_BYTES  # noqa: S101 - `frames.decode` ensures it
+    keys = sealing.from_text(operator) + sealing.from_text(device)
+    return envelope.pre_authentication(INTRODUCTION_TYPE, call + keys)

@@ -1,0 +1,253 @@
+"""Field-by-field diff of two revisions of a deployment, for edgectl and dashboard.
+
+Paths (``resources.memory``) and values use manifest syntax; an image is shown as its
+tag and a digest prefix. No difference is hidden: if two values would be formatted
+alike, both are shown exactly as signed.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Literal
+
+import msgspec
+
+from edge import units
+from edge.documents import Deployment
+from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
+from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
+from edge.text_utils import join_some, pluralise
+
+DiffKind = Literal["added", "removed", "changed"]
+DIGEST_CHARS = 12  # enough to compare by eye
+ROLLOUT_SECTION = "[rollout]"
+TOGETHER_SECTION = "together"
+FILES_PREFIX = "files."
+MANIFEST_PATHS = {"scale.max": "replicas.max", "scale.cpu": "replicas.cpu"}
+"""Fields that have a different name in the manifest."""
+
+
+class FieldDiff(msgspec.Struct, frozen=True, kw_only=True):
+    """One changed field with its formatted values; "" means that it is not set."""
+
+    path: str
+    before: str = ""
+    after: str = ""
+
+
+class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
+    """An added, removed or changed workload, ``[rollout]`` table or ``together``."""
+
+    name: str
+    kind: DiffKind
+    fields: tuple[FieldDiff, ...] = ()
+
+
+def diff_revisions(
+    before: Deployment | None, after: Deployment
+) -> tuple[SectionDiff, ...]:
+    """Return the changed sections, workloads by name; none for a first deploy."""
+    if before is None:
+        return ()
+    old = {each.name: each for each in before.workloads}
+    new = {each.name: each for each in after.workloads}
+    parts = [
+        _part(name, old.get(name), new.get(name))
+        for name in sorted(old.keys() | new.keys())
+        if old.get(name) != new.get(name)
+    ]
+    if before.together != after.together:
+        kind: DiffKind = "added" if after.together else "removed"
+        parts.append(SectionDiff(name=TOGETHER_SECTION, kind=kind))
+    if before.rollout != after.rollout:
+        parts.append(_part(ROLLOUT_SECTION, before.rollout, after.rollout))
+    return tuple(parts)
+
+
+def diff_fields(
+    old: object, new: object, *, is_verbatim: bool = False
+) -> tuple[FieldDiff, ...]:
+    """Return the fields that differ between two structs of one type; None is empty.
+
+    With ``is_verbatim``, strings are not quoted and files are shown by their content.
+    """
+    before, after = _flatten(old), _flatten(new)
+    return tuple(
+        _field(path, before.get(path), after.get(path), is_verbatim=is_verbatim)
+        for path in sorted(before.keys() | after.keys())
+        if before.get(path) != after.get(path)
+    )
+
+
+def format_image(image: Image) -> str:
+    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
+    name = image.reference.rpartition("/")[2]
+    tag = f":{image.tag}" if image.tag else ""
+    return f"{name}{tag} ({_short(image.digest)})"
+
+
+def format_port(port: Port) -> str:
+    """Format a published port in manifest syntax."""
+    address = f"{port.address}:" if port.address else ""
+    protocol = "" if port.protocol == "tcp" else f"/{port.protocol}"
+    return f"{address}{port.host}:{port.container}{protocol}"
+
+
+def format_host_port(port: Port) -> str:
+    """Format the host side of a published port: ``8095``, ``127.0.0.1:8095``."""
+    address = f"[{port.address}]" if ":" in port.address else port.address
+    return f"{address}:{port.host}" if address else str(port.host)
+
+
+def format_served_port(served: Serve) -> str:
+    """Format a served port in manifest syntax."""
+    return f"{served.port}{'' if served.protocol == 'tcp' else '/udp'}"
+
+
+def format_volume(mount: Volume) -> str:
+    """Format a volume mount in manifest syntax."""
+    if mount.size:
+        return f"{mount.source}:{units.exact_size(mount.size)}"
+    return f"{mount.source}:{mount.target}{':ro' if mount.read_only else ''}"
+
+
+def format_tmpfs(mount: Tmpfs) -> str:
+    """Format a tmpfs mount in manifest syntax."""
+    size = f"size={units.exact_size(mount.size)}" if mount.size else ""
+    mode = f"mode={mount.mode:o}" if mount.mode else ""
+    options = ",".join(filter(None, (size, mode, "exec" if mount.exec else "")))
+    return f"{mount.target}:{options}" if options else mount.target
+
+
+def format_ulimit(value: Ulimit) -> str:
+    """Format a ulimit in manifest syntax."""
+    if value.soft == value.hard:
+        return str(value.soft)
+    return f"{{ soft = {value.soft}, hard = {value.hard} }}"
+
+
+def format_wave(value: Wave) -> str:
+    """Format a rollout wave: its named devices, then its percentage."""
+    names = join_some(value.nodes)
+    share = f"{units.format_number(value.share * 100 / WHOLE)}%" if value.share else ""
+    return " and ".join(part for part in (names, share) if part) or "no devices"
+
+
+def format_limit(value: Limit) -> str:
+    """Format ``max_unavailable`` as a count or a percentage."""
+    if value.share:
+        return f"{units.format_number(value.share * 100 / WHOLE)}%"
+    return str(value.count)
+
+
+def _part(
+    name: str, old: Workload | Rollout | None, new: Workload | Rollout | None
+) -> SectionDiff:
+    if old is None or new is None:
+        kind: DiffKind = "added" if old is None else "removed"
+        return SectionDiff(name=name, kind=kind)
+    return SectionDiff(name=name, kind="changed", fields=diff_fields(old, new))
+
+
+def _field(path: str, old: object, new: object, *, is_verbatim: bool) -> FieldDiff:
+    before, after = (
+        value if is_verbatim and isinstance(value, str) else _format_value(path, value)
+        for value in (old, new)
+    )
+    if before == after:
+        before, after = _exact(old), _exact(new)
+    return FieldDiff(path=MANIFEST_PATHS.get(path, path), before=before, after=after)
+
+
+def _exact(value: object) -> str:
+    return "" if value is None else msgspec.json.encode(value).decode()
+
+
+def _flatten(value: object, prefix: str = "") -> dict[str, object]:
+    """Return dotted path → value for every leaf of a struct or mapping."""
+    leaves: dict[str, object] = {}
+    for name, child in _entries(value):
+        path = f"{prefix}{name}"
+        is_table = isinstance(child, msgspec.Struct | dict)
+        if is_table and type(child) not in FORMATTERS_BY_TYPE:
+            leaves |= _flatten(child, f"{path}.")
+        else:
+            leaves[path] = child
+    if isinstance(value, Workload) and value.disk:
+        leaves["qemu"] = leaves.pop("image")
+    return leaves
+
+
+def _entries(value: object) -> Iterator[tuple[str, object]]:
+    if isinstance(value, msgspec.Struct):
+        names = (each.name for each in msgspec.structs.fields(value))
+        yield from ((name, getattr(value, name)) for name in names)
+    elif isinstance(value, Mapping):
+        yield from value.items()
+
+
+def _format_value(path: str, value: object) -> str:
+    """Format a value in manifest syntax, "" if it is not set."""
+    if value is None or value in ((), ""):
+        return (
+            '""' if value == "" and path.partition(".")[0] in KEY_VALUE_TABLES else ""
+        )
+    if path.startswith(FILES_PREFIX):
+        return _file(str(value))
+    formatter = FORMATTERS_BY_PATH.get(path) or FORMATTERS_BY_TYPE.get(type(value))
+    if formatter is not None:
+        return formatter(value)
+    if isinstance(value, tuple):
+        return f"[{', '.join(_format_value('', each) for each in value)}]"
+    return _exact(value)
+
+
+def _file(text: str) -> str:
+    """Summarise a file by its line count and a hash prefix."""
+    digest = hashlib.sha256(text.encode()).hexdigest()[:DIGEST_CHARS]
+    return f"{pluralise(text.count(chr(10)), 'line')} ({digest})"
+
+
+def _short(digest: str) -> str:
+    return digest.partition(":")[2][:DIGEST_CHARS]
+
+
+def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
+    """Wrap the formatter of a limit for which 0 means unlimited."""
+    return lambda value: formatter(value) if value else ""
+
+
+KEY_VALUE_TABLES = frozenset({"env", "require", "prefer", "secrets"})
+"""Tables in which an empty string is a real value, not an unset one."""
+FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = MappingProxyType(
+    {
+        Image: format_image,
+        Port: format_port,
+        Serve: format_served_port,
+        Volume: format_volume,
+        Tmpfs: format_tmpfs,
+        Ulimit: format_ulimit,
+        Wave: format_wave,
+        Limit: format_limit,
+    }
+)
+FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = MappingProxyType(
+    {
+        "resources.memory": _unless_zero(units.exact_size),
+        "resources.ephemeral_storage": _unless_zero(units.exact_size),
+        "shm_size": _unless_zero(units.exact_size),
+        "log.size": _unless_zero(units.exact_size),
+        "resources.cpus": _unless_zero(units.format_number),
+        "scale.cpu": "{}%".format,
+        "lease": units.exact_duration,
+        "stop_after": units.exact_duration,
+        "health.every": units.exact_duration,
+        "health.timeout": units.exact_duration,
+        "health.start_period": units.exact_duration,
+        "healthy_for": units.exact_duration,
+        "progress_deadline": units.exact_duration,
+        "keep_for": units.exact_duration,
+        "window.lasts": units.exact_duration,
+        "window.spread": units.exact_duration,
+    }
+)

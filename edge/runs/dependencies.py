@@ -1,0 +1,230 @@
+"""Dependencies between workloads (``needs``): ``store``, ``migrate``, ``send:failed``.
+
+A workload waits until a service is healthy, or until a job has succeeded or failed. All
+of them run on one device, so no coordination is needed. A job that depends on another
+job is a *step*, and belongs to that job's run.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Literal, NamedTuple
+
+from msgspec import structs
+
+from edge.model import Workload
+from edge.text_utils import closest_match
+
+Outcome = Literal["done", "failed"]
+FAILED_SUFFIX = ":failed"
+PLACEMENT_FIELDS = (
+    "replicas",
+    "every",
+    "failover",
+    "rejoin",
+    "require",
+    "prefer",
+    "sites",
+)
+"""The workload fields that determine its placement."""
+
+
+class Dependency(NamedTuple):
+    """One entry of ``needs``: a workload, and the outcome to wait for."""
+
+    workload: str
+    outcome: Outcome = "done"
+
+
+def parse_dependency(entry: str) -> Dependency:
+    """Parse one entry of ``needs``."""
+    name = entry.removesuffix(FAILED_SUFFIX)
+    return Dependency(name, "failed" if name != entry else "done")
+
+
+def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependency, ...]:
+    """Return the workload's dependencies on any of these jobs."""
+    known = frozenset(jobs)
+    return tuple(
+        need for each in workload.needs if (need := parse_dependency(each))[0] in known
+    )
+
+
+def is_step(workload: Workload, jobs: Iterable[str]) -> bool:
+    """Return whether a workload is a step: a job that depends on another job."""
+    known = frozenset(jobs)
+    return workload.run is not None and any(
+        parse_dependency(e)[0] in known for e in workload.needs
+    )
+
+
+def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
+    """Return the workloads of a dependency cycle in order, or () if there is none.
+
+    ``needed`` maps each workload's name to the names that it depends on.
+    """
+    settled: set[str] = set()
+    for start in needed:
+        path: list[str] = []
+        trail = [iter((start,))]
+        while trail:
+            name = next(trail[-1], None)
+            if name is None:
+                trail.pop()
+                if path:
+                    settled.add(path.pop())
+            elif name in path:
+                return (*path[path.index(name) :], name)
+            elif name in needed and name not in settled:
+                path.append(name)
+                trail.append(iter(needed[name]))
+    return ()
+
+
+def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
+    """Return how many workloads one depends on, directly or indirectly."""
+    seen, pending = {name}, [name]
+    while pending:
+        known = workloads.get(pending.pop())
+        more = (
+            {parse_dependency(e).workload for e in known.needs} - seen
+            if known
+            else set()
+        )
+        seen |= more
+        pending += more
+    return len(seen) - 1
+
+
+def is_colocated(workload: Workload, other: Workload) -> bool:
+    """Return whether every device that runs one workload also runs the other."""
+    is_on_all = bool(workload.every) and workload.every != "site"
+    return is_on_all and (workload.every, workload.require, workload.sites) == (
+        other.every,
+        other.require,
+        other.sites,
+    )
+
+
+class DependencyProblem(NamedTuple):
+    """A problem with one entry of a workload's ``needs``."""
+
+    workload: str
+    position: int
+    problem: str
+
+
+def find_problem(
+    workloads: Mapping[str, Workload], *, is_together: bool
+) -> DependencyProblem | None:
+    """Return the first invalid dependency among a manifest's workloads, or None.
+
+    ``is_together`` means that all of them are placed on one device.
+    """
+    job_names = [name for name, each in workloads.items() if each.run is not None]
+    for name, workload in workloads.items():
+        for position, need in enumerate(map(parse_dependency, workload.needs)):
+            if problem := _dependency_problem(workload, need, workloads):
+                return DependencyProblem(name, position, problem)
+        if is_step(workload, job_names) and workload.run and not workload.run.is_once:
+            key = "at" if workload.run.at else "called"
+            problem = "cannot have both `needs` and its own trigger"
+            return DependencyProblem(name, 0, f"{problem}: remove `{key}`")
+    cycle = find_cycle(
+        {n: [parse_dependency(e)[0] for e in w.needs] for n, w in workloads.items()}
+    )
+    if cycle:
+        steps = ", which needs ".join(cycle[1:])
+        return DependencyProblem(
+            cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}"
+        )
+    return _find_split_run(workloads, job_names) or (
+        None if is_together else _find_not_colocated(workloads)
+    )
+
+
+def _find_split_run(
+    workloads: Mapping[str, Workload], job_names: list[str]
+) -> DependencyProblem | None:
+    """Find a step whose dependencies are never part of the same run."""
+    for name, workload in workloads.items():
+        roots = {
+            root_job(each.workload, workloads)
+            for each in job_dependencies(workload, job_names)
+        }
+        runs = [workloads[each].run for each in roots]
+        if len(roots) > 1 and not all(run and run.is_once for run in runs):
+            both = " and ".join(sorted(roots))
+            problem = f"cannot wait for two runs at once: {both} start separately"
+            return DependencyProblem(
+                name, 0, f"{problem}; make one of them need the other"
+            )
+    return None
+
+
+def root_job(name: str, workloads: Mapping[str, Workload]) -> str:
+    """Return the job that starts the run that a step belongs to."""
+    unvisited = {other for other, each in workloads.items() if each.run is not None}
+    while before := job_dependencies(workloads[name], unvisited):
+        name = before[0].workload
+        unvisited.remove(name)  # also terminates on a cycle
+    return name
+
+
+def _find_not_colocated(workloads: Mapping[str, Workload]) -> DependencyProblem | None:
+    for name, workload in workloads.items():
+        for position, entry in enumerate(workload.needs):
+            other = parse_dependency(entry).workload
+            if not is_colocated(workload, workloads[other]):
+                problem = f"cannot wait for {other}: it may be on another device"
+                advice = "write together = true at the top of the file"
+                return DependencyProblem(name, position, f"{problem}; {advice}")
+    return None
+
+
+def inherit_placement(
+    workloads: Mapping[str, Workload], unplaced: Iterable[str]
+) -> dict[str, Workload]:
+    """Give each step the placement of the first job that it depends on.
+
+    ``unplaced`` names the workloads that have no placement settings of their own.
+    """
+    job_names = [name for name, step in workloads.items() if step.run is not None]
+    result, pending = dict(workloads), set(unplaced)
+    for start in workloads:
+        name, chain = start, [start]
+        while name in pending and (steps := job_dependencies(result[name], job_names)):
+            name = steps[0].workload
+            if name in chain:
+                break  # a cycle, which is rejected elsewhere
+            chain.append(name)
+        for step in reversed(chain[:-1]):
+            result[step] = _with_placement_of(result[step], result[name])
+            pending.discard(step)
+    return result
+
+
+def _with_placement_of(workload: Workload, other: Workload) -> Workload:
+    same = {key: getattr(other, key) for key in PLACEMENT_FIELDS}
+    return structs.replace(workload, **same)
+
+
+def _dependency_problem(
+    workload: Workload, need: Dependency, known: Mapping[str, Workload]
+) -> str:
+    other = known.get(need.workload)
+    if other is None:
+        suggestion = closest_match(need.workload, known)
+        hint = (
+            f"did you mean {suggestion}?"
+            if suggestion
+            else "name a workload of this file"
+        )
+        return f"cannot wait for {need.workload}, which is not defined: {hint}"
+    if need.outcome == "failed" and other.run is None:
+        problem = f"cannot wait for {need.workload} to fail: it is not a job"
+        return f"{problem}; write run = {{}} there"
+    if workload.run is None and need.outcome == "failed":
+        return "cannot make a service wait for a failure: write run = {} for it"
+    if workload.run is None and other.run is not None and not other.run.is_once:
+        problem = f"cannot make a service wait for {need.workload}, which has a trigger"
+        return f"{problem}: it can only wait for a job with run = {{}}"
+    return ""

@@ -1,0 +1,62 @@
+"""Parses a function's MQTT trigger, such as ``mqtt://broker/press/+/done``.
+
+The host is a service name that the function may call, or an address with a port.
+"""
+
+from typing import NamedTuple
+from urllib.parse import unquote, urlsplit
+
+DEFAULT_PORT = 1883
+SCHEME = "mqtt"
+TOPIC_MAX = 1024
+URL_HINT = 'write "mqtt://broker/press/+/done"'
+
+
+class MessageSource(NamedTuple):
+    """An MQTT broker and the topic filter to subscribe to."""
+
+    host: str
+    port: int
+    topic: str
+
+    @property
+    def is_address(self) -> bool:
+        """Return whether the host is an IP address or DNS name, not a service."""
+        return "." in self.host or ":" in self.host
+
+
+def parse_source(text: str) -> MessageSource:
+    """Parse an ``mqtt://`` trigger URL; raise ValueError with a message for users."""
+    try:
+        parts = urlsplit(text)
+        host, port = parts.hostname or "", parts.port or DEFAULT_PORT
+    except ValueError as error:
+        raise ValueError(f"cannot read {text!r}: {error}; {URL_HINT}") from None
+    if parts.scheme != SCHEME or not host:
+        raise ValueError(f"cannot subscribe to {text!r}: {URL_HINT}")
+    if parts.username or parts.password or parts.query:
+        problem = "cannot use credentials or a query in the URL: workloads need none"
+        raise ValueError(f"{problem}; {URL_HINT}")
+    topic = unquote(parts.path.removeprefix("/"))
+    if parts.fragment or text.endswith(
+        "#"
+    ):  # a URL parser takes MQTT's wildcard for a fragment
+        topic += f"#{unquote(parts.fragment)}"
+    if problem := _filter_problem(topic):
+        raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {URL_HINT}")
+    return MessageSource(host, port, topic)
+
+
+def _filter_problem(topic: str) -> str:
+    """Return why an MQTT topic filter is invalid, or ""."""
+    if not topic or len(topic.encode()) > TOPIC_MAX or "\0" in topic:
+        return f"it must have 1 to {TOPIC_MAX} bytes"
+    levels = topic.split("/")
+    if any("#" in each for each in levels[:-1]) or levels[-1] not in {
+        "#",
+        levels[-1].replace("#", ""),
+    }:
+        return "# must be the whole last level"
+    if any("+" in each and each != "+" for each in levels):
+        return "+ must be a whole level"
+    return ""

@@ -1,0 +1,72 @@
+"""Explains network policy decisions, and which manifest lines would allow a call."""
+
+from collections.abc import Iterator, Mapping
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import deployment_of
+from edge.services import policy
+from edge.text_utils import closest_match
+
+
+def explain_denied(
+    deployments: Mapping[str, Deployment], caller: str, service: str
+) -> str:
+    """Return why ``reports/daily`` may not call ``shop/db``, or "" if it may."""
+    problem = f"{caller} may not call {service}"
+    calling = _find_workload(deployments, caller)
+    if isinstance(calling, str):
+        return f"{problem}: {calling}"
+    called = _find_workload(deployments, service)
+    if isinstance(called, str):
+        return f"{problem}: {called}"
+    if calling.network == "none":
+        return f"{problem}: it has no network"
+    lines = " and ".join(_missing(caller, calling, service, called))
+    return f"{problem}: add {lines}" if lines else ""
+
+
+def explain_allowed(caller: str, service: str) -> str:
+    """Return the manifest lines that allow ``reports/daily`` to call ``shop/db``."""
+    deployment = deployment_of(service)
+    if deployment_of(caller) == deployment:
+        return f"all of {deployment} may call what {_section(service)} serves"
+    calls = f'calls = ["{service}"] in {_section(caller)}'
+    return f'{calls}, accepts = ["{caller}"] in {_section(service)}'
+
+
+def _find_workload(deployments: Mapping[str, Deployment], name: str) -> Workload | str:
+    """Return the named workload, or a message on what does not exist."""
+    deployment, _, workload = name.partition("/")
+    if deployment not in deployments:
+        return (
+            f"there is no deployment {deployment}{_suggestion(deployment, deployments)}"
+        )
+    known = {each.name: each for each in deployments[deployment].workloads}
+    if workload not in known:
+        return f"{deployment} has no workload {workload}{_suggestion(workload, known)}"
+    return known[workload]
+
+
+def _suggestion(name: str, known: Mapping[str, object]) -> str:
+    match = closest_match(name, sorted(known))
+    return f"; did you mean {match}?" if match else ""
+
+
+def _missing(
+    caller: str, calling: Workload, service: str, called: Workload
+) -> Iterator[str]:
+    """Yield each missing manifest line, with the section it belongs in."""
+    if not policy.is_service(called):
+        yield f"serves = [ … ] to {_section(service)}"
+    if deployment_of(caller) == deployment_of(service):
+        return
+    if service not in calling.calls:
+        yield f'calls = ["{service}"] to {_section(caller)}'
+    if caller not in called.accepts:
+        yield f'accepts = ["{caller}"] to {_section(service)}'
+
+
+def _section(name: str) -> str:
+    deployment, _, workload = name.partition("/")
+    return f"[workload.{workload}] of {deployment}"

@@ -1,0 +1,34 @@
+"""The environment of a simulated daemon."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from edge.sim.broker import SimBroker
+from edge.sim.device.disk import SimDisk
+from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.runtime import SimRuntime
+from edge.sim.event_loop import SimEventLoop
+from edge.sim.fleet import DeviceSpec
+from netmesh.view import Address
+from node.device.journal import Event
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DaemonContext:
+    """A simulated daemon's dependencies, all of which outlive its process."""
+
+    spec: DeviceSpec
+    kernel: SimEventLoop
+    broker: SimBroker
+    disk: SimDisk
+    ram: SimTmpfs
+    containers: SimRuntime
+    booted_at: float
+    wall: Callable[[], float]
+    address: Callable[[], str]
+    on_event: Callable[[Event], None]
+    send: Callable[[bytes, Address], None]
+    name_of: Callable[[str], str]
+    """Device id → name."""
+    instance: str
+    """Identifies this start of the daemon, and seeds its random numbers."""

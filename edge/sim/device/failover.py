@@ -1,0 +1,113 @@
+"""The failover loop of a simulated device, with its files on the simulated disk."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edge.errors import RuntimeFailure
+from edge.names import Slot
+from edge.sim.device.disk import FAKE_PATH, SimDisk
+from edge.sim.device.runtime import SimRuntime
+from node.failover.loop import FailoverLoop
+from node.failover.models import LocalReplicaState
+from node.failover.state_store import STATE_FILE, FailoverStore
+from node.lease.guard import GuardedLease, LeaseGuard
+from node.lease.protocol import LeasePromise
+
+
+@dataclass(slots=True, kw_only=True)
+class SimTmpfs:
+    """State that survives a daemon restart but not a reboot."""
+
+    leases: dict[Slot, GuardedLease] = field(default_factory=dict)
+    promises: dict[str, LeasePromise] | None = None
+
+
+class SimLeaseFiles(LeaseGuard):
+    """Lease files in the simulated tmpfs, enforced by the guard of `SimRuntime`."""
+
+    def __init__(self, ram: SimTmpfs, containers: SimRuntime, booted_at: float) -> None:
+        """Deadlines are in the machine's own clock, which starts at ``booted_at``."""
+        super().__init__(FAKE_PATH)
+        self._ram = ram
+        self._containers = containers
+        self._booted_at = booted_at
+
+    def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
+        """Make the guard kill a slot's container at ``deadline``."""
+        self._ram.leases[slot] = GuardedLease(
+            deadline=deadline, pidfile=pidfile, container=container
+        )
+        self._containers.set_lease(slot, deadline + self._booted_at)
+
+    def remove(self, slot: Slot) -> None:
+        """Stop guarding a slot."""
+        self._ram.leases.pop(slot, None)
+        self._containers.set_lease(slot, None)
+
+    def read_all(self) -> Mapping[Slot, GuardedLease]:
+        return dict(self._ram.leases)
+
+    def is_guarded(self, now: float) -> bool:  # noqa: ARG002 - as the real one
+        """Return True: the simulated guard is always running."""
+        return True
+
+    def has_seen(self, since: float) -> bool:  # noqa: ARG002 - as the real one
+        """Return True: the simulated guard checks often enough."""
+        return True
+
+    def ensure_running(self, now: float) -> None:
+        """Do nothing: the simulated machine starts its own guard."""
+
+
+class SimFailoverStore(FailoverStore):
+    """Failover state, stored on the simulated disk and in the simulated tmpfs."""
+
+    def __init__(self, disk: SimDisk, ram: SimTmpfs) -> None:
+        super().__init__(FAKE_PATH, FAKE_PATH)
+        self._simulated = disk
+        self._ram = ram
+
+    def read_promises(self) -> Mapping[str, LeasePromise] | None:
+        """Return the lease promises made since this boot."""
+        return self._ram.promises
+
+    def _load(self) -> bytes | None:
+        return self._simulated.read_file(STATE_FILE)
+
+    def _store(self, content: bytes) -> None:
+        self._simulated.write_unsynced(STATE_FILE, content)
+
+    def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+        self._ram.promises = dict(promises)
+
+
+@dataclass(slots=True, kw_only=True)
+class SimFailoverLoop(FailoverLoop):
+    """The real failover loop, on a simulated machine."""
+
+    containers: SimRuntime
+    booted_at: float
+
+    def admit_now(self, slot: Slot, container: str) -> None:
+        """Run the admission check synchronously; nothing in a simulation blocks."""
+
+        async def inspect(container: str) -> tuple[str, Path]:
+            return container, FAKE_PATH
+
+        try:
+            self.admit(slot, container, inspect).send(None)
+        except StopIteration:
+            return
+        raise RuntimeFailure(f"cannot start {slot}: it would have to wait")
+
+    def _local_replica(self, slot: Slot) -> LocalReplicaState:
+        here, now = self.agent.observed, self.clock() + self.booted_at
+        runs = [e for e in self.containers.running.values() if e.slot == slot]
+        return LocalReplicaState(
+            is_running=bool(runs) or slot in here.busy,
+            is_healthy=here.healthy_revision(slot) > 0,
+            running_for=now - min((each.began_at for each in runs), default=now),
+            is_prepared=self.agent.is_prepared(slot),
+            version=self.agent.revision_of(slot),
+        )

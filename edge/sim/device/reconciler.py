@@ -1,0 +1,190 @@
+"""The reconcile loop of a simulated daemon: real plans, performed in virtual time.
+
+It works like `node.reconcile.loop`, but sees changes to its containers immediately.
+"""
+
+from collections.abc import Callable
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, field
+from functools import partial
+
+from edge.errors import EdgeError, RuntimeFailure
+from edge.model import ReplicaStatus
+from edge.sim.device.failover import SimFailoverLoop
+from edge.sim.device.jobs import SimRuns
+from edge.sim.device.runtime import NEVER, SimRuntime
+from node.containers.actions import Action, Start
+from node.containers.replica import Replica, RuntimeSnapshot
+from node.desired.agent import Agent
+from node.desired.observed import ObservedState
+from node.lease.guard import WAIT_TIMEOUT
+from node.reconcile import health, outcome, planner
+from node.reconcile.health import ProbeState
+from node.reconcile.planner import (
+    ActionChain,
+    PlannerInput,
+    ReconcilePlan,
+    RestartHistory,
+)
+
+VOTE_POLL_INTERVAL = 0.02
+"""Seconds between checks whether the voters have recorded a job attempt."""
+
+
+@dataclass(slots=True, kw_only=True)
+class SimReconciler:
+    """Plans container actions in `reconcile`, and performs them asynchronously."""
+
+    agent: Agent
+    site: SimFailoverLoop
+    runtime: SimRuntime
+    later: Callable[[float, Callable[[], None]], None]
+    """Runs an action after so many seconds, if the daemon is still alive."""
+    wake: Callable[[], None]
+    runs: SimRuns
+    statuses: tuple[ReplicaStatus, ...] = ()
+    _history: RestartHistory = field(default_factory=dict)
+    _probes: dict[str, ProbeState] = field(default_factory=dict)
+    _busy: set[str] = field(default_factory=set)
+    """Keys of the action chains in progress."""
+    _vote_deadlines: dict[str, float] = field(default_factory=dict)
+    """Job attempt that the voters must record before it starts → deadline."""
+
+    def reconcile(self) -> float:
+        """Plan and start the due actions; return the latest time for the next pass."""
+        agent, now = self.agent, self.site.clock()
+        agent.apply_due_updates()
+        agent.rollouts.expire_blues(now)
+        inventory = self._inventory()
+        newer = self.runs.advance(
+            agent.replicas(), inventory.containers, self._busy, self._history
+        )
+        replicas = (*agent.blue_replicas(), *newer)
+        probe_at = self._probe(replicas, now)
+        observed = PlannerInput(
+            standbys=agent.standbys(),
+            snapshot=inventory,
+            jobs=self.runs.states,
+            secret_digests=dict(self.runtime.provided),
+            verdicts={life: pulse.verdict for life, pulse in self._probes.items()},
+            busy=frozenset(self._busy),
+            clock=max(agent.device.clock(), agent.ledger.floor),
+        )
+        plan = planner.plan(replicas, observed, self._history, self.runtime.host, now)
+        self._history, self.statuses = plan.history, plan.statuses
+        failing = self._check_rollouts(plan, now)
+        for chain in plan.chains:
+            if chain.key not in failing:  # do not repair a revision that has failed
+                self._busy.add(chain.key)
+                self._perform(chain)
+        agent.observed = ObservedState(
+            containers=observed.snapshot.containers,
+            images=observed.snapshot.images,
+            busy=frozenset(self._busy),
+            statuses=self.statuses,
+        )
+        times = (probe_at, plan.wake_at, agent.rollouts.bake.wake_at())
+        return min(each for each in times if each is not None)
+
+    def _inventory(self) -> RuntimeSnapshot:
+        """Return the containers, except those whose signed document was lost."""
+        agent = self.agent
+        untouchable = agent.frozen_slots()
+        lost = agent.rollouts.lost_blues(agent.assigned, agent.revisions)
+        containers = (
+            each
+            for each in self.runtime.created.values()
+            if each.slot not in untouchable and (each.slot, each.version) not in lost
+        )
+        return RuntimeSnapshot(
+            containers=tuple(containers), images=frozenset(self.runtime.images)
+        )
+
+    def _probe(self, replicas: tuple[Replica, ...], now: float) -> float:
+        """Probe containers until they are healthy; return the time of the next probe.
+
+        In the simulator, a healthy container never becomes unhealthy.
+        """
+        checks = {each.slot: each.workload.health for each in replicas}
+        probes: dict[str, ProbeState] = {}
+        for each in self.runtime.created.values():
+            check = checks.get(each.slot)
+            if check is None or not each.is_running:
+                continue
+            probe = self._probes.get(each.process_key) or health.initial_state(
+                now, check
+            )
+            if probe.verdict != "healthy" and now >= probe.next_at:
+                ready_at = self.runtime.running[each.id].ready_at
+                problem = "" if ready_at <= self.runtime.kernel.now else "no answer"
+                probe = health.record_result(probe, check, now, problem)
+            probes[each.process_key] = probe
+        self._probes = probes
+        waiting = (e.next_at for e in probes.values() if e.verdict != "healthy")
+        return min(waiting, default=NEVER)
+
+    def _check_rollouts(self, plan: ReconcilePlan, now: float) -> AbstractSet[str]:
+        """Roll back revisions that failed their bake time; return their slots."""
+        observations = []
+        for each in plan.statuses:
+            trail = plan.history[each.slot]
+            observations.append(
+                health.health_sample(each, trail, self._probes.get(trail.process_key))
+            )
+        result = self.agent.evaluate_bake(observations, now)
+        for slot, reason in result.failing.items():
+            self.agent.fail_revision(slot, reason, "")
+        if result.passed or result.failing:
+            self.wake()
+        return result.failing.keys()
+
+    def _perform(self, chain: ActionChain, index: int = 0) -> None:
+        """Perform a chain of actions, starting at ``index``."""
+        now = self.site.clock()
+        try:
+            if index < len(chain.actions):
+                if not self._is_recorded(chain.actions[index]):
+                    self.later(VOTE_POLL_INTERVAL, partial(self._perform, chain, index))
+                    return
+                proceed = partial(self._perform, chain, index + 1)
+                self._begin(chain.actions[index], proceed)
+                return
+            self._history = outcome.chain_succeeded(self._history, chain, now)
+        except EdgeError as error:
+            self._history = outcome.chain_failed(self._history, chain, str(error), now)
+            self.agent.emit_event("failed", chain.key, str(error))
+        self._busy.discard(chain.key)
+        self.wake()
+
+    def _begin(self, action: Action, proceed: Callable[[], None]) -> None:
+        """Start an action. A container start must first pass admission."""
+        if isinstance(action, Start):
+            self.site.admit_now(action.slot, action.container)
+            self.agent.rollouts.mark_started(action.slot, action.version)
+            self.runs.mark_started(action.slot, action.version)
+        terms = {slot: each.term for slot, each in self.agent.assigned.items()}
+        self.runtime.perform(action, terms, lambda: self.later(0.0, proceed))
+
+    def _is_recorded(self, action: Action) -> bool:
+        """Return whether the voters have recorded the job attempt that is to start.
+
+        Raises `RuntimeFailure` if too few do so in time.
+        """
+        if not isinstance(action, Start) or not (
+            note := self.runs.start_note(action.slot)
+        ):
+            return True
+        now, leasing = self.site.clock(), self.site.failover.leasing
+        deadline = self._vote_deadlines.get(note)
+        if deadline is None:
+            self._vote_deadlines[note] = now + WAIT_TIMEOUT
+            self.site.record_note(action.slot, note)
+            self.wake()
+            return False
+        if leasing.is_note_recorded(action.slot, note):
+            del self._vote_deadlines[note]
+            return True
+        if now < deadline:
+            return False
+        del self._vote_deadlines[note]
+        raise RuntimeFailure(f"cannot start {action.slot}: too few voters recorded it")

@@ -1,0 +1,174 @@
+"""Start and end the faults of a scenario in a running simulation."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+from edge.sim import network
+from edge.sim.broker import SimBroker
+from edge.sim.device.node import SimDevice
+from edge.sim.event_loop import SimEventLoop
+from edge.sim.monitor import InvariantMonitor
+from edge.sim.network import LinkQuality, SimNetwork
+from edge.sim.operator import SimOperator
+from edge.sim.scenario.faults import SimFault
+from node.failover.state_store import STATE_FILE
+
+BACKUP_TIMES = (3.0, 14.0)
+"""When disks are backed up for the old-disk fault: before and after the deploy."""
+DAMAGED_CONTENT = b"\0damaged"
+BOOT_SECONDS = (2.0, 6.0)
+"""Range from power-on to the start of the daemon."""
+STALL_INTERVAL = 0.5
+"""Mean seconds between stalls on a device with a busy CPU."""
+STALL_MAX = 0.3
+ADDRESS_STEP, ADDRESS_COUNT = 120, 240
+"""An address change adds the step modulo the count, so a second one undoes it."""
+
+
+@dataclass(slots=True, kw_only=True)
+class SimFaultInjector:
+    """Injects a scenario's faults at their scheduled times."""
+
+    kernel: SimEventLoop
+    network: SimNetwork
+    broker: SimBroker
+    operator: SimOperator
+    monitor: InvariantMonitor
+    link_quality: LinkQuality
+    """The quality of the network while no fault affects it."""
+    log: Callable[[str, str, str], None]
+    """Adds a kind, a device name and a text to the timeline."""
+
+    def schedule(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
+        """Schedule the faults, the stalls of ``busy`` devices and the disk backups."""
+        for each in faults:
+            self._schedule_fault(each)
+        for name in busy:
+            self._stall(self._nodes[name])
+        for at in BACKUP_TIMES:
+            self.kernel.at(at, self._back_up)
+
+    @property
+    def _nodes(self) -> Mapping[str, SimDevice]:
+        return self.operator.nodes
+
+    def _schedule_fault(self, fault: SimFault) -> None:
+        self.kernel.at(fault.at, lambda: self._begin(fault))
+        if fault.until is not None:
+            self.kernel.at(fault.until, lambda: self._end(fault))
+
+    def _begin(self, fault: SimFault) -> None:
+        if fault.kind not in {"kill", "suspend", "old-disk"}:
+            self.log(f"fault {fault.kind}", fault.node, fault.text or fault.kind)
+        begin = self._device_fault(fault) if fault.node else self._global_fault(fault)
+        begin()
+
+    def _device_fault(self, fault: SimFault) -> Callable[[], None]:
+        node = self._nodes[fault.node]
+        until = fault.until if fault.until is not None else float("inf")
+        actions: dict[str, Callable[[], None]] = {
+            "kill": lambda: self._kill(node, fault),
+            "old-disk": lambda: self._kill(node, fault),
+            "crash": node.kill_daemon,
+            "pause": lambda: node.freeze(until),
+            "suspend": lambda: self._suspend(node, until),
+            "clock": lambda: setattr(node, "clock_offset", fault.value),
+            "full": lambda: setattr(node.disk, "is_full", True),
+            "address": lambda: self._move(node),
+            "leave": lambda: node.daemon.leave() if node.daemon else None,
+            "stop": lambda: self._stop(node),
+        }
+        return actions[fault.kind]
+
+    def _global_fault(self, fault: SimFault) -> Callable[[], None]:
+        match fault.kind:
+            case "cut":
+                return lambda: self.network.cut(fault.pairs)
+            case "weather":
+                return lambda: self._set_packet_loss(fault)
+            case "wipe":
+                return self.broker.wipe
+            case "restart":
+                return self.operator.hub.restart
+            case _:
+                site = self._nodes[fault.names[0]].spec.site
+                return lambda: self.operator.toggle_voter(site, fault.names[0])
+
+    def _end(self, fault: SimFault) -> None:
+        node = self._nodes.get(fault.node)
+        match fault.kind:
+            case "kill" | "old-disk" if node is not None:
+                self._boot(node)
+            case "crash" if node is not None:
+                node.start_daemon()
+            case "suspend" if node is not None:
+                self.network.heal(network.links_of(node.name, self._all_hosts))
+                node.wake()
+            case "clock" if node is not None:
+                node.clock_offset = 0.0
+            case "full" if node is not None:
+                node.disk.is_full = False
+            case "cut":
+                self.log("heal", fault.node, fault.text.replace("cut ", "heal "))
+                self.network.heal(fault.pairs)
+            case "weather":
+                self.network.link_quality = self.link_quality
+            case _:
+                pass
+
+    def _kill(self, node: SimDevice, fault: SimFault) -> None:
+        node.kill()
+        if fault.kind == "old-disk":
+            self._damage_disk(node)
+            self.monitor.on_disk_restored(node)
+
+    def _damage_disk(self, node: SimDevice) -> None:
+        """Restore an old backup, or corrupt the failover state on the disk."""
+        choices = [*node.backups, None]
+        backup = self.kernel.random(f"spoil {node.name} {node.starts}").choice(choices)
+        if backup is None:
+            node.disk.content.files[STATE_FILE] = DAMAGED_CONTENT
+            node.log("old-disk", "loses its failover state: the file is damaged")
+        else:
+            node.disk.restore(backup)
+            node.log("old-disk", "has its disk restored from an old backup")
+
+    def _boot(self, node: SimDevice) -> None:
+        rng = self.kernel.random(f"boot {node.name} {node.starts}")
+        self.kernel.after(rng.uniform(*BOOT_SECONDS), node.boot)
+
+    def _suspend(self, node: SimDevice, until: float) -> None:
+        self.network.cut(network.links_of(node.name, self._all_hosts))
+        node.sleep(until)
+
+    def _move(self, node: SimDevice) -> None:
+        head, _, last = node.address.rpartition(".")
+        node.change_address(f"{head}.{(int(last) + ADDRESS_STEP) % ADDRESS_COUNT}")
+
+    def _stop(self, node: SimDevice) -> None:
+        for container in sorted(node.containers.running)[:1]:
+            node.containers.crash(container)
+
+    def _set_packet_loss(self, fault: SimFault) -> None:
+        self.network.link_quality = LinkQuality(
+            loss=fault.value,
+            delay=self.link_quality.delay,
+            jitter=self.link_quality.jitter,
+        )
+
+    @property
+    def _all_hosts(self) -> list[str]:
+        return [*sorted(self._nodes), network.HUB, network.BROKER]
+
+    def _back_up(self) -> None:
+        for node in self._nodes.values():
+            node.backups.append(node.disk.snapshot())
+
+    def _stall(self, node: SimDevice) -> None:
+        rng = self.kernel.random(f"busy {node.name}")
+
+        def stall() -> None:
+            node.freeze(self.kernel.now + rng.random() * STALL_MAX)
+            self.kernel.after(rng.expovariate(1 / STALL_INTERVAL), stall)
+
+        self.kernel.after(rng.random(), stall)

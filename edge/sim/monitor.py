@@ -1,0 +1,100 @@
+"""Check device state during a simulation: versions never go back, memory is bounded.
+
+`edge.sim.results.invariants` checks the containers that ran, after the simulation.
+"""
+
+from dataclasses import dataclass, field
+
+from edge.documents import Deployment
+from edge.errors import WireError
+from edge.sim.device.node import SimDevice
+from node.device.journal import MAX_EVENTS
+from node.failover import owners
+from node.failover.state_store import STATE_FILE
+
+STREAMS_MAX = 200
+"""Limit on the documents on one disk, for a fleet this small."""
+PENDING_PINGS_MAX = 400
+"""Limit on the pings that await a reply: a few seconds' worth."""
+GOSSIP_ENTRIES_MAX = 64
+"""Limit per device, which gossips its slots, its heartbeat and its departure."""
+
+
+@dataclass(slots=True)
+class InvariantMonitor:
+    """Remembers the highest versions and terms seen, and collects violations."""
+
+    signed: dict[tuple[str, int], Deployment] = field(default_factory=dict)
+    """Every deployment that was ever signed."""
+    violations: list[str] = field(default_factory=list)
+    _counters: dict[str, dict[str, tuple[int, ...]]] = field(default_factory=dict)
+    _terms: dict[str, dict[str, int]] = field(default_factory=dict)
+
+    def on_disk_restored(self, node: SimDevice) -> None:
+        """Reset a device's history: with an old disk, its versions may go back."""
+        self._counters.pop(node.name, None)
+        self._terms.pop(node.name, None)
+
+    def on_daemon_start(self, node: SimDevice) -> None:
+        """Check a daemon that has just loaded its disk."""
+        self.check(node)
+
+    def check(self, node: SimDevice) -> None:
+        """Compare a device's state with its earlier state."""
+        if node.daemon is None:
+            return
+        self._check_versions(node)
+        self._check_terms(node)
+        self._check_sizes(node)
+
+    def _check_versions(self, node: SimDevice) -> None:
+        assert node.daemon is not None  # noqa: S101 - checked by the caller
+        seen = self._counters.setdefault(node.name, {})
+        for stream, head in node.daemon.agent.ledger.heads.items():
+            before = seen.get(stream)
+            if before is not None and head.counter < before:
+                self._report(
+                    node, f"{stream} went back from {before} to {head.counter}"
+                )
+            seen[stream] = head.counter
+
+    def _check_terms(self, node: SimDevice) -> None:
+        """Check the terms on the disk, where they are before anything acts on them."""
+        content = node.disk.read_file(STATE_FILE)
+        saved = _read(content)
+        seen = self._terms.setdefault(node.name, {})
+        for slot, owner in saved.owners.items():
+            if owner.term < seen.get(slot, 0):
+                self._report(node, f"the term of {slot} went back to {owner.term}")
+            seen[slot] = owner.term
+
+    def _check_sizes(self, node: SimDevice) -> None:
+        assert node.daemon is not None  # noqa: S101 - checked by the caller
+        membership = node.daemon.mesh.membership
+        entries = max(
+            (
+                len(tuple(membership.gossip.entries_of(d)))
+                for d in membership.neighbours
+            ),
+            default=0,
+        )
+        sizes = {
+            "streams": (len(node.disk.content.envelopes), STREAMS_MAX),
+            "pending pings": (len(membership.prober.pending), PENDING_PINGS_MAX),
+            "gossip entries": (entries, GOSSIP_ENTRIES_MAX),
+            "events": (len(node.daemon.agent.journal.events), MAX_EVENTS),
+        }
+        for name, (size, limit) in sizes.items():
+            if size > limit:
+                self._report(node, f"{size} {name}, but the limit is {limit}")
+
+    def _report(self, node: SimDevice, text: str) -> None:
+        now = node.environment.kernel.now
+        self.violations.append(f"{node.name} at {now:.3f} s: {text}")
+
+
+def _read(content: bytes) -> owners.SavedState:
+    try:
+        return owners.decode(content) if content else owners.SavedState()
+    except WireError:
+        return owners.SavedState()

@@ -1,0 +1,224 @@
+"""The invariants that must hold under any fault. Each check returns its violations.
+
+* Only what the operator signed runs, and per-site workloads run at their site.
+* Document versions and terms on a device never decrease, unless its disk was restored.
+* At most one copy of a ``strict`` replica runs at any instant (no split brain). The one
+  exception is a machine that was suspended when its lease expired: from its resume
+  until the guard's next check, its copy is *fenced* by its lower term.
+* No job run starts more often than its retries allow, and no workflow step starts
+  before its dependencies.
+* Some time after the last fault, every replica runs exactly once, and co-located
+  workloads share a device.
+* No data structure grows without bound.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import combinations
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import deployment_of
+from edge.placement import colocation, slot_kinds
+from edge.runs import dependencies
+from edge.sim.device.runtime import GUARD_INTERVAL, KILL_SECONDS, NEVER, ContainerRun
+
+FENCED_SECONDS = GUARD_INTERVAL + KILL_SECONDS[1] + 0.01
+"""Time after a resume within which the guard must kill containers without a lease."""
+FencedSpan = tuple[float, float, bool]
+"""Start, end, and whether the copy may be fenced in that period."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StrictOverlap:
+    """A split brain: two copies of one ``strict`` replica ran at the same time."""
+
+    slot: str
+    first: ContainerRun
+    second: ContainerRun
+    at: float
+    seconds: float
+
+    def __str__(self) -> str:
+        first = f"{self.first.node} (term {self.first.term})"
+        second = f"{self.second.node} (term {self.second.term})"
+        period = f"for {self.seconds:.3f} s from {self.at:.3f} s"
+        return f"strict {self.slot} ran on {first} and on {second} {period}"
+
+
+def find_split_brain(
+    history: Iterable[ContainerRun], now: float
+) -> list[StrictOverlap]:
+    """Return every overlap of two unfenced copies of a ``strict`` replica."""
+    by_slot: dict[str, list[ContainerRun]] = {}
+    for each in history:
+        if each.is_strict:
+            by_slot.setdefault(each.slot, []).append(each)
+    return [
+        overlap
+        for _, runs in sorted(by_slot.items())
+        for one, other in combinations(runs, 2)
+        if (overlap := _overlap(one, other, now))
+    ]
+
+
+def find_unsigned_runs(
+    history: Iterable[ContainerRun],
+    signed: Mapping[tuple[str, int], Deployment],
+    sites: Mapping[str, str],
+) -> list[str]:
+    """Report containers that ran unsigned, or at the wrong site.
+
+    ``sites`` maps each device to its site.
+    """
+    return [
+        f"{each.slot} revision {each.version} ran on {each.node} but was never signed"
+        for each in history
+        if _workload(each, signed) is None
+        or not slot_kinds.is_allowed_at_site(each.slot, sites[each.node])
+    ]
+
+
+def find_wrong_copy_counts(
+    history: Iterable[ContainerRun], slots: Iterable[str], *, is_down: frozenset[str]
+) -> list[str]:
+    """Report slots that do not run exactly once; ``is_down`` are unpowered devices."""
+    running: dict[str, list[str]] = {slot: [] for slot in slots}
+    for each in history:
+        if each.is_running and each.node not in is_down:
+            running.setdefault(each.slot, []).append(each.node)
+    return [
+        f"{slot} runs on {', '.join(nodes) or 'no device'} at the end"
+        for slot, nodes in sorted(running.items())
+        if len(nodes) != 1
+    ]
+
+
+def find_repeated_jobs(
+    history: Iterable[ContainerRun], signed: Mapping[tuple[str, int], Deployment]
+) -> list[str]:
+    """Report job runs that were started too often, or again after success.
+
+    If a device dies before it reports a finished run, another may use up the retries. A
+    device that takes over an ``available`` job may start the run again.
+    """
+    starts: dict[tuple[str, str], list[ContainerRun]] = {}
+    allowed: dict[tuple[str, str], int] = {}
+    for each in history:
+        workload = _workload(each, signed)
+        if each.attempt is None or workload is None or workload.run is None:
+            continue
+        where = f" on {each.node}" if workload.failover == "available" else ""
+        key = (each.attempt.run, where)
+        starts.setdefault(key, []).append(each)
+        is_done = workload.failover == "none" and _is_done(starts[key][:-1])
+        allowed[key] = 0 if is_done else workload.run.retries + 1
+    return [
+        f"{run} was started{where} {len(runs)} times, more often than allowed"
+        for (run, where), runs in sorted(starts.items())
+        if len(runs) > allowed[run, where]
+    ]
+
+
+def _is_done(runs: Iterable[ContainerRun]) -> bool:
+    return any(each.exit_code == 0 for each in runs)
+
+
+def find_early_steps(
+    history: Iterable[ContainerRun], signed: Mapping[tuple[str, int], Deployment]
+) -> list[str]:
+    """Report workflow steps that began before a dependency finished on their device.
+
+    The dependency's output exists only on that device.
+    """
+    violations: list[str] = []
+    done: dict[tuple[str, str], float] = {}
+    for each in history:
+        workload = _workload(each, signed)
+        if each.attempt is None or workload is None:
+            continue
+        deployment, run = deployment_of(each.slot), each.attempt.run
+        jobs = (e.name for e in signed[deployment, each.version].workloads if e.run)
+        for need in dependencies.job_dependencies(workload, jobs):
+            before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
+            done_at = done.get((each.node, before), NEVER)
+            if need.outcome == "done" and each.began_at < done_at:
+                violations.append(
+                    f"{run} began on {each.node} before {before} was done"
+                )
+        if each.exit_code == 0 and each.ended_at is not None:
+            done.setdefault((each.node, run), each.ended_at)
+    return violations
+
+
+def find_unstarted_jobs(
+    history: Iterable[ContainerRun], jobs: Iterable[str]
+) -> list[str]:
+    """Report the one-off jobs that never started."""
+    begun = {each.slot for each in history}
+    return [f"{each} never began" for each in jobs if each not in begun]
+
+
+def find_split_groups(
+    history: Iterable[ContainerRun], colocated: Iterable[str]
+) -> list[str]:
+    """Report ``colocated`` deployments whose workloads run on several devices."""
+    nodes: dict[tuple[str, str], set[str]] = {}
+    names = set(colocated)
+    for each in history:
+        if each.is_running and (name := deployment_of(each.slot)) in names:
+            group = (name, colocation.group_key(each.slot))
+            nodes.setdefault(group, set()).add(each.node)
+    return [
+        f"{name} ({group}) is on {', '.join(sorted(devices))}, not on one device"
+        for (name, group), devices in sorted(nodes.items())
+        if len(devices) > 1
+    ]
+
+
+def _overlap(
+    one: ContainerRun, other: ContainerRun, now: float
+) -> StrictOverlap | None:
+    for a in _spans(one, now):
+        for b in _spans(other, now):
+            at, end = max(a[0], b[0]), min(a[1], b[1])
+            is_fenced = (a[2] and one.term < other.term) or (
+                b[2] and other.term < one.term
+            )
+            if end > at and not is_fenced:
+                return StrictOverlap(
+                    slot=one.slot, first=one, second=other, at=at, seconds=end - at
+                )
+    return None
+
+
+def _spans(run: ContainerRun, now: float) -> Iterator[FencedSpan]:
+    """Yield the periods in which a copy ran, without those of a suspend."""
+    begin = run.began_at
+    end = run.ended_at if run.ended_at is not None else now
+    woke: float | None = None
+    for slept_at, woke_at in [*run.sleeps, (end, end)]:
+        yield from _awake(begin, min(slept_at, end), woke)
+        begin, woke = woke_at, woke_at
+
+
+def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedSpan]:
+    """Yield one period; after a resume, its first part counts as fenced."""
+    if woke is None:
+        if end > begin:
+            yield (begin, end, False)
+        return
+    middle = min(woke + FENCED_SECONDS, end)
+    if middle > begin:
+        yield (begin, middle, True)
+    if end > middle:
+        yield (middle, end, False)
+
+
+def _workload(
+    run: ContainerRun, signed: Mapping[tuple[str, int], Deployment]
+) -> Workload | None:
+    """Return the signed workload of a container run, or None."""
+    deployment = signed.get((deployment_of(run.slot), run.version))
+    workloads = deployment.workloads if deployment else ()
+    return next((e for e in workloads if slot_kinds.has_slot(e, run.slot)), None)

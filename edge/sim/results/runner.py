@@ -1,0 +1,113 @@
+"""Run a scenario to its end, and report which invariants it violated."""
+
+from dataclasses import dataclass
+
+from edge.sim.event_loop import TraceEntry
+from edge.sim.results import invariants
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+
+FALSE_ALARM_KINDS = frozenset({"dead", "takeover"})
+"""Event kinds that must not occur while all devices are healthy."""
+
+MAX_EXTENSIONS, EXTENSION_SECONDS = 3, 10.0
+"""How often, and by how long, a simulation that has not settled is extended.
+
+A lease may have been lost on a bad network, or a container may be between two runs.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SimResult:
+    """The outcome of a simulation: violations, timeline and trace digest."""
+
+    seed: int
+    digest: str
+    problems: tuple[str, ...]
+    lines: tuple[TraceEntry, ...]
+    events: int
+
+    @property
+    def passed(self) -> bool:
+        """Return whether all invariants held."""
+        return not self.problems
+
+
+def run_scenario(scenario: Scenario) -> SimResult:
+    """Run a scenario until it has settled, and check the invariants."""
+    simulation = Simulation(scenario).run()
+    for _ in range(MAX_EXTENSIONS):
+        if is_settled(simulation):
+            break
+        simulation.run(simulation.kernel.now + EXTENSION_SECONDS)
+    return _result(simulation, check_invariants(simulation))
+
+
+def run_quiet_scenario(scenario: Scenario) -> SimResult:
+    """Run a scenario with healthy devices, and also report false failovers."""
+    simulation = Simulation(scenario).run()
+    return _result(simulation, check_invariants(simulation) + false_alarms(simulation))
+
+
+def is_settled(simulation: Simulation) -> bool:
+    """Return whether every replica runs exactly once."""
+    return not _unsettled(simulation)
+
+
+def _unsettled(simulation: Simulation) -> list[str]:
+    problems = invariants.find_wrong_copy_counts(
+        simulation.container_runs, simulation.slots, is_down=frozenset()
+    )
+    problems += invariants.find_unstarted_jobs(
+        simulation.container_runs, simulation.jobs
+    )
+    return problems + invariants.find_split_groups(
+        simulation.container_runs, simulation.scenario.together
+    )
+
+
+def check_invariants(simulation: Simulation) -> list[str]:
+    """Return a message for each violated invariant."""
+    now = simulation.kernel.now
+    problems = [
+        str(each)
+        for each in invariants.find_split_brain(simulation.container_runs, now)
+    ]
+    sites = {name: each.spec.site for name, each in simulation.nodes.items()}
+    problems += invariants.find_unsigned_runs(
+        simulation.container_runs, simulation.monitor.signed, sites
+    )
+    problems += invariants.find_repeated_jobs(
+        simulation.container_runs, simulation.monitor.signed
+    )
+    problems += invariants.find_early_steps(
+        simulation.container_runs, simulation.monitor.signed
+    )
+    problems += simulation.monitor.violations
+    return problems + _unsettled(simulation)
+
+
+def false_alarms(simulation: Simulation) -> list[str]:
+    """Report healthy devices that were declared dead or taken over from."""
+    return [
+        f"{each.node} at {each.at:.1f} s: {each.kind} {each.slot or ''} {each.text}"
+        for each in simulation.trace.lines
+        if each.kind in FALSE_ALARM_KINDS
+    ]
+
+
+def _result(simulation: Simulation, problems: list[str]) -> SimResult:
+    return SimResult(
+        seed=simulation.scenario.seed,
+        digest=simulation.trace.digest,
+        problems=tuple(problems),
+        lines=tuple(simulation.trace.lines),
+        events=simulation.kernel.events,
+    )
+
+
+def format_entry(line: TraceEntry) -> str:
+    """Format a timeline entry as one line."""
+    term = f" (term {line.term})" if line.term else ""
+    subject = f"{line.slot}{term} " if line.slot else ""
+    return f"{line.at:9.3f} s  {line.node:<5} {line.kind:<12} {subject}{line.text}"

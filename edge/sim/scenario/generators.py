@@ -1,0 +1,191 @@
+"""Generate random scenarios from a seed, for each kind of simulation."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from random import Random
+
+from edge.model import Rejoin, Run, Workload
+from edge.sim import fleet
+from edge.sim.network import GOOD_LAN, LinkQuality
+from edge.sim.scenario import faults
+from edge.sim.scenario.faults import RandomFaultConfig
+from edge.sim.scenario.scenario import Scenario
+
+GENERAL_SECONDS = 200.0
+STRICT_SECONDS = 360.0
+JOBS_SECONDS = 300.0
+QUIET_SECONDS = 3600.0
+BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
+"""20 % loss and 50 to 250 ms: the worst that must not cause a false failover."""
+
+
+def fake_workload(
+    name: str, failover: str, replicas: int = 0, **more: object
+) -> Workload:
+    fields = {"name": name, "failover": failover, "replicas": replicas, **more}
+    return Workload(image=fleet.fake_image("registry.example/app:1"), **fields)  # type: ignore[arg-type]
+
+
+def general_scenario(seed: int) -> Scenario:
+    """Return a fleet of one or two sites with random faults of all kinds."""
+    rng = _rng(seed, "general")
+    sites = rng.choice([{"a": 2}, {"a": 3}, {"a": 3}, {"a": 5}, {"a": 3, "b": 2}])
+    policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
+    web = fake_workload("web", "available", rng.randint(1, 3), rejoin=policy)
+    fixed = fake_workload("fixed", "none", 1)
+    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
+    scenario = Scenario(
+        seed=seed,
+        sites=sites,
+        deployments={"web": (web, fixed), "rec": (rec,)},
+        duration=GENERAL_SECONDS,
+        link_quality=quality,
+    )
+    names = tuple(each.name for each in fleet.device_specs(sites))
+    config = RandomFaultConfig(
+        nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1
+    )
+    return replace(scenario, faults=faults.random_faults(config, rng))
+
+
+def sites_scenario(seed: int) -> Scenario:
+    """Return two or three sites with per-site workloads and random faults.
+
+    Some of the workloads are co-located on one device.
+    """
+    rng = _rng(seed, "sites")
+    sizes = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
+    policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
+    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    broker = fake_workload("broker", "available", rejoin=policy, every="site")
+    till = fake_workload("till", "strict", lease=_lease(quality, rng), every="site")
+    fixed = fake_workload("fixed", "none", sites=("a",), every="site")
+    web = fake_workload("web", "available", rng.randint(1, 2))
+    shop = [
+        fake_workload(name, "available", count, rejoin=policy)
+        for name, count in (("db", 1), ("api", 2))
+    ]
+    near = [fake_workload(each, "available", every="site") for each in ("log", "view")]
+    names = tuple(each.name for each in fleet.device_specs(sizes))
+    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=False)
+    return Scenario(
+        seed=seed,
+        sites=sizes,
+        deployments={
+            "iot": (broker, fixed),
+            "till": (till,),
+            "web": (web,),
+            "shop": tuple(shop),
+            "near": tuple(near),
+        },
+        together=frozenset({"shop", "near"}),
+        duration=GENERAL_SECONDS,
+        link_quality=quality,
+        faults=faults.random_faults(config, rng),
+    )
+
+
+def strict_scenario(seed: int) -> Scenario:
+    """Return one ``strict`` replica at a site of 2, 3 or 5, with many faults."""
+    rng = _rng(seed, "strict")
+    count = (2, 3, 5)[seed % 3]
+    quality = rng.choice(
+        [GOOD_LAN, GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.1), BAD_NETWORK]
+    )
+    rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
+    scenario = Scenario(
+        seed=seed,
+        sites={"a": count},
+        deployments={"rec": (rec,)},
+        duration=STRICT_SECONDS,
+        link_quality=quality,
+    )
+    names = tuple(f"n{each + 1}" for each in range(count))
+    config = RandomFaultConfig(
+        nodes=names,
+        duration=STRICT_SECONDS,
+        max_faults=30,
+        weights=faults.STRICT_WEIGHTS,
+    )
+    return replace(scenario, faults=faults.random_faults(config, rng))
+
+
+def jobs_scenario(seed: int) -> Scenario:
+    """Return a site that runs jobs, with many power losses."""
+    rng = _rng(seed, "jobs")
+    count = rng.choice([2, 3, 3, 5])
+    minutely = Run(at="* * * * *", retries=rng.randint(0, 2), late=30.0)
+    once = Run(retries=rng.randint(0, 3), timeout=rng.choice([5.0, 60.0]))
+    night = (
+        fake_workload("clean", "none", 1, run=once),
+        fake_workload("backup", "none", 1, run=minutely),
+        fake_workload("count", "available", 1, run=once),
+    )
+    quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
+    lease = _lease(quality, rng)
+    pay = (
+        fake_workload("pay", "strict", 1, lease=lease, run=once),
+        fake_workload("bill", "strict", 1, lease=lease, run=minutely),
+    )
+    close = fake_workload("close", "strict", lease=lease, every="site", run=minutely)
+    evening = _workflow(rng.choice([minutely, once]), rng)
+    names = tuple(f"n{each + 1}" for each in range(count))
+    config = RandomFaultConfig(
+        nodes=names, duration=JOBS_SECONDS, max_faults=20, weights=faults.JOBS_WEIGHTS
+    )
+    return Scenario(
+        seed=seed,
+        sites={"a": count},
+        deployments={"night": night, "pay": pay, "till": (close,), "evening": evening},
+        together=frozenset({"evening"}),
+        duration=JOBS_SECONDS,
+        job_failure_rate=0.3,
+        link_quality=quality,
+        faults=faults.random_faults(config, rng),
+    )
+
+
+def quiet_scenario(seed: int, lasts: float = QUIET_SECONDS) -> Scenario:
+    """Return five healthy devices on a bad network, one with a busy CPU."""
+    web = fake_workload("web", "available", 3)
+    rec = fake_workload("rec", "strict", 1)
+    return Scenario(
+        seed=seed,
+        sites={"a": 5},
+        deployments={"web": (web,), "rec": (rec,)},
+        duration=lasts,
+        link_quality=BAD_NETWORK,
+        busy=("n3",),
+    )
+
+
+GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
+    "general": general_scenario,
+    "sites": sites_scenario,
+    "strict": strict_scenario,
+    "jobs": jobs_scenario,
+    "quiet": quiet_scenario,
+}
+
+
+def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
+    """Return a three-step workflow per site; the last runs if the second fails."""
+    failover = rng.choice(["none", "available"])  # `strict` cannot be co-located
+    step = Run(retries=rng.randint(0, 1))
+    return (
+        fake_workload("collect", failover, every="site", run=trigger),
+        fake_workload("send", failover, every="site", run=step, needs=("collect",)),
+        fake_workload(
+            "alarm", failover, every="site", run=step, needs=("send:failed",)
+        ),
+    )
+
+
+def _lease(quality: LinkQuality, rng: Random) -> float:
+    """Return a lease duration. Short leases need a network without loss."""
+    return rng.choice([8.0, 15.0] if quality.loss else [3.0, 4.0, 8.0, 8.0, 15.0])
+
+
+def _rng(seed: int, purpose: str) -> Random:
+    return Random(f"{seed} {purpose}")  # noqa: S311 - not for security

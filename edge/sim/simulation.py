@@ -1,0 +1,128 @@
+"""A complete simulation: devices, hub, broker, network and faults.
+
+The same `Scenario` gives the same trace, whatever this process did before.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from edge.model import Workload
+from edge.names import numbered_slot, site_slot
+from edge.placement import slot_kinds
+from edge.sim import fleet
+from edge.sim.broker import SimBroker
+from edge.sim.device.node import SimDevice, SimEnvironment
+from edge.sim.device.runtime import ContainerRun
+from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
+from edge.sim.fault_injector import SimFaultInjector
+from edge.sim.hub import SimHub
+from edge.sim.monitor import InvariantMonitor
+from edge.sim.network import SimNetwork
+from edge.sim.operator import SimOperator
+from edge.sim.scenario.scenario import Scenario
+
+BOOT_WINDOW = 1.0
+CHECK_INTERVAL = 10.0
+
+
+@dataclass(slots=True)
+class Simulation:
+    """A running scenario, with all its simulated parts."""
+
+    scenario: Scenario
+    kernel: SimEventLoop = field(init=False)
+    trace: SimTrace = field(default_factory=SimTrace)
+    network: SimNetwork = field(init=False)
+    broker: SimBroker = field(init=False)
+    hub: SimHub = field(init=False)
+    environment: SimEnvironment = field(init=False)
+    nodes: dict[str, SimDevice] = field(default_factory=dict)
+    container_runs: list[ContainerRun] = field(default_factory=list)
+    monitor: InvariantMonitor = field(default_factory=InvariantMonitor)
+
+    def __post_init__(self) -> None:
+        """Build all parts. Nothing happens until `run` is called."""
+        scenario = self.scenario
+        self.kernel = SimEventLoop(seed=scenario.seed)
+        self.network = SimNetwork(
+            rng=self.kernel.random("network"), link_quality=scenario.link_quality
+        )
+        self.broker = SimBroker(
+            kernel=self.kernel, network=self.network, rng=self.kernel.random("broker")
+        )
+        self.hub = SimHub(kernel=self.kernel, broker=self.broker, trace=self.trace)
+        self._build()
+        operator = SimOperator(scenario=scenario, hub=self.hub, nodes=self.nodes)
+        operator.set_up_fleet(self.monitor.signed)
+        rng = self.kernel.random("world")
+        for _, node in sorted(self.nodes.items()):
+            self.kernel.at(rng.random() * BOOT_WINDOW, node.boot)
+        injector = SimFaultInjector(
+            kernel=self.kernel,
+            network=self.network,
+            broker=self.broker,
+            operator=operator,
+            monitor=self.monitor,
+            link_quality=scenario.link_quality,
+            log=self.log,
+        )
+        injector.schedule(scenario.faults, scenario.busy)
+        self._check_devices()
+
+    def run(self, until: float | None = None) -> "Simulation":
+        """Advance the simulation to ``until``, by default the scenario's end."""
+        self.kernel.run(self.scenario.duration if until is None else until)
+        return self
+
+    @property
+    def slots(self) -> tuple[str, ...]:
+        """Return the slots of long-running replicas that are not tied to a device."""
+        return self._slots(lambda each: each.run is None)
+
+    @property
+    def jobs(self) -> tuple[str, ...]:
+        """Return the slots of the jobs that run once per revision.
+
+        Workflow steps are left out, because they may be skipped.
+        """
+        return self._slots(lambda e: bool(e.run and e.run.is_once and not e.needs))
+
+    def _slots(self, matches: Callable[[Workload], bool]) -> tuple[str, ...]:
+        slots: list[str] = []
+        for name, workloads in sorted(self.scenario.deployments.items()):
+            for workload in filter(matches, workloads):
+                numbers = range(1, workload.replicas + 1)
+                slots += [
+                    numbered_slot(name, workload.name, index) for index in numbers
+                ]
+                if workload.every == slot_kinds.EVERY_SITE:
+                    sites = workload.sites or sorted(self.scenario.sites)
+                    slots += [site_slot(name, workload.name, site) for site in sites]
+        return tuple(slots)
+
+    def log(self, kind: str, node: str, text: str) -> None:
+        """Add a line to the timeline."""
+        self.trace.add(TraceEntry(at=self.kernel.now, kind=kind, node=node, text=text))
+
+    def _build(self) -> None:
+        specs = fleet.device_specs(self.scenario.sites, self.scenario.labels)
+        self.environment = SimEnvironment(
+            kernel=self.kernel,
+            network=self.network,
+            broker=self.broker,
+            trace=self.trace,
+            container_runs=self.container_runs,
+            names={spec.id: spec.name for spec in specs},
+            job_failure_rate=self.scenario.job_failure_rate,
+        )
+        for spec in specs:
+            on_start = self.monitor.on_daemon_start
+            self.nodes[spec.name] = SimDevice(
+                spec=spec, environment=self.environment, on_start=on_start
+            )
+
+    def _check_devices(self) -> None:
+        """Let the monitor check every device, and schedule the next check."""
+        for _, node in sorted(self.nodes.items()):
+            self.monitor.check(node)
+        self.kernel.after(CHECK_INTERVAL, self._check_devices)

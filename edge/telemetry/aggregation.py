@@ -1,0 +1,90 @@
+"""Aggregates metrics over time windows, keeping each series' lowest and highest value.
+
+A sample is the shortest window. `merge` combines two windows and loses only what each
+series allows (`edge.telemetry.keys`). Devices use it to downsample metrics that they
+could not send, and the hub to downsample its history.
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.telemetry import keys
+
+
+class SeriesSummary(NamedTuple):
+    """One series over a window; ``last`` holds the mean for ``mean`` series."""
+
+    low: float
+    last: float
+    high: float
+
+
+class MetricsWindow(Struct, frozen=True, kw_only=True):
+    """The metrics of the ``lasts`` seconds that end at ``at``."""
+
+    at: float
+    lasts: float
+    series: Mapping[str, SeriesSummary]
+
+
+def window_from_sample(
+    values: Mapping[str, float], at: float, lasts: float
+) -> MetricsWindow:
+    """Return a window that contains a single reading."""
+    return MetricsWindow(at=at, lasts=lasts, series=add_reading({}, values))
+
+
+def add_reading(
+    before: Mapping[str, SeriesSummary], values: Mapping[str, float]
+) -> dict[str, SeriesSummary]:
+    """Return the series of a sample, updated with one more reading."""
+    series = dict(before)
+    for key, value in values.items():
+        early = series.get(key, SeriesSummary(value, value, value))
+        series[key] = SeriesSummary(
+            min(early.low, value), value, max(early.high, value)
+        )
+    return series
+
+
+def merge(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
+    """Merge two consecutive windows into one."""
+    series = dict(first.series)
+    for key, late in second.series.items():
+        early = series.get(key)
+        series[key] = (
+            late if early is None else _merge_series(key, early, late, first, second)
+        )
+    return MetricsWindow(at=second.at, lasts=first.lasts + second.lasts, series=series)
+
+
+def without_droppable(window: MetricsWindow) -> MetricsWindow:
+    """Remove the series that are not buffered while the hub is unreachable."""
+    series = {
+        key: span
+        for key, span in window.series.items()
+        if keys.aggregation_of(key) != "drop"
+    }
+    return MetricsWindow(at=window.at, lasts=window.lasts, series=series)
+
+
+def shift_time(window: MetricsWindow, seconds: float) -> MetricsWindow:
+    """Shift a window's time by ``seconds``, to convert it to another clock."""
+    return replace(window, at=window.at + seconds)
+
+
+def _merge_series(
+    key: str,
+    early: SeriesSummary,
+    late: SeriesSummary,
+    first: MetricsWindow,
+    second: MetricsWindow,
+) -> SeriesSummary:
+    last = late.last
+    if keys.aggregation_of(key) == "mean" and first.lasts + second.lasts > 0:
+        weighed = early.last * first.lasts + late.last * second.lasts
+        last = weighed / (first.lasts + second.lasts)
+    return SeriesSummary(min(early.low, late.low), last, max(early.high, late.high))

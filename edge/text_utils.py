@@ -1,0 +1,134 @@
+"""Text helpers: decoding, sanitising untrusted text, and formatting for messages.
+
+Text from a hub, device, registry or stranger may contain control sequences that move
+the cursor, change colours or reverse the text. A terminal could then show something
+false, such as a second fingerprint that an operator approves. The text could also send
+commands to systemd or forge a log line. This module uses only the standard library, to
+keep the device console small.
+"""
+
+import re
+from collections.abc import Iterable
+
+LIST_ITEMS_SHOWN = 3
+REPLACEMENT_CHARACTER = "�"
+LINE_MAX = 400
+"""Characters; Tutti's longest reason needs half, and sixteen hub addresses fit."""
+ELLIPSIS = "…"
+ERROR_POSITION = re.compile(r"line (\d+), column (\d+)")
+ESCAPE_SEQUENCE = re.compile(
+    r"(?:\x1b\[|\x9b)[0-?]{0,64}[ -/]{0,8}[@-~]"  # colours, cursor, screen
+    r"|(?:\x1b[]PX^_]|[\x90\x98\x9d-\x9f])[^\x07\x1b\x9c]{0,4096}(?:\x07|\x1b\\|\x9c)"
+    r"|\x1b[ -/]{0,8}[0-OQ-WYZ\\`-~]"
+)
+"""Terminal control sequences (ECMA-48).
+
+An unterminated sequence does not match, so it cannot hide the rest of a line.
+"""
+TAB_WIDTH = 8
+UTF_16_BOMS = (b"\xff\xfe", b"\xfe\xff")
+"""Byte order marks of UTF-16, which ``>`` in Windows PowerShell writes."""
+
+
+def decode_text(content: bytes) -> str:
+    """Decode a UTF-8 or UTF-16 file, dropping any byte order mark.
+
+    Raises `ValueError` with the invalid line and a remedy.
+    """
+    encoding = "utf-16" if content.startswith(UTF_16_BOMS) else "utf-8-sig"
+    try:
+        return content.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        problem = f"it is not UTF-8 text in line {line}; save it as UTF-8"
+        raise ValueError(problem) from error
+
+
+def explain_toml_error(text: str, error: ValueError) -> str:
+    """Return the error of Python's TOML parser, with a hint where one is known.
+
+    That parser reads TOML 1.0; manifests are read by one that supports 1.1.
+    """
+    message = str(error)
+    position = ERROR_POSITION.search(message)
+    if position is None:
+        return message
+    line, column = int(position[1]), int(position[2])
+    if "key part" in message and _character_at(text, line, column) in {"", "}"}:
+        return f"{message}; write an inline table on one line, without a trailing comma"
+    return message + pasted_character_hint(text, line, column)
+
+
+def pasted_character_hint(text: str, line: int, column: int) -> str:
+    """Return a hint for a stray character from copy and paste, else "".
+
+    Web pages and documents use typographic spaces and quotes.
+    """
+    character = _character_at(text, line, column)
+    if character == "`":
+        return "; remove the backticks of the code block"
+    if character.isascii():
+        return ""
+    return (
+        f"; {character!r} (U+{ord(character):04X}) is a lookalike character: retype it"
+    )
+
+
+def _character_at(text: str, line: int, column: int) -> str:
+    """Return the character at a position, or "" at the end of the line."""
+    return "".join(text.split("\n")[line - 1 : line])[column - 1 : column]
+
+
+def replace_unprintable(text: str) -> str:
+    """Replace each unprintable character with U+FFFD, keeping the length."""
+    if text.isprintable():
+        return text
+    return "".join(
+        each if each.isprintable() else REPLACEMENT_CHARACTER for each in text
+    )
+
+
+def sanitise_output(text: str) -> str:
+    """Strip escape sequences and unprintable characters from a line of output.
+
+    All log lines pass through this, on the device and in the operator's terminal.
+    """
+    if text.isprintable():
+        return text
+    shown = ESCAPE_SEQUENCE.sub("", text.rstrip("\r\n")).expandtabs(TAB_WIDTH)
+    return replace_unprintable(shown)
+
+
+def one_line(text: str, at_most: int = LINE_MAX) -> str:
+    """Collapse text to one printable line of at most ``at_most`` characters.
+
+    Runs of spaces are collapsed too, because a terminal would wrap them to a new line.
+    """
+    start = text[: 4 * at_most]  # avoids splitting a megabyte of text
+    shown = "".join(each if each.isprintable() else " " for each in start)
+    words = " ".join(shown.split())
+    return words if len(words) <= at_most else words[: at_most - 1] + ELLIPSIS
+
+
+def join_some(
+    texts: Iterable[str], at_most: int = LIST_ITEMS_SHOWN, separator: str = ", "
+) -> str:
+    """Join the first items and add "and N more", unless only one would be left out."""
+    items = list(texts)
+    more = len(items) - at_most
+    if more <= 1:
+        return separator.join(items)
+    return f"{separator.join(items[:at_most])}{separator.rstrip(', ')} and {more} more"
+
+
+def pluralise(count: int, noun: str) -> str:
+    """Return a count with its noun: ``1 device``, ``2 devices``."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def closest_match(word: str, known: Iterable[str], cutoff: float = 0.6) -> str:
+    """Return the known word closest to a misspelt one, or ""."""
+    import difflib  # noqa: PLC0415 - only needed after a typo
+
+    matches = difflib.get_close_matches(word, list(known), n=1, cutoff=cutoff)
+    return matches[0] if matches else ""

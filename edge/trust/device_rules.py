@@ -1,0 +1,279 @@
+"""Verification rules for documents that devices and the hub sign."""
+
+import hashlib
+from collections.abc import Mapping
+from functools import lru_cache
+from types import MappingProxyType
+from typing import cast
+
+from edge import sealing
+from edge.documents import (
+    Assignment,
+    Beacon,
+    CertificateRequest,
+    Document,
+    Member,
+    Plan,
+    Report,
+    Revocation,
+    Voucher,
+)
+from edge.names import NO_DEVICE, DeviceId
+from edge.text_utils import pluralise
+from edge.trust import authority
+from edge.trust.ledger import Enrolled
+from edge.trust.rule_input import VerificationInput, VerificationRule
+from edge.trust.verdict import Refused
+
+VIEWER_PREFIX = "view."
+"""The subject prefix of read-only certificates; no device name contains a dot."""
+MEMBERS_MAX = 1_000
+"""The most members that a device stores: ten times the largest site, to allow for
+turnover. Without a limit, anyone with a voucher and join key could fill its disk."""
+DEVICE_ID_DIGITS = 24  # 96 bits: finding a second key for an id is infeasible
+
+
+@lru_cache(maxsize=1024)
+def device_id(sign_key: str) -> DeviceId:
+    """Return the id of a device: the digest of its first signing key."""
+    digest = hashlib.sha256(sealing.from_text(sign_key)).hexdigest()
+    return DeviceId(f"d-{digest[:DEVICE_ID_DIGITS]}")
+
+
+def verify_member(claim: VerificationInput) -> Refused | None:
+    """Verify a member by the chain root → operator → voucher → join and device keys."""
+    document = cast("Member", claim.document)
+    ledger = claim.ledger
+    refused = _check_any_member(claim, document)
+    if refused or claim.is_known:
+        return refused
+    if ledger.is_hidden("revocation"):
+        problem = "the newest revocation was seen before, but is now missing"
+        return Refused(reason="rolled-back", problem=problem)
+    before = ledger.members.get(document.device)
+    voucher = ledger.vouchers.get(document.voucher)
+    refused = (
+        _check_member_update(claim, before)
+        if before
+        else _check_new_member(claim, voucher)
+    )
+    return refused or _weak_key(document) or _check_member_limit(claim)
+
+
+def _check_member_limit(claim: VerificationInput) -> Refused | None:
+    """Limit the members that a device stores: its neighbours, not the whole fleet."""
+    ledger = claim.ledger
+    is_new = cast("Member", claim.document).device not in ledger.members
+    if not ledger.me or not is_new or len(ledger.members) < MEMBERS_MAX:
+        return None
+    problem = f"the limit of {MEMBERS_MAX} stored members is reached"
+    return Refused(reason="out-of-limits", problem=problem)
+
+
+def _check_any_member(claim: VerificationInput, document: Member) -> Refused | None:
+    """Apply the checks that both new and known member documents must pass."""
+    ledger = claim.ledger
+    if ledger.is_revoked(document.device) and not claim.is_replay:
+        return Refused(reason="revoked", problem=f"{document.name} was revoked")
+    if refused := _check_name_is_free(claim, document):
+        return refused
+    if document.keys.sign not in claim.signers:
+        return _not_authorised("the device itself did not sign it")
+    if document.voucher not in ledger.vouchers and not claim.is_replay:
+        problem = f"no operator of this fleet signed voucher {document.voucher}"
+        return Refused(reason="unknown-voucher", problem=problem)
+    return None
+
+
+def _check_name_is_free(claim: VerificationInput, document: Member) -> Refused | None:
+    """A name belongs to one device, until it is revoked and a token names a successor.
+
+    The holder of a leaked token therefore cannot take over the name.
+    """
+    ledger, name = claim.ledger, document.name
+    holder = ledger.names.get(name, document.device)
+    voucher = ledger.vouchers.get(document.voucher)
+    is_successor = voucher is not None and voucher.replaces == name
+    if holder == document.device or (is_successor and ledger.is_revoked(holder)):
+        return None
+    if (
+        claim.is_replay
+        and ledger.revocation
+        and _is_listed(ledger.revocation, document)
+    ):
+        return None  # it had the name before
+    problem = f"the name {name!r} belongs to {holder}"
+    advice = f"create its token with `edgectl token create --replaces {name}`"
+    message = f"{problem}; if this device replaces that one, {advice}"
+    return Refused(reason="name-taken", problem=message)
+
+
+def _is_listed(revocation: Revocation, document: Member) -> bool:
+    is_device = document.device in revocation.devices
+    return is_device or document.voucher in revocation.vouchers
+
+
+def _check_member_update(claim: VerificationInput, before: Enrolled) -> Refused | None:
+    """An update keeps its voucher, which gave it its site and can still revoke it."""
+    document = cast("Member", claim.document)
+    identity = (before.member.name, before.member.voucher)
+    if (document.name, document.voucher) != identity:
+        problem = "a device cannot change its name or its voucher"
+        return Refused(reason="wrong-member", problem=problem)
+    if before.member.keys.sign not in claim.signers:
+        return _not_authorised("its old key did not sign it")
+    return None
+
+
+def _check_new_member(
+    claim: VerificationInput, voucher: Voucher | None
+) -> Refused | None:
+    """Verify a new member; on replay, its voucher may have been damaged since."""
+    document = cast("Member", claim.document)
+    if claim.is_replay and document.version > 1:
+        return None  # the earlier versions, which had the chain, were not stored
+    if document.device != device_id(document.keys.sign):
+        return Refused(reason="wrong-device", problem="its id does not match its key")
+    if voucher is None:
+        return None
+    if voucher.key not in claim.signers:
+        return _not_authorised("the join key did not sign it")
+    if claim.is_replay:
+        return None
+    return _voucher_refusal(claim, voucher) or _check_reserved_name(claim, document)
+
+
+def _check_reserved_name(claim: VerificationInput, document: Member) -> Refused | None:
+    """Reject a reserved name, unless the device has it from an earlier release."""
+    if document.name not in NO_DEVICE or not claim.ledger.counts_uses or claim.is_held:
+        return None
+    problem = f"no device may be called {document.name!r}: brokers take it for the hub"
+    message = f"{problem}; choose another name with `edge-node run --name`"
+    return Refused(reason="name-taken", problem=message)
+
+
+def _voucher_refusal(claim: VerificationInput, voucher: Voucher) -> Refused | None:
+    """A voucher's time window and use count apply only to new devices.
+
+    They do not apply to a device that the hub forgot: its certificate shows that it
+    joined in time.
+    """
+    ledger = claim.ledger
+    if ledger.revocation and voucher.id in ledger.revocation.vouchers:
+        return Refused(reason="revoked", problem=f"voucher {voucher.id} was revoked")
+    if not ledger.counts_uses or claim.is_held:
+        return None
+    if not voucher.opens_at <= claim.time < voucher.closes_at:
+        return Refused(
+            reason="voucher-closed",
+            problem="the join token is expired or not yet valid",
+        )
+    signers = ledger.signed.get(voucher.stream, frozenset())
+    if isinstance(authority.valid_operators(ledger, signers, claim.time), Refused):
+        problem = "the join token's signer is no longer authorised: create a new one"
+        return Refused(reason="voucher-closed", problem=problem)
+    if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:
+        problem = f"the join token was limited to {pluralise(voucher.uses, 'device')}"
+        return Refused(reason="voucher-used-up", problem=problem)
+    return None
+
+
+def _weak_key(document: Member) -> Refused | None:
+    """Reject low-order keys, since anyone can decrypt what is sealed to them."""
+    keys = document.keys
+    if all(sealing.can_seal(each) for each in (keys.seal, keys.mesh, keys.wireguard)):
+        return None
+    return Refused(reason="malformed", problem="one of its keys is insecure")
+
+
+def verify_report(claim: VerificationInput) -> Refused | None:
+    """Verify that a report is signed by the key in the device's member document."""
+    document = cast("Report", claim.document)
+    return _from_device(claim, document.device, document.node)
+
+
+def verify_certificate_request(claim: VerificationInput) -> Refused | None:
+    """Verify a device's renewal request, or an operator's request for a viewer.
+
+    Even a known request is verified again, because the response is a new certificate.
+    """
+    document = cast("CertificateRequest", claim.document)
+    if not document.subject.startswith(VIEWER_PREFIX):
+        device = claim.ledger.names.get(document.subject, "")
+        return _from_device(claim, device, document.subject)
+    signed = authority.valid_operators(claim.ledger, claim.signers, claim.now)
+    if isinstance(signed, Refused):
+        return signed
+    if any(authority.is_fleet_wide(each.scope) for each in signed):
+        return None
+    problem = "a viewer sees every site: only an operator without a scope may ask"
+    return Refused(reason="out-of-scope", problem=problem)
+
+
+def verify_assignment(claim: VerificationInput) -> Refused | None:
+    """Verify that an assignment is for this device and from the current hub."""
+    document = cast("Assignment", claim.document)
+    enrolled = claim.ledger.members.get(document.device)
+    is_mine = claim.ledger.me in {"", document.device}
+    if not is_mine or (enrolled and enrolled.member.name != document.node):
+        return Refused(reason="wrong-recipient", problem=f"it is for {document.node}")
+    return _from_hub(claim, document.generation)
+
+
+def verify_plan(claim: VerificationInput) -> Refused | None:
+    """Verify a site plan from the hub; a device accepts only its own site's."""
+    document = cast("Plan", claim.document)
+    ledger = claim.ledger
+    if ledger.me and not claim.was_accepted:
+        site = ledger.site_of(ledger.me)
+        if document.site != site:
+            problem = f"it is for site {document.site}, this is {site or 'unknown'}"
+            return Refused(reason="wrong-recipient", problem=problem)
+    devices = [each.device for each in document.members]
+    slots = [each.slot for each in document.slots]
+    if len(set(devices)) < len(devices) or len(set(slots)) < len(slots):
+        return Refused(reason="malformed", problem="it lists a device or slot twice")
+    return _from_hub(claim, document.generation)
+
+
+def verify_beacon(claim: VerificationInput) -> Refused | None:
+    """Verify that a hub beacon (heartbeat) is from the current hub."""
+    return _from_hub(claim, cast("Beacon", claim.document).generation)
+
+
+def _from_hub(claim: VerificationInput, generation: int) -> Refused | None:
+    if not authority.is_signed_by_hub(claim):
+        return _not_authorised("it is not signed by a hub of this fleet")
+    trusted = claim.ledger.trust
+    if claim.was_accepted or (trusted and generation == trusted.generation):
+        return None
+    expected = trusted.generation if trusted else 0
+    problem = f"its hub generation is {generation}, expected {expected}"
+    return Refused(reason="wrong-generation", problem=problem)
+
+
+def _from_device(claim: VerificationInput, device: str, name: str) -> Refused | None:
+    enrolled = claim.ledger.members.get(device)
+    if enrolled is None or enrolled.member.name != name:
+        return Refused(reason="unknown-device", problem=f"no member {name!r}")
+    if claim.ledger.is_revoked(device):
+        return Refused(reason="revoked", problem=f"{name} was revoked")
+    if enrolled.member.keys.sign not in claim.signers:
+        return _not_authorised(f"{name} did not sign it")
+    return None
+
+
+def _not_authorised(problem: str) -> Refused:
+    return Refused(reason="not-authorised", problem=problem)
+
+
+RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
+    {
+        Member: verify_member,
+        Report: verify_report,
+        CertificateRequest: verify_certificate_request,
+        Assignment: verify_assignment,
+        Plan: verify_plan,
+        Beacon: verify_beacon,
+    }
+)

@@ -1,0 +1,86 @@
+"""Verification rules for the trust document, which names root, operators and hubs.
+
+Version N+1 must be signed by N's root keys and by its own. A document that root can
+only have signed by mistake is rejected too, because devices could not recover from it.
+"""
+
+from typing import cast
+
+import msgspec
+
+from edge.documents import Scope, Trust
+from edge.names import is_label
+from edge.trust import authority
+from edge.trust.ledger import Ledger, root_fingerprint
+from edge.trust.rule_input import VerificationInput
+from edge.trust.verdict import Refused
+from edge.trust.versions import VERSION_JUMP_MAX
+
+
+def verify_trust(claim: VerificationInput) -> Refused | None:
+    """Verify a trust document against the previous one, or the first by its anchor."""
+    document = cast("Trust", claim.document)
+    current = claim.ledger.trust
+    if not authority.meets_threshold(document.root, claim.signers):
+        return _not_authorised("its own root keys did not sign it")
+    if current is None:
+        return _anchored(document, claim.ledger) or _check_plausible(document, 0)
+    if not authority.meets_threshold(current.root, claim.signers):
+        return _not_authorised("the current root keys did not sign it")
+    if document.generation < current.generation:
+        return Refused(reason="rolled-back", problem="its hub generation is older")
+    return _check_plausible(document, current.generation)
+
+
+def _anchored(document: Trust, ledger: Ledger) -> Refused | None:
+    if root_fingerprint(document.root) == ledger.anchor:
+        return None
+    problem = f"its root is {root_fingerprint(document.root)}, expected {ledger.anchor}"
+    return _not_authorised(problem)
+
+
+def _check_plausible(document: Trust, generation: int) -> Refused | None:
+    """Reject a document that root can only have signed by mistake."""
+    if document.generation - generation > VERSION_JUMP_MAX:
+        return Refused(reason="counter-jump", problem="its hub generation jumps")
+    operators = document.operators
+    if operators and all(each.expires_at <= document.issued_at for each in operators):
+        problem = "every operator had expired when it was signed; check the clock"
+        return Refused(reason="expired", problem=problem)
+    problem = _duplicate_key_problem(document) or _scope_problem(
+        [each.scope for each in operators]
+    )
+    return Refused(reason="malformed", problem=problem) if problem else None
+
+
+def _duplicate_key_problem(document: Trust) -> str:
+    """Reject a key with two roles, which could make a hub an operator."""
+    keys = [
+        *document.root.keys,
+        *(each.key for each in document.operators),
+        *(each.key for each in document.hubs),
+    ]
+    return "" if len(set(keys)) == len(keys) else "a key is listed twice"
+
+
+def _scope_problem(scopes: list[Scope]) -> str:
+    """Scopes are identified by name, so each name must have one set of limits.
+
+    Host access may differ between the operators of one scope.
+    """
+    limits: dict[str, Scope] = {"": Scope()}
+    for scope in scopes:
+        comparable = msgspec.structs.replace(scope, host=False) if scope.name else scope
+        if limits.setdefault(scope.name, comparable) != comparable:
+            return (
+                f"two scopes are called {scope.name!r}"
+                if scope.name
+                else "a scope with limits needs a name"
+            )
+        if not all(is_label(key, value) for key, value in scope.labels.items()):
+            return f"scope {scope.name!r} has an invalid label"
+    return ""
+
+
+def _not_authorised(problem: str) -> Refused:
+    return Refused(reason="not-authorised", problem=problem)

@@ -1,0 +1,60 @@
+"""The input of a verification rule: document, signers, ledger and current time."""
+
+from collections.abc import Callable
+
+import msgspec
+
+from edge.documents import Document
+from edge.trust.ledger import Ledger
+from edge.trust.verdict import Refused
+
+
+class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
+    """A document being verified, with its context; ``now`` is None on replay."""
+
+    document: Document
+    digest: str
+    signers: frozenset[str]
+    ledger: Ledger
+    now: float | None
+    is_held: bool = False
+    """Whether it was accepted elsewhere before, when its host access was checked."""
+
+    @property
+    def is_replay(self) -> bool:
+        """Return whether this document was accepted before and is read from storage."""
+        return self.now is None
+
+    @property
+    def is_known(self) -> bool:
+        """Return whether exactly this document is the head of its stream."""
+        head = self.ledger.head(self.document.stream)
+        return head is not None and head.digest == self.digest
+
+    @property
+    def was_accepted(self) -> bool:
+        """Return whether this same document was accepted before."""
+        return self.is_replay or self.is_known
+
+    @property
+    def time(self) -> float:
+        """Return the current time, but at least the floor (a clock may show 1970)."""
+        return max(self.now or 0.0, self.ledger.floor)
+
+    @property
+    def issued_at(self) -> float:
+        """Return the signing time of a root or operator document, else 0."""
+        return float(getattr(self.document, "issued_at", 0.0))
+
+    @property
+    def validity_time(self) -> float | None:
+        """Return when the keys must be valid, or None if that was checked before.
+
+        A key cannot have signed after it expired, whatever the local clock shows. That
+        also limits how far an operator's wrong clock can push the time floor.
+        """
+        return None if self.was_accepted else max(self.time, self.issued_at)
+
+
+VerificationRule = Callable[[VerificationInput], Refused | None]
+"""Verifies one kind of document; returns the reason to reject it, or None."""

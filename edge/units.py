@@ -1,0 +1,69 @@
+"""Formats sizes and durations, exactly or rounded.
+
+`exact_size` and `exact_duration` are lossless: their result parses to the same value in
+a manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
+"""
+
+from edge.model import MIB
+from edge.text_utils import pluralise
+
+SIZE_UNITS = ((1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
+TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
+DECIMAL_BELOW = 10  # larger numbers are shown without a decimal
+
+
+def exact_size(count: int) -> str:
+    """Format bytes in the largest unit that is exact: ``32MiB``."""
+    for unit, name in SIZE_UNITS:
+        if count and count % unit == 0:
+            return f"{count // unit}{name}"
+    return str(count)
+
+
+def exact_duration(seconds: float) -> str:
+    """Format seconds in the largest unit that is exact: ``90s``, ``500ms``."""
+    for unit, name in TIME_UNITS:
+        if seconds and seconds % unit == 0:
+            return f"{int(seconds // unit)}{name}"
+    thousandths = seconds * 1000
+    if seconds and thousandths == int(thousandths):
+        return f"{int(thousandths)}ms"
+    return f"{format_number(seconds)}s"
+
+
+def format_number(value: float) -> str:
+    """Return a number without a needless ``.0``."""
+    return repr(value).removesuffix(".0")
+
+
+def format_mib(count: int) -> str:
+    """Format bytes as rounded MiB: ``0 MiB``, ``3.4 MiB``, ``120 MiB``."""
+    mib = count / MIB
+    return f"{mib:.1f} MiB" if 0 < mib < DECIMAL_BELOW else f"{mib:.0f} MiB"
+
+
+def format_size(count: float) -> str:
+    """Format bytes rounded, in a fitting unit: ``3.4 MiB``, ``28 GiB``."""
+    for unit, name in SIZE_UNITS:
+        if count >= unit:
+            amount = count / unit
+            return f"{amount:.{int(amount < DECIMAL_BELOW)}f} {name}"
+    return f"{count:.0f} B"
+
+
+def format_restarts(reason: str, restarts: int) -> str:
+    """Join the reason why a replica is unhealthy with its restart count."""
+    count = pluralise(restarts, "restart") if restarts else ""
+    return ", ".join(filter(None, (reason, count)))
+
+
+def format_duration(seconds: float) -> str:
+    """Format seconds rounded, in one or two units: ``42 s``, ``3 min 20 s``."""
+    whole = max(0, round(seconds))
+    if whole < TIME_UNITS[1][0] * 2:
+        return f"{whole} s"
+    minutes, rest = divmod(whole, 60)
+    if minutes < 60 * 2:
+        return f"{minutes} min {rest} s" if rest else f"{minutes} min"
+    hours, minutes = divmod(minutes, 60)
+    return f"{hours} h {minutes} min" if minutes else f"{hours} h"

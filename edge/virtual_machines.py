@@ -1,0 +1,25 @@
+"""Virtual machine conventions shared by manifests, devices and the QEMU image."""
+
+from urllib.parse import urlsplit
+
+from edge.model import Serve, Workload
+
+KVM_DEVICE = "/dev/kvm"
+DISKS_FOLDER = "/disks"
+"""Where the QEMU container mounts the volumes, each holding one data disk."""
+QEMU_IMAGE = "tutti-qemu:1"
+"""The name of the QEMU image. Its tag is raised when devices start it differently."""
+CONSOLE_PROGRAM = "/tutti/console"
+"""The program in the QEMU image that opens the guest's console."""
+STOP_TIMEOUT = 60.0  # seconds; a whole system shuts down
+START_PERIOD = 300.0  # seconds; otherwise health probes would kill a booting guest
+HTTP_PORT = 80
+
+
+def forwarded_ports(workload: Workload) -> tuple[Serve, ...]:
+    """Return the ports forwarded to a guest: published, served or probed ones."""
+    ports = {(each.container, each.protocol) for each in workload.ports}
+    ports |= {(each.port, each.protocol) for each in workload.serves}
+    if workload.health and workload.health.http:
+        ports.add((urlsplit(workload.health.http).port or HTTP_PORT, "tcp"))
+    return tuple(Serve(port=port, protocol=kind) for port, kind in sorted(ports))

@@ -1,0 +1,175 @@
+"""Alert rules for devices and their replicas.
+
+A finding persists while the hub cannot confirm that it is over: an offline device keeps
+its last reported disk space and clock skew.
+"""
+
+from collections.abc import Iterator
+
+from edge import placement
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY, disk_advice
+from edge.model import MIB, WELL
+from edge.names import deployment_of
+from edge.text_utils import join_some
+from hub.alerts.inputs import AlertInput
+from hub.alerts.models import AlertFinding
+from hub.fleet.devices import DeviceStatus
+
+DEVICE_DOWN_DELAYS = {"dead": 60.0, "offline": 300.0}
+"""Device state → seconds until the alert.
+
+"dead" is confirmed by neighbours; an "offline" device may only be rebooting or have a
+brief uplink outage.
+"""
+UNSCHEDULABLE_DELAY = 300.0
+"""Seconds. The operator who deploys sees it at once and may be about to fix it."""
+DISK_LOW_FRACTION, DISK_LOW_MAX, DISK_LOW_MIN = 0.10, 1024 * MIB, 160 * MIB
+"""A disk is low below 10 % free, capped at 1 GiB, and always below the size of a
+typical image (64 MiB are reserved, see `node.device.disk_space`)."""
+DISK_RECOVERY_FACTOR = 1.5
+"""The alert ends when free space reaches this multiple of the threshold."""
+RECONNECTS_MAX, RESTARTS_MAX = 6, 5
+"""Per hour. A person who is testing restarts a device two or three times."""
+CLOCK_SKEW_OK = 10.0
+"""Seconds of clock skew below which the alert ends."""
+CLOCK_ALERT_DELAY = 600.0
+"""Seconds. NTP needs time after a boot without a battery-backed clock."""
+
+
+def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield unreachable devices whose replicas are not known to run elsewhere."""
+    running = _running_slots(snapshot)
+    for device in snapshot.members:
+        link = snapshot.connectivity(device)
+        assignment = snapshot.view.assignments.get(device.device)
+        if (
+            link.state not in DEVICE_DOWN_DELAYS
+            or device.latest is None
+            or assignment is None
+        ):
+            continue
+        deployments = snapshot.view.ledger.deployments
+        assigned = (e.slot for e in assignment.replicas if e.deployment in deployments)
+        lost = sorted(slot for slot in assigned if slot not in running)
+        if not lost:
+            continue
+        state = "is dead" if link.state == "dead" else "is unreachable"
+        yield AlertFinding(
+            kind="device-gone",
+            subject=device.name,
+            site=device.site,
+            text=f"{device.name} {state}, and no other device runs {join_some(lost)}",
+            advice=f"edgectl describe node {device.name}",
+            delay=DEVICE_DOWN_DELAYS[link.state],
+        )
+
+
+def check_unschedulable(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield replicas that cannot be scheduled on any device."""
+    for replica in snapshot.view.placement.unplaced:
+        name = deployment_of(replica.slot)
+        yield AlertFinding(
+            kind="work-unplaced",
+            subject=replica.slot,
+            text=placement.explain(replica),
+            advice=f"edgectl ps {name}",
+            delay=UNSCHEDULABLE_DELAY,
+        )
+
+
+def check_data_left_behind(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield replicas that run on a different device than their volume."""
+    for volume in snapshot.view.left_behind:
+        device = snapshot.view.statuses.get(volume.node)
+        yield AlertFinding(
+            kind="data-left-behind",
+            subject=volume.slot,
+            site=device.site if device else "",
+            text=volume.summary,
+            advice=volume.command,
+        )
+
+
+def check_disk_space(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield devices that are low on disk space."""
+    for device in snapshot.members:
+        facts = device.latest.facts if device.latest else None
+        if facts is None or not facts.disk_total:
+            continue
+        low = max(min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_MAX), DISK_LOW_MIN)
+        if facts.disk >= low * DISK_RECOVERY_FACTOR:
+            continue
+        name, free = device.name, facts.disk // MIB
+        yield AlertFinding(
+            kind="disk-filling",
+            subject=name,
+            site=device.site,
+            text=f"the disk of {name} has {free} of {facts.disk_total // MIB} MiB left",
+            advice=disk_advice(name),
+            only_sustains=facts.disk >= low or not device.is_reporting,
+        )
+
+
+def check_flapping(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield devices that keep reconnecting and replicas that keep restarting."""
+    for device in snapshot.members:
+        count = snapshot.reconnects.get(device.name, 0)
+        if count:
+            yield AlertFinding(
+                kind="flapping",
+                subject=device.name,
+                site=device.site,
+                text=f"{device.name} reconnected to the hub {count} times in an hour",
+                advice="check its uplink and power supply",
+                only_sustains=count < RECONNECTS_MAX,
+            )
+        yield from _restarting_replicas(snapshot, device)
+
+
+def _restarting_replicas(
+    snapshot: AlertInput, device: DeviceStatus
+) -> Iterator[AlertFinding]:
+    report = device.latest.report if device.latest else None
+    for replica in report.replicas if report else ():
+        subject = f"{replica.slot} on {device.name}"
+        count = snapshot.restarts.get(subject, 0)
+        if count:
+            yield AlertFinding(
+                kind="flapping",
+                subject=subject,
+                site=device.site,
+                text=f"{subject} restarted {count} times in an hour",
+                advice=f"edgectl ps {replica.deployment}",
+                only_sustains=count < RESTARTS_MAX,
+            )
+
+
+def check_clock_skew(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield devices whose clock differs from the hub's."""
+    for device in snapshot.members:
+        ahead = snapshot.clock_skews.get(device.name, 0.0)
+        if abs(ahead) < CLOCK_SKEW_OK:
+            continue
+        side, skew = "ahead" if ahead > 0 else "behind", abs(ahead)
+        amount = f"{skew:.0f} s" if skew < 2 * DAY else f"{skew / DAY:.0f} days"
+        yield AlertFinding(
+            kind="clock-wrong",
+            subject=device.name,
+            site=device.site,
+            text=f"the clock of {device.name} is {amount} {side}",
+            advice=f"on {device.name}: {CLOCK_ADVICE}",
+            delay=CLOCK_ALERT_DELAY,
+            only_sustains=abs(ahead) < CLOCK_SKEW_MAX or not device.is_reporting,
+        )
+
+
+def _running_slots(snapshot: AlertInput) -> frozenset[str]:
+    """Return the replica slots that run on a reachable device."""
+    return frozenset(
+        replica.slot
+        for device in snapshot.members
+        if device.latest
+        and snapshot.connectivity(device).state not in DEVICE_DOWN_DELAYS
+        for replica in device.latest.report.replicas
+        if replica.state in WELL
+    )

@@ -1,0 +1,137 @@
+"""Alert rules for expiring keys and certificates, stuck rollouts and secrets."""
+
+from collections.abc import Iterator
+
+from edge import health_rules
+from edge.health_rules import DAY, format_expiry
+from edge.text_utils import join_some
+from edge.trust.device_rules import VIEWER_PREFIX
+from hub.alerts.inputs import AlertInput
+from hub.alerts.models import AlertFinding
+from hub.keys.enrolment import IssuedCertificate
+
+VIEWER_EXPIRY_WARNING = 14 * DAY
+DEVICE_EXPIRY_FRACTION = 0.25
+"""Of the certificate's lifetime. Devices start renewing when a third is left."""
+PROMOTION_ALERT_DELAY = 24 * 3600.0
+"""Seconds that a rollout may wait for promotion: the operator may be asleep."""
+ALERT_DELAY = 60.0
+
+
+def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield device and read-only MQTT certificates that are overdue for renewal."""
+    for device in snapshot.members:
+        newest = _newest_certificate(snapshot, device.name)
+        if newest is None:
+            continue
+        life, left = (
+            newest.not_after - newest.issued_at,
+            newest.not_after - snapshot.now,
+        )
+        if left < life * DEVICE_EXPIRY_FRACTION:
+            what, where = f"the certificate of {device.name}", f"on {device.name}"
+            yield AlertFinding(
+                kind="certificate-ending",
+                subject=device.name,
+                site=device.site,
+                text=f"{what} {format_expiry(left)}: not renewed",
+                advice=f"{where}: edge-node status, then journalctl -u edge-node",
+                delay=ALERT_DELAY,
+                only_sustains=not device.is_reporting,  # it renews when it is back
+            )
+    for subject in sorted(snapshot.view.issued):
+        newest = _newest_certificate(snapshot, subject)
+        if newest is None or not subject.startswith(VIEWER_PREFIX):
+            continue
+        left = newest.not_after - snapshot.now
+        if (
+            0.0
+            < left
+            < min(VIEWER_EXPIRY_WARNING, (newest.not_after - newest.issued_at) / 2)
+        ):
+            name = subject.removeprefix(VIEWER_PREFIX)
+            yield AlertFinding(
+                kind="certificate-ending",
+                subject=f"dashboard {name}",
+                text=f"the certificate of dashboard {name} {format_expiry(left)}",
+                advice=f"edgectl mqtt certificate {name}",
+            )
+
+
+def check_operator_keys(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield operators whose key expires soon, after which they cannot sign."""
+    trust = snapshot.view.ledger.trust
+    for operator in trust.operators if trust else ():
+        diagnosis = health_rules.check_operator_key(
+            operator.name, operator.expires_at - snapshot.now
+        )
+        if diagnosis:
+            yield AlertFinding(
+                kind="certificate-ending",
+                subject=f"operator {operator.name}",
+                text=diagnosis.summary,
+                advice=diagnosis.advice,
+            )
+
+
+def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield rollouts that need an operator to continue."""
+    for name, rollout in sorted(snapshot.rollouts.items()):
+        memory, stranded = rollout.step.memory, snapshot.stranded.get(name, ())
+        what = f"revision {rollout.scope.version} of {name}"
+        why = f": {memory.reason}" if memory.reason else ""
+        text, after = "", ALERT_DELAY
+        if memory.phase == "paused" and memory.paused:
+            text = f"{what} is paused{why}"
+        elif memory.phase == "promotable":
+            text, after = (
+                f"{what} is waiting to be promoted{why}",
+                PROMOTION_ALERT_DELAY,
+            )
+        elif memory.phase == "failed":
+            text = f"{what} failed and was rolled back{why}"
+        elif stranded:
+            text = f"{what} is stuck on {join_some(stranded)}: no valid health proof is left"
+        if text:
+            yield AlertFinding(
+                kind="rollout-stuck",
+                subject=name,
+                text=text,
+                advice=f"edgectl rollout status {name}",
+                delay=after,
+            )
+
+
+def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
+    """Yield secrets that a workload uses but no device can decrypt."""
+    ledger = snapshot.view.ledger
+    available = {
+        name
+        for each in snapshot.members
+        for name in _sealed_secrets(snapshot, each.device)
+    }
+    for deployment in sorted(ledger.deployments.values(), key=lambda each: each.name):
+        names = {name for each in deployment.workloads for name in each.secrets}
+        for full in sorted(f"{deployment.name}/{name}" for name in names):
+            if full in available:
+                continue
+            text = f"secret {full} is sealed for no device"
+            advice = "edgectl secret sync"
+            if full not in ledger.secrets:
+                text, advice = health_rules.missing_secret(full)
+            yield AlertFinding(
+                kind="secret-unsealed",
+                subject=full,
+                text=text,
+                advice=advice,
+                delay=ALERT_DELAY,
+            )
+
+
+def _sealed_secrets(snapshot: AlertInput, device: str) -> frozenset[str]:
+    return snapshot.view.sealed.get(device, frozenset())
+
+
+def _newest_certificate(snapshot: AlertInput, subject: str) -> IssuedCertificate | None:
+    issued = snapshot.view.issued.get(subject, ())
+    return max(issued, key=lambda each: each.not_after, default=None)

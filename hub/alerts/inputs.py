@@ -1,0 +1,77 @@
+"""The input of the alert rules: a fleet snapshot, and event counts per hour."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct, field
+
+from edge.names import NodeName
+from hub.fleet.devices import DeviceStatus
+from hub.fleet.neighbours import Connectivity
+from hub.rollouts.manager import RolloutState
+from hub.store.state import FleetView
+
+COUNT_WINDOW = 3600.0
+"""Seconds over which reconnects and restarts are counted."""
+
+
+class AlertInput(Struct, frozen=True, kw_only=True):
+    """The fleet's state at ``now``, with the counts of the last hour."""
+
+    view: FleetView
+    now: float
+    rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
+    """Deployment → the last decided state of its rollout."""
+    stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Deployment → devices that update only after an operator's signed order."""
+    reconnects: Mapping[str, int] = field(default_factory=dict)
+    """Device name → number of reconnects to the broker."""
+    restarts: Mapping[str, int] = field(default_factory=dict)
+    """``slot on device`` → number of container restarts."""
+    clock_skews: Mapping[str, float] = field(default_factory=dict)
+    """Device name → seconds that its clock is ahead."""
+    maintenance_sites: frozenset[str] = frozenset()
+
+    def connectivity(self, device: DeviceStatus) -> Connectivity:
+        """Return a device's connection state."""
+        unknown = Connectivity(state="heard" if device.is_reporting else "offline")
+        return self.view.connectivity.get(NodeName(device.name), unknown)
+
+    @property
+    def members(self) -> tuple[DeviceStatus, ...]:
+        """Return the approved devices that are not revoked, sorted by name."""
+        standings = self.view.statuses.values()
+        return tuple(e for e in standings if e.is_approved and not e.is_revoked)
+
+
+class WindowedCounters(Struct, frozen=True, kw_only=True):
+    """Increases of monotonic counters within the last hour.
+
+    A counter that decreases was reset: its container was replaced or the hub restarted.
+    """
+
+    last: Mapping[str, int] = field(default_factory=dict)
+    increases: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
+    """Subject → time and amount of each increase within the window."""
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """Return each subject's total increase within the window."""
+        return {
+            key: sum(count for _, count in each) for key, each in self.increases.items()
+        }
+
+
+def update_counters(
+    previous: WindowedCounters, counters: Mapping[str, int], now: float
+) -> WindowedCounters:
+    """Record new counter values; a counter's first value is not an increase."""
+    increases: dict[str, tuple[tuple[float, int], ...]] = {}
+    for key, value in counters.items():
+        increase = max(0, value - previous.last.get(key, value))
+        fresh = ((now, increase),) if increase else ()
+        recent = (
+            e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < COUNT_WINDOW
+        )
+        if entries := (*recent, *fresh):
+            increases[key] = entries
+    return WindowedCounters(last=dict(counters), increases=increases)

@@ -1,0 +1,160 @@
+"""The alert state machine: debouncing, grouping and resolving of findings.
+
+- A finding must persist for its delay before it starts an alert, and be absent for
+  `RESOLVE_DELAY` before it leaves one. A flapping condition is therefore one alert.
+- Findings of one kind that start within `GROUP_WINDOW` of each other share an alert,
+  however many devices they affect. Later ones start a new alert, because the person who
+  handled the first has not seen them.
+- Notifications go out shortly after an alert starts, when its extent is known. An alert
+  that ends before then notifies nobody.
+
+`step` reads no clock: it takes the findings at ``now`` and returns the next state. Only
+the alert list survives a hub restart; the timers start again.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
+
+from msgspec import Struct, field, structs
+
+from edge.text_utils import join_some
+from hub.alerts.models import Alert, AlertFinding, AlertKind, AlertList
+
+RESOLVE_DELAY = 120.0
+"""Seconds without the finding before it resolves; a device reboots in one minute."""
+GROUP_WINDOW = 600.0
+"""Seconds within which findings count as having one cause.
+
+A broker drops a silent connection after 1.5 keepalive intervals, and those differ
+between devices.
+"""
+NOTIFY_DELAY = 30.0
+"""Seconds from the start of an alert until its notification."""
+ENDED_MAX = 100
+
+FindingKey = tuple[AlertKind, str]
+GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = MappingProxyType(
+    {
+        "device-gone": (
+            "devices are down or unreachable, and their replicas run nowhere else",
+            "edgectl get nodes",
+        ),
+        "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
+        "data-left-behind": ("replicas run without their data", "edgectl doctor"),
+        "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
+        "flapping": ("devices or replicas are flapping", "edgectl events"),
+        "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),
+        "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
+        "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
+        "secret-unsealed": ("secrets are sealed for no device", "edgectl secret sync"),
+    }
+)
+"""Alert kind → summary and advice for an alert with several subjects."""
+
+
+class AlertState(Struct, frozen=True, kw_only=True):
+    """The alerts and their debounce timers, carried between evaluations."""
+
+    book: AlertList = field(default_factory=AlertList)
+    bad_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    """When each finding that has no alert yet first appeared."""
+    good_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    """When each finding of an open alert disappeared."""
+
+
+def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
+    """Return the next alert state, given the current findings."""
+    current = {(each.kind, each.subject): each for each in findings}
+    alerting = {(a.kind, s) for a in state.book.open for s in a.subjects}
+    good = {key: state.good_since.get(key, now) for key in alerting - current.keys()}
+    resolved = {key for key, since in good.items() if now - since >= RESOLVE_DELAY}
+    bad = {
+        key: state.bad_since.get(key, now)
+        for key, each in current.items()
+        if key not in alerting and not each.only_sustains
+    }
+    due = [current[key] for key in sorted(bad) if now - bad[key] >= current[key].delay]
+    alerts = [_update(each, current, resolved, now) for each in state.book.open]
+    alerts = _start_or_extend(alerts, due, now)
+    ended = [each for each in alerts if each.ended_at and each.is_told]
+    book = AlertList(
+        open=tuple(each for each in alerts if not each.ended_at),
+        ended=(*reversed(ended), *state.book.ended)[:ENDED_MAX],
+    )
+    joined = {(each.kind, each.subject) for each in due}
+    return structs.replace(
+        state,
+        book=book,
+        bad_since={key: since for key, since in bad.items() if key not in joined},
+        good_since={key: since for key, since in good.items() if key not in resolved},
+    )
+
+
+def _update(
+    alert: Alert,
+    current: Mapping[FindingKey, AlertFinding],
+    resolved: set[FindingKey],
+    now: float,
+) -> Alert:
+    """Update an open alert: notify when due, end it when all subjects have resolved."""
+    subjects = tuple(
+        each for each in alert.subjects if (alert.kind, each) not in resolved
+    )
+    if not subjects:
+        return structs.replace(alert, ended_at=now)
+    active = [current[k] for s in subjects if (k := (alert.kind, s)) in current]
+    is_due = bool(active) and now - alert.began_at >= NOTIFY_DELAY
+    updated = structs.replace(alert, subjects=subjects, is_told=alert.is_told or is_due)
+    has_text = len(subjects) > 1 or any(each.text for each in active)
+    return _with_summary(updated, active) if has_text else updated
+
+
+def _start_or_extend(
+    alerts: list[Alert], due: list[AlertFinding], now: float
+) -> list[Alert]:
+    """Add findings to an open alert of the same cause, or start a new alert."""
+    result = list(alerts)
+    for kind in dict.fromkeys(each.kind for each in due):
+        findings = [each for each in due if each.kind == kind]
+        matches = [
+            index
+            for index, each in enumerate(result)
+            if _has_same_cause(each, kind, now)
+        ]
+        if matches:
+            result[matches[-1]] = _add_findings(result[matches[-1]], findings, now)
+        else:
+            new = Alert(
+                id=f"{kind}-{now:.0f}", kind=kind, text="", began_at=now, joined_at=now
+            )
+            result.append(_add_findings(new, findings, now))
+    return result
+
+
+def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
+    is_near = abs(now - alert.joined_at) <= GROUP_WINDOW
+    return alert.kind == kind and not alert.ended_at and is_near
+
+
+def _add_findings(alert: Alert, findings: list[AlertFinding], now: float) -> Alert:
+    names = sorted({*alert.subjects, *(each.subject for each in findings)})
+    sites = sorted({*alert.sites, *(each.site for each in findings if each.site)})
+    extended = structs.replace(
+        alert, subjects=tuple(names), sites=tuple(sites), joined_at=now
+    )
+    return _with_summary(extended, findings)
+
+
+def _with_summary(alert: Alert, findings: list[AlertFinding]) -> Alert:
+    text, advice = summarise(alert.kind, alert.subjects, findings)
+    return structs.replace(alert, text=text, advice=advice)
+
+
+def summarise(
+    kind: AlertKind, subjects: Sequence[str], findings: Sequence[AlertFinding]
+) -> tuple[str, str]:
+    """Return the summary and the advice for an alert's subjects."""
+    if len(subjects) == 1 and len(findings) == 1:
+        return findings[0].text, findings[0].advice
+    summary, advice = GROUP_SUMMARIES[kind]
+    return f"{len(subjects)} {summary}: {join_some(subjects)}", advice

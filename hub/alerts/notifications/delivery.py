@@ -1,0 +1,171 @@
+"""Delivers alert notifications, retrying each receiver independently.
+
+`hub.alerts.loop` commits the outbox together with the alerts, so no notification is
+lost when the hub restarts.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, field
+
+from edge import files
+from edge.api.alerts import AlertRow
+from edge.errors import ConfigError, StoreError, Unreachable
+from hub.alerts.notifications import messages, outbox, receivers, transports
+from hub.alerts.notifications.outbox import AlertNotification, Outbox
+from hub.alerts.notifications.receivers import AlertReceiver, Email, Webhook
+from hub.intake.writer import StateWriter
+from hub.store.records import WriteBatch
+
+OUTBOX_KEY = "alerts-outbox"
+"""Key of the outbox in the database's metadata."""
+POLL_INTERVAL = 5.0
+"""Seconds between checks of the outbox and of ``alerts.toml``."""
+
+LogLine = Callable[[str], None]
+
+
+class ReceiverBackoff(Struct, frozen=True):
+    """A receiver's number of consecutive failures and the time of its next retry."""
+
+    failures: int = 0
+    until: float = 0.0
+
+
+class AlertNotifier(Struct, kw_only=True):
+    """Sends the outbox's notifications to the configured receivers."""
+
+    desk: StateWriter
+    folder: Path
+    log: LogLine
+    queue: Outbox = field(default_factory=Outbox)
+    receivers: Mapping[str, AlertReceiver] = field(default_factory=dict)
+    backoffs: dict[str, ReceiverBackoff] = field(default_factory=dict)
+    content: bytes | None = None
+    """The last content read from ``alerts.toml``."""
+    problem: str = ""
+    """The file's current error, remembered so that it is logged only once."""
+
+    def load(self) -> None:
+        """Load the stored outbox; start with an empty one if it is corrupt."""
+        try:
+            self.queue = msgspec.json.decode(
+                self.desk.get_meta(OUTBOX_KEY) or "{}", type=Outbox
+            )
+        except (msgspec.MsgspecError, UnicodeError, RecursionError):
+            self.desk.emit_event(
+                "damaged", OUTBOX_KEY, "cannot read pending notifications"
+            )
+
+    def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
+        """Queue notifications; return the metadata to commit with the alerts."""
+        if not rows:
+            return {}
+        self.queue = outbox.add(self.queue, rows, self.desk.clock())
+        return self._serialise()
+
+    async def run(self) -> None:
+        """Deliver notifications until cancelled."""
+        while True:
+            self.reload_receivers()
+            try:
+                while await self.deliver():
+                    pass
+            except StoreError as error:
+                self.log(str(error))
+            await asyncio.sleep(POLL_INTERVAL)
+
+    def reload_receivers(self) -> None:
+        """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
+        path = self.folder / receivers.FILE
+        try:
+            content = files.read(path, at_most=receivers.FILE_MAX) or b""
+            if content == self.content:
+                return
+            self.content = content
+            self.receivers = receivers.parse(content, str(path))
+        except ConfigError as error:
+            if str(error) != self.problem:
+                self.problem = str(error)
+                self.desk.emit_event("untold", receivers.FILE, self.problem)
+                self.log(self.problem)
+            return
+        self.problem = ""
+        self.backoffs = {}
+        self.queue = outbox.set_receivers(self.queue, self.receivers)
+        self.log(f"alerts go to: {receivers.format_names(self.receivers)}")
+
+    async def deliver(self) -> bool:
+        """Send each receiver its next notification; return whether any succeeded."""
+        now = self.desk.clock()
+        due = {
+            name: pending
+            for name in self.receivers
+            if (pending := outbox.next_notification(self.queue, name, now))
+            and now >= self.backoffs.get(name, ReceiverBackoff()).until
+        }
+        delivered = await asyncio.gather(*(self._notify(*each) for each in due.items()))
+        if any(delivered):
+            await self.desk.database.commit(WriteBatch(meta=self._serialise()))
+        return any(delivered)
+
+    async def _notify(self, name: str, notification: AlertNotification) -> bool:
+        try:
+            fleet, now = self.desk.state.ledger.fleet, self.desk.clock()
+            await asyncio.to_thread(
+                send, self.receivers[name], notification, fleet, now
+            )
+        except Unreachable as error:
+            failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
+            until = self.desk.clock() + outbox.retry_delay(failures)
+            self.backoffs[name] = ReceiverBackoff(failures, until)
+            if failures == 1:  # once per outage, not per attempt
+                self.desk.emit_event("untold", name, f"{error}; will retry")
+            return False
+        self.backoffs.pop(name, None)
+        self.queue = outbox.mark_delivered(self.queue, name, notification)
+        return True
+
+    def _serialise(self) -> dict[str, str]:
+        return {OUTBOX_KEY: msgspec.json.encode(self.queue).decode()}
+
+
+def send(
+    receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float
+) -> None:
+    """Send one notification; raise `Unreachable` unless it is accepted."""
+    match receiver:
+        case Webhook():
+            content = messages.webhook_body(notification, fleet)
+            transports.post_webhook(
+                receiver,
+                content,
+                messages.webhook_headers(notification, content, receiver.key, now),
+            )
+        case Email():
+            transports.send_email(
+                receiver, messages.build_email(notification, fleet, receiver)
+            )
+
+
+def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
+    """Send a test alert to all receivers; return each one's error, or ""."""
+    path = folder / receivers.FILE
+    content = files.read(path, at_most=receivers.FILE_MAX) or b""
+    row = AlertRow(
+        id=f"trial-{now:.0f}",
+        kind="trial",
+        text="this is a test alert; nothing is wrong",
+        began_at=now,
+    )
+    errors: dict[str, str] = {}
+    for name, receiver in receivers.parse(content, str(path)).items():
+        try:
+            send(receiver, AlertNotification(number=0, at=now, row=row), fleet, now)
+            errors[name] = ""
+        except Unreachable as error:
+            errors[name] = str(error)
+    return errors

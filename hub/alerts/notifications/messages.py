@@ -1,0 +1,80 @@
+"""Formats an alert as a webhook request or an email.
+
+Webhooks are signed as specified by standardwebhooks.com, which has libraries for most
+languages. Emails about one alert form one thread.
+"""
+
+import base64
+import hashlib
+import hmac
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from email.message import EmailMessage
+from email.utils import format_datetime
+
+import msgspec
+
+from edge.text_utils import join_some, one_line
+from hub.alerts.notifications.outbox import AlertNotification
+from hub.alerts.notifications.receivers import Email
+
+SUBJECT_MAX = 120
+LISTED_NAMES_MAX = 20
+
+
+def webhook_body(notification: AlertNotification, fleet: str) -> bytes:
+    """Return the JSON body of a webhook request."""
+    payload = {
+        "type": f"alert.{notification.transition}",
+        "timestamp": _utc(notification.at).isoformat(),
+        "data": {"fleet": fleet, **msgspec.to_builtins(notification.row)},
+    }
+    return msgspec.json.encode(payload)
+
+
+def webhook_headers(
+    notification: AlertNotification, content: bytes, key: bytes, now: float
+) -> dict[str, str]:
+    """Return the headers of a webhook request, signed if there is a key."""
+    fields = {
+        "Content-Type": "application/json",
+        "webhook-id": notification.key,
+        "webhook-timestamp": f"{now:.0f}",
+    }
+    if key:
+        signed = f"{notification.key}.{now:.0f}.".encode() + content
+        signature = base64.b64encode(hmac.digest(key, signed, hashlib.sha256)).decode()
+        fields["webhook-signature"] = f"v1,{signature}"
+    return fields
+
+
+def build_email(
+    notification: AlertNotification, fleet: str, receiver: Email
+) -> EmailMessage:
+    """Build an email. The one for an ended alert replies to that for its start."""
+    row, message = notification.row, EmailMessage()
+    first = f"<{row.id}.{fleet}.began@tutti>"
+    is_over = notification.transition == "ended"
+    subject = f"{'Ended' if is_over else 'Alert'} in {fleet}: {row.text}"
+    message["Subject"] = one_line(subject, SUBJECT_MAX)
+    message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
+    message["Date"] = format_datetime(_utc(notification.at))
+    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.transition}@tutti>"
+    message["Auto-Submitted"] = "auto-generated"
+    if is_over:
+        message["In-Reply-To"] = message["References"] = first
+    lines: Mapping[str, str] = {
+        "Summary": row.text if not is_over else f"Resolved: {row.text}",
+        "What to do": "" if is_over else row.advice,
+        "Since": f"{_utc(row.began_at):%Y-%m-%d %H:%M:%S} UTC",
+        "Until": f"{_utc(row.ended_at):%Y-%m-%d %H:%M:%S} UTC" if is_over else "",
+        "Affects": join_some(row.subjects, LISTED_NAMES_MAX),
+        "Sites": join_some(row.sites, LISTED_NAMES_MAX),
+    }
+    body_lines = (f"{key}: {one_line(text)}" for key, text in lines.items() if text)
+    message.set_content("\n".join((*body_lines, "", "List all alerts: edgectl alerts")))
+    return message
+
+
+def _utc(at: float) -> datetime:
+    return datetime.fromtimestamp(at, UTC)

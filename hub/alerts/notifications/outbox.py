@@ -1,0 +1,93 @@
+"""The outbox: a persistent, bounded, ordered queue of alert notifications.
+
+Each receiver has its own position in the queue. A new receiver starts at the end, and
+one that failed resumes where it stopped. Delivery is at least once: after a power cut a
+notification may be sent again, and receivers can deduplicate it by
+`AlertNotification.key`.
+"""
+
+from collections.abc import Iterable
+
+import msgspec
+from msgspec import structs
+
+from edge.api.alerts import AlertRow
+
+NOTIFICATIONS_MAX = 200
+"""Enough for a worst-case day (see `hub.alerts.lifecycle`); older ones are dropped."""
+MAX_AGE = 2 * 86_400.0
+"""Seconds after which a notification is too old to send."""
+RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 3600.0
+"""Seconds before the first retry, and the longest time between retries."""
+
+
+class AlertNotification(msgspec.Struct, frozen=True, kw_only=True):
+    """A queued notification that an alert began or ended."""
+
+    number: int
+    at: float
+    row: AlertRow
+
+    @property
+    def transition(self) -> str:
+        """Return "began" or "ended"."""
+        return "ended" if self.row.ended_at else "began"
+
+    @property
+    def key(self) -> str:
+        """Return the idempotency key, which is the same for every retry."""
+        return f"{self.row.id}.{self.transition}"
+
+
+class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The notification queue, stored across hub restarts."""
+
+    notices: tuple[AlertNotification, ...] = ()
+    """Oldest first."""
+    number: int = 0
+    """Sequence number of the newest notification ever queued."""
+    told: dict[str, int] = {}
+    """Receiver → sequence number of the last notification delivered to it."""
+
+
+def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
+    """Append notifications, dropping the oldest if the outbox is full."""
+    fresh = tuple(
+        AlertNotification(number=number, at=now, row=row)
+        for number, row in enumerate(rows, outbox.number + 1)
+    )
+    return structs.replace(
+        outbox,
+        notices=(*outbox.notices, *fresh)[-NOTIFICATIONS_MAX:],
+        number=outbox.number + len(fresh),
+    )
+
+
+def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
+    """Start new receivers at the end of the queue, and forget removed ones."""
+    positions = {
+        receiver: outbox.told.get(receiver, outbox.number)
+        for receiver in sorted(receivers)
+    }
+    return structs.replace(outbox, told=positions)
+
+
+def next_notification(
+    outbox: Outbox, receiver: str, now: float
+) -> AlertNotification | None:
+    """Return a receiver's next notification, or None."""
+    after = outbox.told.get(receiver, outbox.number)
+    waiting = (e for e in outbox.notices if e.number > after and now - e.at < MAX_AGE)
+    return next(waiting, None)
+
+
+def mark_delivered(
+    outbox: Outbox, receiver: str, notification: AlertNotification
+) -> Outbox:
+    """Advance a receiver's position past a delivered notification."""
+    return structs.replace(outbox, told={**outbox.told, receiver: notification.number})
+
+
+def retry_delay(failures: int) -> float:
+    """Return the seconds to wait after this many consecutive failures."""
+    return float(min(RETRY_DELAY_MIN * 2 ** min(failures - 1, 20), RETRY_DELAY_MAX))

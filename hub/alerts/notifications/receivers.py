@@ -1,0 +1,155 @@
+"""Parses ``alerts.toml`` in the hub's folder: webhook and email alert receivers.
+
+::
+
+    [webhook.ops]
+    url = "https://hooks.example.org/tutti"
+    secret = "whsec_…"          # signs the requests
+
+    [email.duty]
+    server = "smtps://mail.example.org"
+    user = "tutti@example.org"
+    password = "…"
+    from = "tutti@example.org"
+    to = ["duty@example.org"]
+
+Passwords stay in this file: they never appear in an API response or a log.
+"""
+
+import base64
+import binascii
+import tomllib
+from collections.abc import Iterator, Mapping
+from typing import Annotated
+from urllib.parse import SplitResult, urlsplit
+
+import msgspec
+from msgspec import Meta
+
+from edge.errors import ConfigError
+from edge.names import Name
+from edge.text_utils import decode_text, explain_toml_error
+
+FILE = "alerts.toml"
+FILE_MAX = 64 * 1024  # bytes
+SECRET_PREFIX = "whsec_"  # noqa: S105 - as in the standardwebhooks.com specification
+SECRET_MIN_BYTES = 24  # from the same specification
+DEFAULT_PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465}
+
+
+class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A URL to which each alert is posted as JSON."""
+
+    url: str
+    secret: str = ""
+    private: bool = False
+    """Whether its host name may resolve to a private address."""
+
+    @property
+    def key(self) -> bytes:
+        """Return the signing key, or b"" if there is none."""
+        return base64.b64decode(self.secret.removeprefix(SECRET_PREFIX))
+
+
+class Email(
+    msgspec.Struct,
+    frozen=True,
+    kw_only=True,
+    forbid_unknown_fields=True,
+    rename={"sender": "from"},
+):
+    """An SMTP server and the recipients of alert emails."""
+
+    server: str
+    """``smtps://host`` (TLS from the start) or ``smtp://host`` (STARTTLS)."""
+    sender: str
+    to: Annotated[tuple[str, ...], Meta(min_length=1, max_length=50)]
+    user: str = ""
+    password: str = ""
+
+
+AlertReceiver = Webhook | Email
+
+
+class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    webhook: dict[Name, Webhook] = {}
+    email: dict[Name, Email] = {}
+
+
+def parse(content: bytes, source: str) -> dict[str, AlertReceiver]:
+    """Return the receivers by name (``webhook.ops``); raise `ConfigError` if invalid.
+
+    ``source`` names the file in errors. An empty file has no receivers.
+    """
+    text = ""
+    try:
+        text = decode_text(content)
+        table = tomllib.loads(text)
+    except ValueError as error:
+        raise ConfigError(
+            f"cannot use {source}: {explain_toml_error(text, error)}"
+        ) from error
+    try:
+        file = msgspec.convert(table, _File)
+    except msgspec.ValidationError as error:
+        raise ConfigError(f"cannot use {source}: {error}") from error
+    receivers: dict[str, AlertReceiver] = {
+        f"webhook.{key}": e for key, e in file.webhook.items()
+    }
+    receivers |= {f"email.{key}": each for key, each in file.email.items()}
+    for name, receiver in receivers.items():
+        for problem in _problems(receiver):
+            raise ConfigError(f"cannot use {name} in {source}: {problem}")
+    return receivers
+
+
+def split_url(url: str) -> tuple[SplitResult, int]:
+    """Return the parts and the port of an already validated URL."""
+    parts = urlsplit(url)
+    return parts, parts.port or DEFAULT_PORTS[parts.scheme]
+
+
+def _problems(receiver: AlertReceiver) -> Iterator[str]:
+    match receiver:
+        case Webhook():
+            yield from _url_problems("url", receiver.url, ("https", "http"))
+            if receiver.secret and not _is_secret(receiver.secret):
+                yield f"invalid secret; use {SECRET_PREFIX} and 24 bytes as base64"
+        case Email():
+            yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
+            if receiver.password and not receiver.user:
+                yield "password is set but user is not"
+            for mailbox in (receiver.sender, *receiver.to):
+                if not _is_mailbox(mailbox):
+                    yield f"{mailbox!r} is not an email address; use name@example.org"
+
+
+def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]:
+    try:
+        parts = urlsplit(url)
+        is_good = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_good = False
+    if not is_good or not url.isascii() or not url.isprintable() or " " in url:
+        yield f"{key} is not a valid URL; use {schemes[0]}://host or {schemes[1]}://host"
+    elif urlsplit(url).username is not None:
+        yield f"{key} must not contain a login: it would appear in logs"
+
+
+def _is_secret(text: str) -> bool:
+    try:
+        key = base64.b64decode(text.removeprefix(SECRET_PREFIX), validate=True)
+    except (binascii.Error, ValueError):
+        return False
+    return text.startswith(SECRET_PREFIX) and len(key) >= SECRET_MIN_BYTES
+
+
+def _is_mailbox(text: str) -> bool:
+    name, _, host = text.rpartition("@")
+    is_word = text.isprintable() and not set(text) & set(" ,;<>()\"'")
+    return is_word and bool(name and host)
+
+
+def format_names(receivers: Mapping[str, AlertReceiver]) -> str:
+    """Return the receivers' names for a log line."""
+    return ", ".join(sorted(receivers)) or "none"

@@ -1,0 +1,33 @@
+"""The list of alert rules. Each rule is a function here and a kind in `models`."""
+
+from collections.abc import Callable, Iterator
+
+from msgspec import structs
+
+from hub.alerts import device_rules, fleet_rules
+from hub.alerts.inputs import AlertInput
+from hub.alerts.models import AlertFinding
+
+RULES: tuple[Callable[[AlertInput], Iterator[AlertFinding]], ...] = (
+    device_rules.check_devices_down,
+    device_rules.check_unschedulable,
+    device_rules.check_data_left_behind,
+    device_rules.check_disk_space,
+    device_rules.check_flapping,
+    device_rules.check_clock_skew,
+    fleet_rules.check_certificates,
+    fleet_rules.check_operator_keys,
+    fleet_rules.check_rollouts,
+    fleet_rules.check_secrets,
+)
+
+
+def evaluate(snapshot: AlertInput) -> tuple[AlertFinding, ...]:
+    """Run all rules. Findings at a site under maintenance start no new alert."""
+    return tuple(
+        structs.replace(finding, only_sustains=True)
+        if finding.site in snapshot.maintenance_sites
+        else finding
+        for rule in RULES
+        for finding in rule(snapshot)
+    )

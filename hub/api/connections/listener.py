@@ -1,0 +1,122 @@
+"""The API's TLS listener, which limits the connections per client address.
+
+asyncio's own servers allow a minute for the handshake and reveal the address only
+afterwards. A connection over the limit is closed without a response: a device treats
+that as an unreachable hub and retries, whereas an error would abort its enrolment.
+"""
+
+import asyncio
+import asyncio.sslproto
+import socket
+import ssl
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from functools import partial
+
+from edge.mqtt import dial
+from hub.api.connections import proxy_protocol
+from hub.fleet import rate_limits
+from hub.fleet.rate_limits import ConnectionLimits, Quota
+
+READ_MAX = 32 * 1024
+"""Bytes that asyncio reads from a connection at once: two TLS records."""
+ACCEPT_RETRY_DELAY = 1.0
+"""Seconds to wait when the process has run out of file descriptors."""
+
+ProtocolFactory = Callable[[asyncio.Event, str], asyncio.Protocol]
+"""Creates the protocol for a client address; it sets the event on disconnect."""
+ConnectionHandler = Callable[[socket.socket, str], Coroutine[None, None, None]]
+IsHubAddress = Callable[[str], bool]
+"""Returns whether an address is a hub, which may forward other clients' connections."""
+
+
+class TlsListener:
+    """Accepts TLS connections and counts them until they close."""
+
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        crowd: ConnectionLimits,
+        counters: Counter[str],
+        is_hub: IsHubAddress | None,
+    ) -> None:
+        """``counters`` counts the connections that exceed the limit."""
+        self._context = context
+        self._is_hub = is_hub
+        self._quotas = Quota(total_max=crowd.open_max, sender_max=crowd.address_max)
+        self._timeout = crowd.header_timeout
+        self._counters = counters
+
+    async def run(
+        self, listening: socket.socket, make_protocol: ProtocolFactory
+    ) -> None:
+        """Accept connections until cancelled, then stop listening.
+
+        Open connections stay open: the server closes them after responding.
+        """
+        # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
+        # gigabyte for 4,000 idle connections, and there is no other way to set it.
+        asyncio.sslproto.SSLProtocol.max_size = READ_MAX
+        with listening:
+            async with asyncio.TaskGroup() as tasks:
+                await accept(listening, tasks, partial(self._handle, make_protocol))
+
+    async def _handle(
+        self, make_protocol: ProtocolFactory, connection: socket.socket, address: str
+    ) -> None:
+        try:
+            if self._is_hub is not None and self._is_hub(address):
+                async with asyncio.timeout(self._timeout):
+                    address = await _read_proxy_header(connection) or address
+        except (OSError, ValueError):
+            connection.close()
+            return
+        with self._quotas.reserve(rate_limits.sender_key(address)) as quota:
+            if not quota.grow(1):
+                self._counters["connection: too-many"] += 1
+                connection.close()
+                return
+            closed = asyncio.Event()
+            try:
+                await asyncio.get_running_loop().connect_accepted_socket(
+                    lambda: make_protocol(closed, address),
+                    connection,
+                    ssl=self._context,
+                    ssl_handshake_timeout=self._timeout,
+                )
+            except OSError:  # not TLS, too slow or closed: a scanner, a health check
+                return
+            await closed.wait()
+
+
+async def accept(
+    listening: socket.socket, tasks: asyncio.TaskGroup, receive: ConnectionHandler
+) -> None:
+    """Start a task for each connection until cancelled, without losing any."""
+    listening.settimeout(0)  # never block: asyncio waits
+    while True:
+        await dial.wait_readable(listening)  # yields, so a flood cannot starve the loop
+        try:
+            connection, address = listening.accept()
+        except (BlockingIOError, ConnectionError):
+            continue
+        except OSError:
+            await asyncio.sleep(ACCEPT_RETRY_DELAY)
+            continue
+        connection.settimeout(0)
+        tasks.create_task(receive(connection, address[0]))
+
+
+async def _read_proxy_header(connection: socket.socket) -> str:
+    """Return the client address from a PROXY header, or "" if there is none."""
+    loop, header = asyncio.get_running_loop(), b""
+    await dial.wait_readable(connection)
+    if connection.recv(1, socket.MSG_PEEK) != proxy_protocol.HEADER_START[:1]:
+        return ""
+    while not header.endswith(proxy_protocol.HEADER_END) and (
+        more := await loop.sock_recv(connection, proxy_protocol.LINE_MAX - len(header))
+    ):
+        header += more
+    address = proxy_protocol.parse_client_address(header)
+    await loop.sock_sendall(connection, proxy_protocol.ACK)
+    return address

@@ -1,0 +1,100 @@
+"""Explains why no neighbour can take over a replica from a down or drained device.
+
+Neighbours decide failover without the hub and give their reasons in events. This module
+applies the same filters for API clients. It returns each neighbour's reason, or none if
+a neighbour could take the replica or already has it.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct
+
+from edge import placement
+from edge.documents import Assignment, Deployment, schemas
+from edge.names import NodeName, Slot
+from edge.placement import Ask, Load, NodeView
+from hub.fleet import devices
+from hub.fleet.devices import DeviceStatus
+from hub.placement import moves
+
+
+class TakeoverInput(Struct, frozen=True, kw_only=True):
+    """The deployments, assignments and secrets that decide whether takeover works."""
+
+    deployments: Mapping[str, Deployment]
+    assignments: Mapping[str, Assignment]
+    """Device ID → its last signed assignment."""
+    sealed: Mapping[str, frozenset[str]]
+    """Device id → names of the secrets sealed to it."""
+
+
+class TakeoverCandidates:
+    """A site's remaining devices. Caches reasons: thousands of slots may be lost."""
+
+    def __init__(
+        self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput
+    ) -> None:
+        """Collect each neighbour's slots and load."""
+        self._known = inputs
+        self._held: set[Slot] = set()
+        self._held_undrained: set[Slot] = set()
+        """The slots on devices that are not drained."""
+        self._loads: list[tuple[NodeView, Load]] = []
+        self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
+        for device in neighbours:
+            held = _slots_on(device, inputs)
+            view = devices.node_view(
+                device, inputs.sealed.get(device.device, frozenset())
+            )
+            self._held |= held
+            self._held_undrained |= held if device.scheduling != "drained" else set()
+            self._loads.append((view, _load(held, inputs)))
+
+    def reasons(
+        self, slot: Slot, *, is_drained: bool = False
+    ) -> Mapping[NodeName, str]:
+        """Return why each neighbour cannot take over a slot.
+
+        The result is empty if a neighbour can take it or has it, or if it never moves.
+        ``is_drained`` means that the slot is on a drained device.
+        """
+        held = self._held_undrained if is_drained else self._held
+        workload = moves.spec_for(self._known.deployments, slot)
+        if (
+            workload is None
+            or not moves.can_fail_over(workload[1], slot)
+            or slot in held
+        ):
+            return {}
+        key = (workload[0].name, workload[1].name)
+        if key not in self._reasons:
+            needs = schemas.required_schema(workload[0])
+            self._reasons[key] = self._refusals(placement.ask(*workload, needs))
+        return self._reasons[key]
+
+    def _refusals(self, ask: Ask) -> dict[NodeName, str]:
+        reasons: dict[NodeName, str] = {}
+        for view, load in self._loads:
+            why = placement.reason(ask, view, load)
+            if why is None:
+                return {}
+            reasons[view.name] = why
+        return reasons
+
+
+def _slots_on(device: DeviceStatus, inputs: TakeoverInput) -> frozenset[Slot]:
+    """Return the slots that a device runs or is assigned."""
+    assignment = inputs.assignments.get(device.device)
+    report = device.latest.report if device.latest else None
+    assigned = [each.slot for each in assignment.replicas] if assignment else []
+    running = [each.slot for each in report.replicas] if report else []
+    return frozenset(map(Slot, assigned + running))
+
+
+def _load(held: Iterable[Slot], inputs: TakeoverInput) -> Load:
+    load = Load()
+    for slot in sorted(held):
+        workload = moves.spec_for(inputs.deployments, slot)
+        if workload is not None:
+            load.add(slot, workload[1])
+    return load

@@ -1,0 +1,192 @@
+"""The autoscaler: decides the replica count of each workload that has a range.
+
+- The count does not change during a rollout, or while a replica is still starting.
+- It is not reduced while a replica is unhealthy or offline, because missing load from
+  that replica does not mean less work.
+- An extra replica that fits on no device is retried at each decision. That is not a
+  failure, since the configured minimum is running.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import Struct, structs
+
+from edge.documents import Assignment, Deployment
+from edge.model import ReplicaPlace, ReplicaStatus, Scale, Workload
+from edge.names import NodeName, deployment_of, workload_of
+from edge.placement import Placement, explain, replica_counts, slot_kinds
+from hub.autoscaling.cpu_load import LoadTracker
+from hub.fleet.devices import DeviceStatus
+
+PERCENT = 100
+
+
+class ScaleStatus(Struct, frozen=True, kw_only=True):
+    """The autoscaler's latest decision for one workload."""
+
+    workload: Workload
+    tracker: LoadTracker
+    highest_slot: int
+    """Highest assigned slot; above `previous` while a wider-ranged revision runs."""
+    previous: int
+    size: int
+    obstacle: str = ""
+    """Why no device can run another replica."""
+
+    @property
+    def replicas_to_place(self) -> int:
+        """Return how many replicas to place; each revision caps it to its range."""
+        return self.highest_slot if self.size == self.previous else self.size
+
+    def describe(self, now: float) -> str:
+        """Format the replica count, the range and the CPU utilisation."""
+        usage, maximum = (
+            self.tracker.utilisation(now),
+            slot_kinds.max_replicas(self.workload),
+        )
+        text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
+        text += "" if usage is None else f", {usage * PERCENT:.0f} %"
+        return f"{text}; {self.obstacle}" if self.obstacle else text
+
+
+ScaleStatuses = Mapping[str, ScaleStatus]
+"""By ``deployment/workload``."""
+
+
+class AutoscalerInput(Struct, frozen=True, kw_only=True):
+    """The input to an autoscaling decision."""
+
+    deployments: Mapping[str, Deployment]
+    statuses: Mapping[NodeName, DeviceStatus]
+    assignments: Mapping[str, Assignment]
+    """By device id."""
+    rolling: frozenset[str] = frozenset()
+    """Deployments with a rollout in progress."""
+
+
+class _Replica(Struct, frozen=True, gc=False):
+    node: DeviceStatus
+    place: ReplicaPlace
+
+    @property
+    def status(self) -> ReplicaStatus | None:
+        """Return its status at the assigned revision, if its device is online."""
+        latest = self.node.latest if self.node.is_reporting else None
+        key = (self.place.slot, self.place.version)
+        reported = latest.report.replicas if latest else ()
+        return next((e for e in reported if (e.slot, e.version) == key), None)
+
+
+def decide_replicas(
+    inputs: AutoscalerInput, before: ScaleStatuses, now: float
+) -> dict[str, ScaleStatus]:
+    """Return the new replica count of every autoscaled workload."""
+    ranged = {
+        f"{name}/{each.name}": (deployment, each, each.scale)
+        for name, deployment in inputs.deployments.items()
+        for each in deployment.workloads
+        if each.scale and each.resources.cpus
+    }
+    decisions: dict[str, ScaleStatus] = {}
+    for name, replicas in _assigned_replicas(inputs, ranged).items() if ranged else ():
+        deployment, workload, scale = ranged[name]
+        tracker = _tracker_for(before.get(name), workload, scale, replicas)
+        highest = replica_counts.count_replicas(
+            each.place.slot for each in replicas
+        ).get(name, 0)
+        previous = replica_counts.clamp_replicas(workload, highest)
+        is_changing = deployment.name in inputs.rolling or any(
+            each.place.version != deployment.version
+            for each in replicas
+            if each.node.is_reporting
+        )
+        change = (
+            0 if is_changing else _allowed_change(tracker.recommendation(now), replicas)
+        )
+        size = replica_counts.clamp_replicas(workload, previous + change)
+        decisions[name] = ScaleStatus(
+            workload=workload,
+            tracker=tracker,
+            highest_slot=highest,
+            previous=previous,
+            size=size,
+        )
+    return decisions
+
+
+def drop_unplaced_extras(
+    scales: ScaleStatuses, placed: Placement
+) -> tuple[ScaleStatuses, Placement]:
+    """Return both inputs without the extra replicas that fit on no device."""
+    decisions, unplaced = dict(scales), []
+    for entry in placed.unplaced:
+        name = f"{deployment_of(entry.slot)}/{workload_of(entry.slot)}"
+        scaling = decisions.get(name)
+        if scaling and slot_kinds.is_autoscaled_slot(scaling.workload, entry.slot):
+            size = min(scaling.size, scaling.previous)
+            decisions[name] = structs.replace(
+                scaling, size=size, obstacle=explain(entry)
+            )
+        else:
+            unplaced.append(entry)
+    return decisions, structs.replace(placed, unplaced=tuple(unplaced))
+
+
+def scaling_events(
+    before: ScaleStatuses, after: ScaleStatuses, now: float
+) -> Iterator[tuple[str, str]]:
+    """Yield (workload, event text) for each workload that scales or cannot scale."""
+    for name, scaling in after.items():
+        usage = scaling.tracker.utilisation(now)
+        if usage is None:
+            continue
+        why = f"CPU usage is {usage * PERCENT:.0f} %"
+        why += f", the target is {scaling.tracker.target * PERCENT:.0f} %"
+        if scaling.size != scaling.previous:
+            yield (
+                name,
+                f"scaling from {scaling.previous} to {scaling.size} replicas: {why}",
+            )
+        elif scaling.obstacle and not (name in before and before[name].obstacle):
+            yield name, f"{why}; {scaling.obstacle}"
+
+
+def _assigned_replicas(
+    inputs: AutoscalerInput, names: Iterable[str]
+) -> dict[str, list[_Replica]]:
+    replicas: dict[str, list[_Replica]] = {name: [] for name in sorted(names)}
+    for node in inputs.statuses.values():
+        assignment = inputs.assignments.get(node.device)
+        for place in assignment.replicas if assignment and not node.is_revoked else ():
+            if (name := f"{place.deployment}/{place.workload}") in replicas:
+                replicas[name].append(_Replica(node, place))
+    return replicas
+
+
+def _tracker_for(
+    before: ScaleStatus | None,
+    workload: Workload,
+    scale: Scale,
+    replicas: list[_Replica],
+) -> LoadTracker:
+    """Return the existing tracker, or a new one if the replicas have changed."""
+    online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)
+    is_same = before and (before.workload, before.tracker.replicas) == (
+        workload,
+        online,
+    )
+    if before and is_same and before.size == before.previous:
+        return before.tracker
+    return LoadTracker(
+        replicas=online, cpus=workload.resources.cpus, target=scale.cpu / PERCENT
+    )
+
+
+def _allowed_change(change: int, replicas: list[_Replica]) -> int:
+    """Return the recommended change, or 0 if replica states make it unreliable."""
+    if change > 0:
+        online = (each.status for each in replicas if each.node.is_reporting)
+        return change if all(each and each.state == "running" for each in online) else 0
+    statuses = (each.status for each in replicas)
+    return change if change and all(each and each.healthy for each in statuses) else 0

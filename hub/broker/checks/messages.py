@@ -1,0 +1,130 @@
+"""Result messages of the broker checks, with the setting that fixes each failure."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from edge.api.broker import BrokerCheck
+
+RULES_ADVICE = "install the rules from `edge-hub broker FOLDER --for PRODUCT`"
+ONLY_RULES_ADVICE = (
+    f"{RULES_ADVICE}, and no others: acl_file (Mosquitto, VerneMQ), no_match = deny (EMQX), "
+    "access_subscribe and access_publish (ejabberd)"
+)
+LOGIN_ADVICE = (
+    "the broker must be running, support MQTT 5 (Mosquitto, ejabberd, EMQX, VerneMQ "
+    "and HiveMQ do) and use the files from `edge-hub broker FOLDER --for PRODUCT`"
+)
+CLUSTER_ADVICE = "the broker's machines must form one cluster; a bridge is not enough"
+CLIENT_ID_ADVICE = (
+    "use_username_as_clientid true (Mosquitto), peer_cert_as_clientid = cn (EMQX), "
+    "tutti.lua (VerneMQ), Tutti.java (HiveMQ)"
+)
+
+
+class CheckMessages(Struct, frozen=True):
+    """The texts for a passed and a failed check; ``level`` is a failure's severity."""
+
+    passed: str
+    failed: str
+    advice: str = ""
+    level: str = "problem"
+
+
+MESSAGES: Mapping[str, CheckMessages] = {
+    "hub-login": CheckMessages(
+        "the hub is logged in", "the hub is not logged in", LOGIN_ADVICE
+    ),
+    "device-login": CheckMessages(
+        "a device can log in", "a device cannot log in", LOGIN_ADVICE
+    ),
+    "no-certificate": CheckMessages(
+        "login requires a certificate",
+        "clients can log in without a certificate",
+        "require_certificate (Mosquitto, VerneMQ), fail_if_no_peer_cert (EMQX), "
+        "tls_verify (ejabberd), client-authentication-mode (HiveMQ)",
+    ),
+    "own-topics": CheckMessages(
+        "a device receives the hub's messages",
+        "a device does not receive the hub's messages",
+        f"{RULES_ADVICE}; {CLUSTER_ADVICE}",
+    ),
+    "other-topics": CheckMessages(
+        "a device cannot read another device's topics",
+        "a device can read another device's topics",
+        ONLY_RULES_ADVICE,
+    ),
+    "report": CheckMessages(
+        "a device's report reaches the hub",
+        "a device's report does not reach the hub",
+        f"{RULES_ADVICE}; {CLUSTER_ADVICE}",
+    ),
+    "forged-report": CheckMessages(
+        "a device cannot publish as another device",
+        "a device can publish as another device",
+        ONLY_RULES_ADVICE,
+    ),
+    "second-connection": CheckMessages(
+        "a second connection of a client closes the first",
+        "a client can connect twice, so revoked devices cannot be disconnected",
+        "allow one session for each client id: allow_multiple_sessions = off (VerneMQ)",
+    ),
+    "second-machine": CheckMessages(
+        "a client is connected to one broker machine at a time",
+        "a client can use two machines, so revoked devices cannot be disconnected",
+        CLUSTER_ADVICE,
+    ),
+    "client-id": CheckMessages(
+        "a device cannot use another client's id",
+        "a device can use another client's id, and so disconnect any client",
+        CLIENT_ID_ADVICE,
+    ),
+    "capitals": CheckMessages(
+        "no device can be mistaken for the hub",
+        "the broker ignores case, so the device named hub has the hub's rights",
+        "edgectl node revoke hub, and enrol it under another name",
+    ),
+    "large-message": CheckMessages(
+        "a message of 1 MiB arrives",
+        "a message of 1 MiB does not arrive, so large deployments will not either",
+        "allow 2 MiB: max_packet_size (Mosquitto, EMQX), max_message_size (VerneMQ), "
+        "max_payload_size (ejabberd), max-packet-size (HiveMQ)",
+    ),
+    "last-will": CheckMessages(
+        "the hub is notified when a device's connection breaks",
+        "no last will arrives, so lost devices count as online",
+        f"allow last wills, and {RULES_ADVICE}",
+    ),
+    "retained": CheckMessages(
+        "retained messages are kept",
+        "retained messages are missing, so dashboards that connect late see less",
+        "max_queued_messages (Mosquitto), retainer.enable (EMQX), max_online_messages "
+        "(VerneMQ), match_retained_limit (ejabberd), retained-messages (HiveMQ)",
+        "warning",
+    ),
+    "queue": CheckMessages(
+        "messages for offline clients are queued",
+        "messages are dropped while the hub is down or busy; events are lost for good",
+        "queue six messages per device: max_queued_messages (Mosquitto), "
+        "max_mqueue_len (EMQX), max_offline_messages (VerneMQ), max_queue (ejabberd), "
+        "max-queue-size (HiveMQ)",
+        "warning",
+    ),
+}
+
+
+def check_result(name: str, detail: str, *, passed: bool) -> BrokerCheck:
+    """Return the result of a check; ``detail`` is an optional observation."""
+    texts, suffix = MESSAGES[name], f": {detail}" if detail else ""
+    if passed:
+        return BrokerCheck(name=name, level="ok", text=texts.passed + suffix)
+    return BrokerCheck(
+        name=name, level=texts.level, text=texts.failed + suffix, advice=texts.advice
+    )
+
+
+def inconclusive_result(name: str, why: str) -> BrokerCheck:
+    """Return a warning for a check that could not be completed."""
+    text = f"cannot check whether {MESSAGES[name].passed}: {why}"
+    advice = "fix the broker's other problems, then run the checks again"
+    return BrokerCheck(name=name, level="warning", text=text, advice=advice)

@@ -1,0 +1,253 @@
+"""The hub's MQTT client: receives device messages and publishes the desired state.
+
+It starts once the hub is adopted and runs until the daemon exits. After a reconnect
+everything is published again, because the broker may have lost its data.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from random import Random
+
+from edge import tls, topics
+from edge.errors import StoreError
+from edge.mqtt import connection
+from edge.mqtt.client import MqttClient, PreConnectCheck
+from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
+from edge.names import HUB_IDENTITY, FleetName, NodeName
+from edge.remote import frames
+from hub.broker import access, mosquitto, mosquitto_config
+from hub.broker.access import AccessController, BrokerEndpoint
+from hub.broker.checks.runner import CheckRunner
+from hub.broker.mosquitto import Mosquitto
+from hub.broker.publisher import Publisher
+from hub.intake.writer import StateWriter
+from hub.keys import enrolment, identity
+from hub.settings import Settings
+
+BROKER_FOLDER = "broker"
+BEACON_INTERVAL = 1800.0
+"""Seconds between hub beacons, which prove that the published state is fresh.
+
+Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
+"""
+KEEPALIVE = 10
+"""Seconds.
+
+The hub notices a broker that lost power within twice this time. Devices use a longer
+interval, because each ping costs them traffic.
+"""
+SESSION_EXPIRY = 3600
+"""Seconds for which the broker queues device messages while the hub is down."""
+QUEUE_MAX = 128
+"""Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
+WAKE_INTERVAL = 3.0
+"""Seconds between wake-up messages to devices; Podman's service stays up for five."""
+WAKE_MAX_DEVICES = 250
+"""Largest fleet that gets wake-up messages.
+
+Each costs every device 60 bytes and a tenth of a second, even if the deploy does not
+affect it.
+"""
+RETRY_DELAY = 1.0  # seconds, after a beacon could not be stored
+CALL_ATTEMPTS, CALL_RETRY_DELAY = 20, 0.25
+"""Attempts to publish a frame of a remote call, and the seconds between them."""
+
+LogFunction = Callable[[str], None]
+
+
+@dataclass(slots=True, kw_only=True)
+class HubMqttClient:
+    """The hub's connection to its built-in or external broker."""
+
+    writer: StateWriter
+    settings: Settings
+    rng: Random
+    log: LogFunction
+    check: PreConnectCheck | None = None
+    """Confirms that this hub is still the leader before it connects; otherwise its
+    connection would disconnect the new leader."""
+    broker_starts: int = 0
+    """The built-in broker's start count at the time of the last connect."""
+
+    def __post_init__(self) -> None:
+        """Mark device presence as unknown until the first connect."""
+        self.writer.state.subscribed_since = math.inf
+
+    async def run(self) -> None:
+        """Run until cancelled; raise `ConfigError` if the broker program is missing."""
+        await self.writer.adopted.wait()
+        builtin = await self._builtin_broker()
+        settings = self._connection_settings()
+        endpoint = BrokerEndpoint(
+            host=settings.host,
+            port=settings.port,
+            verify=self._verify_certificate,
+            mosquitto=builtin,
+        )
+        evictor = AccessController(
+            writer=self.writer, endpoint=endpoint, folder=self.settings.state
+        )
+        if builtin is not None:  # a freshly started broker has no old connections
+            evictor.evicted.update(enrolment.revoked_names(self.writer.state.ledger))
+            revoked = self.writer.state.revoked_viewers(self.writer.clock())
+            evictor.evicted_serials.update(each.serial for each in revoked)
+        async with asyncio.TaskGroup() as tasks:
+            if builtin is not None:
+                tasks.create_task(builtin.run())
+                await builtin.ready.wait()
+            async with MqttClient(settings, rng=self.rng, check=self.check) as broker:
+                publisher = Publisher(
+                    self.writer, broker, is_builtin=builtin is not None
+                )
+                checks = CheckRunner(self.writer, broker, settings)
+                tasks.create_task(checks.run())
+                calls = self._forward_calls(broker)
+                timers = self._beacon_loop(), self._wake_devices(broker), calls
+                for loop in (
+                    evictor.run(),
+                    publisher.run(),
+                    publisher.retry_unanswered(),
+                    *timers,
+                ):
+                    tasks.create_task(loop)
+                await broker.subscribe(*topics.for_hub(self._fleet))
+                await broker.subscribe(topics.telemetry(self._fleet), qos=0)
+                async for event in broker:
+                    if isinstance(event, MqttMessage) and _is_document_upload(event):
+                        await self._receive_documents(event)
+                    elif not checks.consume(event):
+                        self._handle_event(event, publisher, builtin)
+
+    async def _receive_documents(self, message: MqttMessage) -> None:
+        try:
+            await self.writer.recover_documents(message)
+        except StoreError as error:
+            self.log(str(error))  # the device is asked again
+
+    def _handle_event(
+        self,
+        event: Connected | Disconnected | MqttMessage,
+        publisher: Publisher,
+        builtin: Mosquitto | None,
+    ) -> None:
+        match event:
+            case MqttMessage():
+                node, leaf = topics.parse_node(self._fleet, event.topic) or ("", "")
+                if leaf == "answer":
+                    self.writer.calls.put(node, event.payload)
+                    return
+                if leaf == "status" and not event.retain:
+                    self.writer.calls.close_device_calls(node, self.writer.clock())
+                self.writer.handle_message(event)
+            case Connected():
+                self.log("connected to the broker")
+                self.writer.emit_event(
+                    "connected", "broker", "republishing all retained messages"
+                )
+                self._record_connect(builtin)
+                publisher.republish_all()
+            case Disconnected():
+                self.log(f"not connected to the broker: {event.reason}")
+                self.writer.emit_event("disconnected", "broker", event.reason)
+
+    def _record_connect(self, builtin: Mosquitto | None) -> None:
+        """Record since when the hub has been receiving messages without a gap.
+
+        The broker queues messages while the hub is away. A freshly started built-in
+        broker has no clients. An external broker may have lost last wills, so a device
+        that does not answer what is published now counts as offline.
+        """
+        state, now = self.writer.state, self.writer.clock()
+        is_restarted = builtin is not None and builtin.starts != self.broker_starts
+        if builtin is not None and is_restarted:
+            self.broker_starts, state.broker_since = builtin.starts, now
+        if builtin is None:
+            state.broker_since = now
+        if is_restarted or math.isinf(state.subscribed_since):
+            state.subscribed_since = now
+            self.writer.queue.decision_due.set()
+
+    async def _forward_calls(self, broker: MqttClient) -> None:
+        """Forward operators' call frames to devices; a lost frame ends its call."""
+        while True:
+            outgoing = await self.writer.calls.to_devices.get()
+            topic = topics.call(self._fleet, NodeName(outgoing.node))
+            for _ in range(CALL_ATTEMPTS):  # devices ignore duplicates
+                delivery = await broker.publish(topic, outgoing.frame)
+                if delivery is not PublishResult.OFFLINE:
+                    break
+                await asyncio.sleep(CALL_RETRY_DELAY)
+            if not delivery:
+                self.writer.calls.close(outgoing.frame[: frames.ID_BYTES])
+
+    async def _wake_devices(self, broker: MqttClient) -> None:
+        """Ask devices to wake Podman while `edgectl deploy` is still starting."""
+        is_deploying = self.writer.queue.deploy_started
+        while True:
+            await is_deploying.wait()
+            is_deploying.clear()
+            if len(self.writer.state.ledger.names) <= WAKE_MAX_DEVICES:
+                await broker.publish(topics.soon(self._fleet), b"{}", qos=0)
+                await asyncio.sleep(WAKE_INTERVAL)
+
+    async def _beacon_loop(self) -> None:
+        while True:
+            try:
+                await self.writer.sign_beacon()
+            except StoreError as error:
+                self.log(str(error))
+                await asyncio.sleep(RETRY_DELAY)
+            else:
+                await asyncio.sleep(BEACON_INTERVAL)
+
+    async def _builtin_broker(self) -> Mosquitto | None:
+        if not self.settings.has_builtin_broker:
+            return None
+        address = self.settings.builtin_broker
+        config = mosquitto_config.BrokerSettings(
+            folder=str(self.settings.state / BROKER_FOLDER),
+            port=address.port,
+            address=address.host,
+        )
+        supervision = mosquitto.SupervisorConfig(
+            config=config,
+            fleet=self._fleet,
+            command=self.settings.mosquitto or (mosquitto.PROGRAM,),
+        )
+        async with self.writer.committed_state() as state:
+            credentials = access.broker_credentials(
+                self.writer, state, self.writer.clock()
+            )
+        return Mosquitto(
+            supervision, credentials, log=lambda line: self.log(f"broker: {line}")
+        )
+
+    def _connection_settings(self) -> connection.MqttSettings:
+        address = self.settings.broker_address
+        now = self.writer.clock()
+        return connection.MqttSettings(
+            host=address.host,
+            port=address.port,
+            client_id=HUB_IDENTITY,
+            tls=identity.broker_context(self.writer.identity, now),
+            check_certificate=self._verify_certificate,
+            clean_start=False,
+            session_for=SESSION_EXPIRY,
+            keepalive=KEEPALIVE,
+            queue_max=QUEUE_MAX,
+        )
+
+    def _verify_certificate(self, certificate: object) -> None:
+        if isinstance(certificate, dict):
+            floor = self.writer.state.ledger.floor
+            tls.check_validity(certificate, self.writer.clock(), floor)
+
+    @property
+    def _fleet(self) -> FleetName:
+        return FleetName(self.writer.state.ledger.fleet)
+
+
+def _is_document_upload(message: MqttMessage) -> bool:
+    return message.topic.endswith("/documents")

@@ -1,0 +1,55 @@
+"""Tracks missing device replies, for brokers that may silently drop messages.
+
+A device answers anything on its ``wanted`` topic, and any new work, with a report. If
+none arrives, the message or the reply was lost, and the hub republishes, at most three
+times. An offline device is skipped: it announces itself when it reconnects.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct, field
+
+from hub.fleet.devices import DeviceSignals
+
+REPLY_TIMEOUTS = (20.0, 60.0, 300.0)
+"""Seconds to wait for each reply; the first ends before a device counts as offline."""
+
+
+class ReplyTracker(Struct):
+    """Tracks which devices owe the hub a report; the caller supplies the time."""
+
+    sent_at: dict[str, float] = field(default_factory=dict)
+    """Device name → when it was last sent a message that needs a reply."""
+    retries: dict[str, int] = field(default_factory=dict)
+
+    def expect_reply(self, nodes: Iterable[str], now: float) -> None:
+        """Expect a report from each of these devices."""
+        self.sent_at.update(dict.fromkeys(nodes, now))
+
+    def overdue(
+        self, ids: Mapping[str, str], signals: DeviceSignals, now: float
+    ) -> tuple[str, ...]:
+        """Return the devices to republish for; ``ids`` maps names to device ids."""
+        to_retry: list[str] = []
+        for node, sent_at in sorted(self.sent_at.items()):
+            count = self.retries.get(node, 0)
+            if count == len(REPLY_TIMEOUTS) or _is_settled(
+                ids.get(node, ""), signals, sent_at
+            ):
+                del self.sent_at[node]
+                self.retries.pop(node, None)
+            elif now - sent_at >= REPLY_TIMEOUTS[count]:
+                self.sent_at[node], self.retries[node] = now, count + 1
+                to_retry.append(node)
+        return tuple(to_retry)
+
+
+def _is_settled(device: str, signals: DeviceSignals, asked_at: float) -> bool:
+    """Return whether a device is offline or has replied; retained data may be old."""
+    latest, presence = signals.reports.get(device), signals.presence.get(device)
+    if presence is None:
+        return not device
+    has_replied = (
+        latest is not None and min(latest.received_at, presence.at) >= asked_at
+    )
+    return has_replied or not presence.is_online

@@ -1,0 +1,135 @@
+"""Guest access to the dashboard by link, for phones and wall displays.
+
+This application serves only pages, on its own address. The link's secret is the cookie,
+so the hub keeps no viewer sessions, and revoking a link ends every screen that uses it.
+"""
+
+import html
+from collections.abc import Callable
+
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from edge.errors import RequestError
+from edge.web import pages
+from hub.api.access_routes import LINK_PATH_PREFIX
+from hub.api.requests import BAD_REQUEST, INTERNAL_ERROR, UNAUTHORISED
+from hub.api.routes import Endpoint
+from hub.dashboard.routes import FORBIDDEN, HTML, Dashboard
+from hub.fleet import rate_limits
+from hub.fleet.rate_limits import RateLimiter
+from hub.intake.writer import StateWriter
+from hub.keys import links
+from hub.keys.links import GuestLink
+
+COOKIE = "__Host-tutti"
+"""Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
+TOO_MANY = 429
+ERROR_TITLES = {
+    UNAUTHORISED: "A dashboard link is required",
+    FORBIDDEN: "Access denied",
+    TOO_MANY: "Too many attempts",
+}
+LINK_ADVICE = "an operator can create one with `edgectl dashboard --wall`"
+
+
+class GuestApp:
+    """The ASGI application for browsers that come with a dashboard link."""
+
+    def __init__(
+        self,
+        desk: StateWriter,
+        dashboard: Dashboard,
+        rate_limits: RateLimiter,
+        monotonic: Callable[[], float],
+    ) -> None:
+        """The rate limit applies to invalid links, per client address."""
+        self._desk = desk
+        self._rate_limits = rate_limits
+        self._monotonic = monotonic
+        self.app = Starlette(
+            routes=[
+                Route(f"{LINK_PATH_PREFIX}{{secret}}", self.enter),
+                *dashboard.routes(self.require_link),
+            ],
+            exception_handlers={
+                HTTPException: _refused,
+                RequestError: _refused,
+                Exception: _failed,
+            },
+        )
+        # It would redirect `/wall/` to whatever Host header the request has.
+        self.app.router.redirect_slashes = False
+
+    async def enter(self, request: Request) -> Response:
+        """Set the link's secret as a cookie that lasts until the link expires."""
+        secret = request.path_params["secret"]
+        link = self._link(request, secret)
+        max_age = int(link.ends_at - self._desk.clock())
+        cookie = f"{COOKIE}={secret}; Path=/; Max-Age={max_age}"
+        headers = {
+            **pages.SECURITY_HEADERS,
+            **pages.NO_CACHE_HEADERS,
+            "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax",
+        }
+        body = pages.redirect_page(links.home_path(link))
+        return Response(body, media_type=HTML, headers=headers)
+
+    def require_link(self, endpoint: Endpoint) -> Endpoint:
+        """Wrap an endpoint so that it requires a link that covers the page."""
+
+        async def guarded(request: Request) -> Response:
+            secret = pages.cookie_value(request.headers.get("cookie", ""), COOKIE)
+            link = self._link(request, secret)
+            if not links.may_see(link, request.scope["path"]):
+                problem = f"this link only gives access to {links.home_path(link)}"
+                raise RequestError(FORBIDDEN, "not-shown", problem)
+            request.state.is_welcome = lambda: self._find(secret) is not None
+            return await endpoint(request)
+
+        return guarded
+
+    def _link(self, request: Request, secret: str) -> GuestLink:
+        """Return a secret's link; rate-limit clients that send invalid ones."""
+        link = self._find(secret) if secret else None
+        if link is not None:
+            return link
+        address = rate_limits.sender_key(request.client.host if request.client else "")
+        if not self._rate_limits.take(address, self._monotonic()):
+            problem = "too many invalid links were tried; wait a moment"
+            raise RequestError(TOO_MANY, "too-many", problem)
+        reason = (
+            "the link is expired, revoked or invalid" if secret else "no link given"
+        )
+        raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {LINK_ADVICE}")
+
+    def _find(self, secret: str) -> GuestLink | None:
+        stored = links.parse(self._desk.get_meta(links.LINKS_KEY))
+        now, ledger = self._desk.clock(), self._desk.state.ledger
+        return links.find(links.valid_links(stored, ledger, now), secret)
+
+
+async def _refused(_request: Request, error: Exception) -> Response:
+    status = BAD_REQUEST
+    if isinstance(error, RequestError):
+        status = error.status
+    elif isinstance(error, HTTPException):
+        status = error.status_code
+    title = ERROR_TITLES.get(status, "Page not found")
+    return _page(status, title, f"Cannot show this page: {error}.")
+
+
+async def _failed(_request: Request, error: Exception) -> Response:
+    problem = f"Internal error ({type(error).__name__}); see the hub's log."
+    return _page(
+        INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running."
+    )
+
+
+def _page(status: int, title: str, problem: str) -> Response:
+    body = pages.error_page(title, html.escape(problem))
+    headers = {**pages.SECURITY_HEADERS, **pages.NO_CACHE_HEADERS}
+    return Response(body, status, media_type=HTML, headers=headers)

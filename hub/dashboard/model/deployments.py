@@ -1,0 +1,122 @@
+"""One summary per deployment: placement, health and rollout state."""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.badges import Badge, count_badges
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.rollouts.manager import RolloutState
+from hub.rollouts.models import Phase
+
+PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
+    "rolling": ("busy", "wave {wave} of {waves}"),
+    "waiting": ("inactive", "waiting for its window"),
+    "paused": ("inactive", "paused"),
+    "promotable": ("new", "awaiting promotion"),
+    "going-back": ("busy", "{version} rolling back"),
+    "failed": ("warning", "{version} rolled back"),
+    "aborted": ("warning", "{version} aborted"),
+    "done": ("ok", "done"),
+}
+FAILOVER_LABELS = {
+    "none": "stays on its device",
+    "available": "moves at once",
+    "strict": "moves, never runs twice",
+}
+
+
+class DeploymentSummary(Struct, frozen=True, kw_only=True):
+    """A deployment's row in the dashboard's table."""
+
+    name: str
+    version: int
+    """The revision that all replicas are currently heading for."""
+    where: str
+    healthy: int
+    total: int
+    missing: Mapping[Badge, int]
+    """Number of unhealthy replicas, by badge."""
+    failover: str
+    badge: Badge
+    """The badge of its rollout; ``state`` is the label."""
+    state: str
+    issued_at: float
+
+
+def summarise_deployments(
+    deployments: Mapping[str, Deployment],
+    replicas: Iterable[ReplicaSummary],
+    rollouts: Mapping[str, RolloutState],
+) -> tuple[DeploymentSummary, ...]:
+    """Return a summary of every deployment, sorted by name."""
+    owned: dict[str, list[ReplicaSummary]] = {name: [] for name in deployments}
+    for replica in replicas:
+        if replica.row.deployment in owned:
+            owned[replica.row.deployment].append(replica)
+    return tuple(
+        _summarise(document, owned[name], current_rollout(document, rollouts))
+        for name, document in sorted(deployments.items())
+    )
+
+
+def current_rollout(
+    newest: Deployment, rollouts: Mapping[str, RolloutState]
+) -> RolloutState | None:
+    """Return the rollout of the newest revision, or None if it has none."""
+    rollout = rollouts.get(newest.name)
+    is_current = rollout is not None and rollout.scope.version == newest.version
+    return rollout if is_current else None
+
+
+def _summarise(
+    newest: Deployment, replicas: list[ReplicaSummary], rollout: RolloutState | None
+) -> DeploymentSummary:
+    badges = count_badges(each.badge for each in replicas)
+    badge, state = _rollout_state(newest, replicas, rollout)
+    return DeploymentSummary(
+        name=newest.name,
+        version=rollout.target_revision if rollout else newest.version,
+        where=join_some(dict.fromkeys(map(_where, newest.workloads)), separator="; "),
+        healthy=badges.pop("ok", 0),
+        total=len(replicas),
+        missing=badges,
+        failover=join_some(
+            dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)
+        ),
+        badge=badge,
+        state=state,
+        issued_at=newest.issued_at,
+    )
+
+
+def _rollout_state(
+    newest: Deployment, replicas: list[ReplicaSummary], rollout: RolloutState | None
+) -> tuple[Badge, str]:
+    """Return the badge and label for the newest revision's progress."""
+    if rollout is None:
+        is_behind = any(
+            each.row.revision < newest.version and each.badge in {"ok", "busy"}
+            for each in replicas
+        )
+        return ("busy", "updating") if is_behind else ("ok", "done")
+    memory = rollout.step.memory
+    badge, state = PHASE_LABELS[memory.phase]
+    waves = len(rollout.spec.rollout.waves)
+    return badge, state.format(
+        wave=memory.wave + 1, waves=waves, version=newest.version
+    )
+
+
+def _where(workload: Workload) -> str:
+    sites = f" at {join_some(workload.sites)}" if workload.sites else ""
+    if workload.every == "*":
+        return f"every device{sites}"
+    if workload.every:
+        return f"every {workload.every.rpartition('=')[2] or workload.every}{sites}"
+    if workload.scale:
+        return f"{workload.replicas} to {workload.scale.max} replicas{sites}"
+    return f"{pluralise(workload.replicas, 'replica')}{sites}"

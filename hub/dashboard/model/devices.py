@@ -1,0 +1,193 @@
+"""One summary per device, in natural order (2 before 10)."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+
+from msgspec import Struct
+
+from edge.names import NodeName
+from edge.text_utils import join_some, pluralise
+from hub.api import rows
+from hub.dashboard.model.badges import DEVICE_BADGES, Badge
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.fleet.devices import DeviceStatus
+from hub.store.state import FleetView
+
+DIGITS = re.compile(r"(\d+)")
+NAMES_MAX = 65_536
+"""Sort keys to cache: all names are sorted again for every snapshot."""
+STATE_REASONS = {
+    "pending": "awaiting approval",
+    "drained": "drained by an operator",
+    "cordoned": "cordoned by an operator",
+    "revoked": "revoked by an operator",
+}
+
+
+class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
+    """A device's row in the dashboard; its badge also reflects its replicas."""
+
+    name: str
+    site: str
+    badge: Badge
+    state: str
+    """The device's state, or ``down`` if it is healthy but a replica is not."""
+    reason: str
+    """The evidence for that state."""
+    since: float
+    """When the hub last heard from it, or learnt that it is gone."""
+    labels: Mapping[str, str]
+    """The labels that the operator set."""
+    replicas: tuple[ReplicaSummary, ...] = ()
+    """The replicas that are assigned to it, or were when it went down."""
+    moved: tuple[ReplicaSummary, ...] = ()
+    """Its former replicas that now run on other devices."""
+
+    @property
+    def short_name(self) -> str:
+        """Return the device's name without the site prefix."""
+        return short_name(self.name, self.site)
+
+    @property
+    def search_text(self) -> str:
+        """Return the lower-case text that a search matches against."""
+        return " ".join((self.name, self.site, *self.labels.values())).lower()
+
+    @property
+    def runs(self) -> str:
+        """Return the deployments that run on the device, with their revisions."""
+        if self.state in {"dead", "revoked"}:
+            return ""
+        revisions = {e.row.deployment: e.row.revision for e in self.replicas}
+        return join_some(
+            f"{name} {version}" for name, version in sorted(revisions.items())
+        )
+
+    @property
+    def down_replicas(self) -> tuple[ReplicaSummary, ...]:
+        """Return the replicas that should run here and run nowhere."""
+        return tuple(each for each in self.replicas if each.badge == "down")
+
+    @property
+    def why(self) -> str:
+        """Return a short reason for the device's badge, or "" if it is healthy."""
+        if self.state == "dead":
+            return _failover_summary(self)
+        if self.down_replicas:
+            return describe_failure(self.down_replicas[0])
+        return STATE_REASONS.get(self.state, self.reason)
+
+
+def summarise_devices(
+    view: FleetView, states: Mapping[str, str], replicas: Mapping[str, ReplicaSummary]
+) -> dict[str, DeviceSummary]:
+    """Return a summary of every device, by name.
+
+    ``replicas`` are all replicas by slot; ``states`` has each device's state.
+    """
+    assigned: dict[str, list[ReplicaSummary]] = {}
+    for replica in replicas.values():
+        assigned.setdefault(replica.row.node, []).append(replica)
+    names = sorted(view.statuses, key=natural_sort_key)
+    return {
+        name: _summarise(view, name, states[name], assigned.get(name, ()), replicas)
+        for name in names
+    }
+
+
+def device_states(view: FleetView) -> dict[str, str]:
+    """Return each device's state, by name."""
+    return {
+        name: rows.device_state(each, rows.connectivity(view, each))
+        for name, each in view.statuses.items()
+    }
+
+
+@lru_cache(maxsize=NAMES_MAX)
+def natural_sort_key(name: str) -> tuple[str | int, ...]:
+    """Return a sort key that puts ``till-10`` after ``till-2``."""
+    parts = DIGITS.split(name)
+    return tuple(int(each) if i % 2 else each for i, each in enumerate(parts))
+
+
+def as_sentence(reason: str) -> str:
+    """Capitalise a reason and add a full stop; a leading name keeps its case."""
+    first = reason.partition(" ")[0]
+    is_name = "-" in first or any(each.isdigit() for each in first)
+    text = reason if is_name else reason[:1].upper() + reason[1:]
+    return text if text.endswith((".", "…")) or not text else f"{text}."
+
+
+def short_name(name: str, site: str) -> str:
+    """Return a device's name without its site prefix."""
+    return name.removeprefix(f"{site}-") or name
+
+
+def describe_failure(replica: ReplicaSummary) -> str:
+    """Describe why a replica is down."""
+    row = replica.row
+    ended = (
+        f" exited {format_times(row.restarts)}" if row.restarts else " is not running"
+    )
+    why = f": {row.reason}" if row.reason else ""
+    return f"{replica.name}{ended}{why}"
+
+
+def format_times(count: int) -> str:
+    """Return "once" or "N times"."""
+    return "once" if count == 1 else f"{count} times"
+
+
+def _summarise(
+    view: FleetView,
+    name: NodeName,
+    state: str,
+    assigned: Sequence[ReplicaSummary],
+    replicas: Mapping[str, ReplicaSummary],
+) -> DeviceSummary:
+    device = view.statuses[name]
+    alarm = view.alarms.get(device.device, "")
+    badge = "warning" if alarm else DEVICE_BADGES.get(state, "offline")
+    is_down = any(each.badge == "down" for each in assigned)
+    return DeviceSummary(
+        name=name,
+        site=device.site,
+        badge="down" if is_down else badge,
+        state="down" if is_down and badge == "ok" else state,
+        reason=rows.connectivity(view, device).reason or alarm or device.trouble,
+        since=device.last_seen,
+        labels=device.labels,
+        replicas=tuple(assigned),
+        moved=tuple(_moved(device, replicas)) if state == "dead" else (),
+    )
+
+
+def _moved(
+    device: DeviceStatus, replicas: Mapping[str, ReplicaSummary]
+) -> Iterator[ReplicaSummary]:
+    report = device.latest.report if device.latest else None
+    for status in report.replicas if report else ():
+        current = replicas.get(status.slot)
+        if current is not None and current.row.node not in {"", device.name}:
+            yield current
+
+
+def _failover_summary(device: DeviceSummary) -> str:
+    """Describe what happened to the replicas of a dead device."""
+    down = join_some(each.name for each in device.down_replicas)
+    parts = (
+        [f"{down} {_is(len(device.down_replicas))} down until it is back"]
+        if down
+        else []
+    )
+    if len(device.moved) == 1:
+        (only,) = device.moved
+        parts.append(f"{only.row.replica} moved to {only.row.node}")
+    elif device.moved:
+        parts.append(f"{pluralise(len(device.moved), 'replica')} moved")
+    return "; ".join(parts)
+
+
+def _is(count: int) -> str:
+    return "is" if count == 1 else "are"

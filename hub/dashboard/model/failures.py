@@ -1,0 +1,91 @@
+"""Device failures and the failovers that followed, reconstructed from events.
+
+All durations count from the failed device's last heartbeat, by the clock of the device
+that took over. Only reported steps are included.
+"""
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import Struct, field
+
+from edge.api.hub import Event
+
+SAME_FAILURE_WINDOW = 60.0
+"""Seconds within which reports from several devices describe one failure."""
+TAKEOVER_WINDOW = 600.0
+"""Seconds after a failure within which a takeover is attributed to it."""
+
+
+class ReplicaTakeover(Struct, kw_only=True):
+    """A replica that a neighbour took over."""
+
+    slot: str
+    node: str
+    term: int = 0
+    taken_after: float = 0.0
+    served_after: float = 0.0
+    """Seconds until it served again, or 0.0 if it does not yet."""
+
+
+class DeviceFailure(Struct, kw_only=True):
+    """A device that its neighbours declared dead, and where its replicas moved."""
+
+    peer: str
+    site: str
+    at: float
+    """When it was last seen, by the hub's clock."""
+    dead_after: float
+    reason: str
+    reported_by: set[str] = field(default_factory=set)
+    """The neighbours that declared it dead."""
+    moves: dict[str, ReplicaTakeover] = field(default_factory=dict)
+    """By slot."""
+    back_at: float = 0.0
+    """When a neighbour reached it again."""
+
+    @property
+    def downtime(self) -> float:
+        """Return the longest downtime of its replicas, or 0.0 if none moved."""
+        return max((each.served_after for each in self.moves.values()), default=0.0)
+
+
+def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
+    """Return the device failures in these events, newest first."""
+    newest: dict[str, DeviceFailure] = {}
+    failures: list[DeviceFailure] = []
+    for event in events:
+        loss, at = newest.get(event.peer), event.happened_at or event.at
+        if event.kind == "dead" and event.peer:
+            if loss is None or loss.back_at or at - loss.at > SAME_FAILURE_WINDOW:
+                loss = newest[event.peer] = _new_failure(event, at)
+                failures.append(loss)
+            loss.reported_by.add(event.node)
+        elif loss is None:
+            continue
+        elif event.kind == "alive":
+            loss.back_at = loss.back_at or at
+        elif event.slot and event.node and at - loss.at <= TAKEOVER_WINDOW:
+            _record_move(loss, event)
+    return tuple(reversed(failures))
+
+
+def _new_failure(event: Event, at: float) -> DeviceFailure:
+    return DeviceFailure(
+        peer=event.peer,
+        site=event.site,
+        at=at - event.dead_after,
+        dead_after=event.dead_after,
+        reason=event.text,
+    )
+
+
+def _record_move(loss: DeviceFailure, event: Event) -> None:
+    """Record a takeover; a later one replaces an attempt by another device."""
+    if event.kind in {"takeover", "served"}:
+        loss.moves[event.slot] = ReplicaTakeover(
+            slot=event.slot,
+            node=event.node,
+            term=event.term,
+            taken_after=event.taken_after,
+            served_after=event.served_after,
+        )

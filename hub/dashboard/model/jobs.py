@@ -1,0 +1,154 @@
+"""One summary per job: its state on each device, its next run and its last run.
+
+An idle job is always healthy, which says little, so its badge shows its run's state.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import JobRow
+from edge.documents import Deployment
+from edge.model import Run
+from edge.runs import dependencies
+from edge.runs.dependencies import Dependency
+from hub.dashboard.model.badges import WORST_FIRST, Badge
+from hub.dashboard.model.replicas import ReplicaSummary
+
+STATE_LABELS: Mapping[str, tuple[Badge, str]] = {
+    "starting": ("busy", "running"),
+    "running": ("busy", "running"),
+    "backing-off": ("warning", "retrying"),
+    "failed": ("down", "failed"),
+    "done": ("ok", "done"),
+}
+TURN_LABELS: Mapping[str, tuple[Badge, str]] = {
+    "waiting": ("wait", "waiting"),
+    "passed over": ("wait", "not needed"),
+}
+NO_JOB_STATUS = JobRow()
+
+
+class JobOnDevice(Struct, frozen=True, kw_only=True, gc=False):
+    """A job's state on one device."""
+
+    node: str
+    badge: Badge
+    state: str
+    job: JobRow
+    next_at: float
+    """Next run time, or 0.0 if unknown: an offline device's value may be stale."""
+
+
+class JobSummary(Struct, frozen=True, kw_only=True):
+    """A job's state across all its devices."""
+
+    deployment: str
+    name: str
+    cause: str
+    first: str
+    """The first job of its workflow, or the job itself if it depends on none."""
+    places: Sequence[JobOnDevice]
+    badges: Sequence[tuple[Badge, str]]
+    """Badge and label for each state that occurs, worst first."""
+    next_at: float
+    last: JobRow
+    """The status from the device on which a run ended most recently."""
+
+
+def summarise_jobs(
+    deployments: Mapping[str, Deployment], replicas: Iterable[ReplicaSummary]
+) -> tuple[JobSummary, ...]:
+    """Return every job by deployment, each step after its dependencies."""
+    places: dict[str, list[JobOnDevice]] = {
+        f"{name}/{each.name}": []
+        for name, document in deployments.items()
+        for each in document.workloads
+        if each.run
+    }
+    for each in replicas if places else ():
+        if each.workload in places:
+            places[each.workload].append(_on_device(each))
+    return tuple(
+        line
+        for _, each in sorted(deployments.items())
+        for line in _summaries(each, places)
+    )
+
+
+def workflows(lines: Iterable[JobSummary]) -> list[list[JobSummary]]:
+    """Group the jobs of one deployment into workflows of two or more steps."""
+    by_first: dict[str, list[JobSummary]] = {}
+    for job in lines:
+        by_first.setdefault(job.first, []).append(job)
+    return [steps for steps in by_first.values() if len(steps) > 1]
+
+
+def _summaries(
+    document: Deployment, places: Mapping[str, list[JobOnDevice]]
+) -> Iterator[JobSummary]:
+    workloads = {each.name: each for each in document.workloads}
+    runs = {each.name: each.run for each in document.workloads if each.run}
+    first = {name: dependencies.root_job(name, workloads) for name in runs}
+    for name in sorted(
+        runs, key=lambda e: (first[e], dependencies.count_dependencies(workloads, e), e)
+    ):
+        devices = places[f"{document.name}/{name}"]
+        worst = sorted(devices, key=lambda each: WORST_FIRST.index(each.badge))
+        counts = Counter((each.badge, each.state) for each in worst)
+        yield JobSummary(
+            deployment=document.name,
+            name=name,
+            cause=_trigger(
+                runs[name], dependencies.job_dependencies(workloads[name], runs)
+            ),
+            first=first[name],
+            places=devices,
+            badges=[
+                (badge, f"{count} {state}" if len(devices) > 1 else state)
+                for (badge, state), count in counts.items()
+            ]
+            or [("wait", "on no device")],
+            next_at=min((e.next_at for e in devices if e.next_at), default=0.0),
+            last=max(
+                (e.job for e in devices),
+                key=lambda e: e.ended_at,
+                default=NO_JOB_STATUS,
+            ),
+        )
+
+
+def _on_device(replica: ReplicaSummary) -> JobOnDevice:
+    row, job = replica.row, replica.row.job or NO_JOB_STATUS
+    badge, state = _run_state(replica, job)
+    next_at = 0.0 if row.state == "unknown" else job.next_at
+    return JobOnDevice(
+        node=row.node, badge=badge, state=state, job=job, next_at=next_at
+    )
+
+
+def _run_state(replica: ReplicaSummary, job: JobRow) -> tuple[Badge, str]:
+    state = replica.row.state
+    if state == "waiting" and replica.row.node:
+        return TURN_LABELS["waiting"]
+    if state != "ready":
+        return STATE_LABELS.get(state, (replica.badge, replica.state))
+    if job.turn in TURN_LABELS:
+        return TURN_LABELS[job.turn]
+    return ("ok", "done") if job.outcome == "done" else ("wait", "ready")
+
+
+def _trigger(run: Run, before: Sequence[Dependency]) -> str:
+    if before:
+        return "after " + " and ".join(
+            f"{name} failed" if outcome == "failed" else name
+            for name, outcome in before
+        )
+    if run.at:
+        return f"at {run.at}, {run.zone}"
+    if run.topic:
+        return f"for each message of {run.topic}"
+    if run.http:
+        return f"for each POST to port {run.http}"
+    return "when called" if run.called else "once for each revision"

@@ -1,0 +1,93 @@
+"""The fleet's replicas, one per slot, each with its status badge.
+
+During a handover two devices briefly have the same slot; the serving one counts. A dead
+device's slot that was not taken over is down. An offline device's slot is assumed to be
+still running.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct
+
+from edge.api.nodes import ReplicaRow
+from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
+
+HEALTHIEST_FIRST: tuple[Badge, ...] = (
+    "ok",
+    "busy",
+    "isolated",
+    "offline",
+    "wait",
+    "inactive",
+    "down",
+)
+REPLICA_LABELS: dict[Badge, str] = {
+    "ok": "healthy",
+    "busy": "in transition",
+    "isolated": "isolated",
+    "offline": "offline",
+    "wait": "waiting",
+    "inactive": "inactive",
+    "down": "down",
+}
+
+
+class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
+    """One replica slot on its current device, with its status badge."""
+
+    row: ReplicaRow
+    badge: Badge
+
+    @property
+    def name(self) -> str:
+        """Return the display name, without the device that it is bound to."""
+        return f"{self.row.deployment}/{self.row.replica.partition('@')[0]}"
+
+    @property
+    def workload(self) -> str:
+        """Return its ``deployment/workload``."""
+        return f"{self.row.deployment}/{self.row.workload}"
+
+    @property
+    def state(self) -> str:
+        """Return the label next to its badge."""
+        return REPLICA_LABELS[self.badge]
+
+    @property
+    def is_bound(self) -> bool:
+        """Return whether it is bound to its device and never moves."""
+        return "@" in self.row.replica
+
+
+def summarise_replicas(
+    rows: Iterable[ReplicaRow], states: Mapping[str, str]
+) -> dict[str, ReplicaSummary]:
+    """Return each assigned slot's replica; ``states`` has the device states."""
+    best: dict[str, ReplicaSummary] = {}
+    wanted: set[str] = set()
+    for row in rows:
+        if not row.node and states.get(row.replica.partition("@")[2]) == "pending":
+            continue  # an unapproved device's replicas are not missing
+        replica = ReplicaSummary(row=row, badge=_badge(row, states))
+        if row.wanted:
+            wanted.add(row.slot)
+        before = best.get(row.slot)
+        if before is None or _rank(replica) < _rank(before):
+            best[row.slot] = replica
+    return {slot: replica for slot, replica in best.items() if slot in wanted}
+
+
+def _rank(replica: ReplicaSummary) -> tuple[int, int]:
+    return HEALTHIEST_FIRST.index(replica.badge), -replica.row.term
+
+
+def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:
+    if not row.node:
+        return "down"
+    if row.healthy:
+        return "ok"
+    if row.state != "unknown":
+        is_failing = row.state == "starting" and row.restarts > 0
+        return "down" if is_failing else REPLICA_BADGES.get(row.state, "offline")
+    badge = DEVICE_BADGES.get(states.get(row.node, ""), "offline")
+    return {"warning": "down", "ok": "offline", "new": "offline"}.get(badge, badge)  # type: ignore[return-value]

@@ -1,0 +1,105 @@
+"""The fleet snapshot that is built once and shared by all dashboard viewers.
+
+Pages are built from it without walking thousands of devices again. It is rebuilt when
+something changes, within a time budget.
+"""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, tzinfo
+
+from msgspec import Struct, field
+
+from edge.api.alerts import AlertRow
+from edge.api.hub import Event, HubRow
+from edge.api.nodes import VoucherRow
+from hub.api import rollout_rows, rows
+from hub.dashboard.model import deployments, failures, jobs, replicas
+from hub.dashboard.model import devices as lines
+from hub.dashboard.model.deployments import DeploymentSummary
+from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.failures import DeviceFailure
+from hub.dashboard.model.jobs import JobSummary
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.fleet import devices
+from hub.keys import enrolment
+from hub.store.state import HubState
+from hub.telemetry.history import MetricsHistory
+
+
+class SnapshotExtras(Struct, frozen=True, kw_only=True):
+    """Dashboard data that is not part of the hub's fleet state."""
+
+    version: str = ""
+    """The hub's version."""
+    url: str = ""
+    hubs: tuple[HubRow, ...] = ()
+    """The leader and its followers, if there are several hubs."""
+    zone: tzinfo = UTC
+    """The hub's time zone."""
+    events: tuple[Event, ...] = ()
+    """The most recent events, oldest first."""
+    alerts: tuple[AlertRow, ...] = ()
+    """The active alerts, oldest first."""
+    metrics: MetricsHistory | None = None
+    """The last day of device metrics."""
+
+
+class DashboardSnapshot(Struct, frozen=True, kw_only=True):
+    """The fleet's state, prepared for the dashboard's pages."""
+
+    fleet: str
+    taken_at: float
+    rollouts: rollout_rows.RolloutSnapshot
+    """The underlying state, for the pages of single devices and rollouts."""
+    extras: SnapshotExtras = field(default_factory=SnapshotExtras)
+    known_at: float = 0.0
+    """When the hub will know which devices are offline; 0.0 if it already does."""
+    listens_since: float = 0.0
+    """When the hub started receiving from devices; infinite while it does not."""
+    recovering: str = ""
+    """The data that a restored hub is recovering from the devices."""
+    devices: Mapping[str, DeviceSummary] = field(default_factory=dict)
+    replicas: Mapping[str, ReplicaSummary] = field(default_factory=dict)
+    """By slot."""
+    deployments: tuple[DeploymentSummary, ...] = ()
+    jobs: tuple[JobSummary, ...] = ()
+    failures: Sequence[DeviceFailure] = ()
+    """Device failures that neighbours handled, newest first."""
+    tokens: tuple[VoucherRow, ...] = ()
+    active_relay_ports: frozenset[int] = frozenset()
+    """The UDP relay ports that carry traffic between two sites."""
+    maintenance: Mapping[str, float] = field(default_factory=dict)
+    """Site under maintenance → end time."""
+
+    @property
+    def pending_devices(self) -> tuple[DeviceSummary, ...]:
+        """Return the devices that await approval."""
+        return tuple(each for each in self.devices.values() if each.state == "pending")
+
+
+def take_snapshot(
+    state: HubState, extras: SnapshotExtras, now: float
+) -> DashboardSnapshot:
+    """Return the dashboard's snapshot as of ``now``."""
+    view = rollout_rows.take_snapshot(state, now)
+    states = lines.device_states(view.fleet)
+    slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
+    return DashboardSnapshot(
+        fleet=state.ledger.fleet,
+        taken_at=now,
+        extras=extras,
+        known_at=devices.presence_known_at(state.ledger, state.signals),
+        listens_since=state.subscribed_since,
+        recovering=state.recovery.summary,
+        devices=lines.summarise_devices(view.fleet, states, slots),
+        replicas=slots,
+        deployments=deployments.summarise_deployments(
+            state.ledger.deployments, slots.values(), state.rollout_states
+        ),
+        jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
+        failures=failures.find_failures(extras.events),
+        tokens=enrolment.voucher_rows(state.ledger),
+        maintenance=state.ledger.quiet(now),
+        active_relay_ports=state.active_relay_ports,
+        rollouts=view,
+    )

@@ -1,0 +1,215 @@
+"""Maps URL paths to dashboard pages, and adds the layout that all pages share.
+
+It is pure: the same snapshot and time give the same page.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from edge.text_utils import closest_match, one_line
+from hub.dashboard.model.badges import DEVICE_FILTER_LABELS
+from hub.dashboard.model.replicas import REPLICA_LABELS
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages import deployment, enrol, events, filters, fleet, node, site
+from hub.dashboard.pages.filters import PageFilters
+from hub.dashboard.pages.rendering import NOT_FOUND, OK, RenderedPage, render
+from hub.dashboard.parts import headline
+from hub.dashboard.parts.times import TimeFormatter
+
+LIVE_PREFIX = "/live"
+"""Path prefix of a page's stream of live updates."""
+WALL_ROLLOUTS_MAX = 3
+"""Rollouts that fit on the wall display."""
+UNKNOWN_NAME_MAX = 80
+"""Characters of an unknown name that the "not found" page shows."""
+LAYOUT_DEFAULTS: Mapping[str, Any] = {
+    "badge_labels": {**DEVICE_FILTER_LABELS, **REPLICA_LABELS},
+    "fleet": "",
+    "version": "",
+    "hubs": (),
+    "host": "",
+    "here": "",
+    "menu": (),
+    "notices": (),
+    "stream": "",
+    "is_wall": False,
+}
+"""Default values for the layout template."""
+
+
+class MenuEntry(Struct, frozen=True, kw_only=True):
+    """An entry of the menu."""
+
+    name: str
+    href: str
+    count: int = 0
+
+
+class PageRequest(Struct, frozen=True, kw_only=True):
+    """A page request, with the snapshot and the clock to render it from."""
+
+    snapshot: DashboardSnapshot
+    filters: PageFilters
+    clock: TimeFormatter
+    path: str
+    query: str
+
+
+def render_page(
+    path: str, query: str, snapshot: DashboardSnapshot, now: float
+) -> RenderedPage | None:
+    """Render the page at a path, or return None if there is none.
+
+    ``query`` is the part of the URL after the ``?``.
+    """
+    request = PageRequest(
+        snapshot=snapshot,
+        filters=filters.parse(query),
+        clock=TimeFormatter(now=now, zone=snapshot.extras.zone),
+        path=path,
+        query=query,
+    )
+    kind, _, name = path.removeprefix("/").partition("/")
+    page = PAGES.get(kind if name else path)
+    return page(request, name) if page else None
+
+
+def _fleet(request: PageRequest, _name: str) -> RenderedPage:
+    page = fleet.build_page(request.snapshot, request.filters, request.clock)
+    title = f"{page.headline.tab} · {request.snapshot.fleet}"
+    return _in_layout(request, "fleet.html", "Fleet", title=title, page=page)
+
+
+def _node(request: PageRequest, name: str) -> RenderedPage:
+    page = node.build_page(request.snapshot, name, request.clock)
+    if page is None:
+        return _missing(request, name, request.snapshot.devices, "nodes")
+    title = f"{page.line.state} · {name}"
+    return _in_layout(request, "node.html", "Fleet", title=title, page=page)
+
+
+def _site(request: PageRequest, name: str) -> RenderedPage:
+    page = site.build_page(request.snapshot, name, request.filters)
+    if page is None:
+        sites = {each.site for each in request.snapshot.devices.values()}
+        return _missing(request, name, sites, "sites")
+    title = f"{page.tab} · {name}"
+    return _in_layout(request, "site.html", "Fleet", title=title, page=page)
+
+
+def _deployment(request: PageRequest, name: str) -> RenderedPage:
+    page = deployment.build_page(request.snapshot, name, request.clock)
+    if page is None:
+        known = (each.name for each in request.snapshot.deployments)
+        return _missing(request, name, known, "deployments")
+    title = f"{page.tab} · {name} {page.row.version}"
+    return _in_layout(request, "deployment.html", "Rollouts", title=title, page=page)
+
+
+def _events(request: PageRequest, _name: str) -> RenderedPage:
+    recent = request.snapshot.extras.events
+    page = events.build_page(recent, request.filters, request.clock)
+    title = f"Events · {request.snapshot.fleet}"
+    stream = f"{LIVE_PREFIX}/events{request.filters.query_after(page.newest)}"
+    return _in_layout(
+        request, "events.html", "Events", title=title, page=page, stream=stream
+    )
+
+
+def _enrol(request: PageRequest, _name: str) -> RenderedPage:
+    page = enrol.build_page(request.snapshot, request.filters, request.clock)
+    title = (
+        f"{len(request.snapshot.pending_devices)} pending · {request.snapshot.fleet}"
+    )
+    return _in_layout(request, "enrol.html", "New devices", title=title, page=page)
+
+
+def _wall(request: PageRequest, _name: str) -> RenderedPage:
+    page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
+    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][
+        :WALL_ROLLOUTS_MAX
+    ]
+    return _in_layout(
+        request,
+        "wall.html",
+        "Wall",
+        title=f"Wall · {request.snapshot.fleet}",
+        page=page,
+        changing=changing,
+        is_wall=True,
+    )
+
+
+def _missing(
+    request: PageRequest, name: str, known: Iterable[str], kind: str
+) -> RenderedPage:
+    """Render the "not found" page, with the closest existing name."""
+    name = one_line(name, at_most=UNKNOWN_NAME_MAX)
+    suggestion = closest_match(name, known)
+    values = {
+        "name": name,
+        "suggestion": suggestion,
+        "kind": kind,
+        "title": f"{name} not found",
+    }
+    return _in_layout(
+        request, "not_found.html", "", status=NOT_FOUND, stream="", **values
+    )
+
+
+def _in_layout(
+    request: PageRequest,
+    template: str,
+    here: str,
+    *,
+    status: int = OK,
+    **values: object,
+) -> RenderedPage:
+    snapshot = request.snapshot
+    layout = {
+        **LAYOUT_DEFAULTS,
+        "fleet": snapshot.fleet,
+        "hubs": snapshot.extras.hubs,
+        "version": snapshot.extras.version,
+        "host": urlsplit(snapshot.extras.url).hostname or "",
+        "clock": request.clock,
+        "filters": request.filters,
+        "path": request.path,
+        "here": here,
+        "menu": _menu(snapshot),
+        "notices": headline.notices(snapshot, request.clock.now),
+        "stream": f"{LIVE_PREFIX}{request.path}{request.filters.query_string()}",
+    }
+    return render(template, {**layout, **values}, status)
+
+
+def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
+    """Return the menu; "Rollouts" links to the newest deployment."""
+    newest = max(snapshot.deployments, key=lambda each: each.issued_at, default=None)
+    return (
+        MenuEntry(name="Fleet", href="/"),
+        MenuEntry(
+            name="Rollouts",
+            href=f"/deployments/{newest.name}" if newest else "/#deployments",
+        ),
+        MenuEntry(name="Events", href="/events"),
+        MenuEntry(
+            name="New devices", href="/enrol", count=len(snapshot.pending_devices)
+        ),
+        MenuEntry(name="Wall", href="/wall"),
+    )
+
+
+PAGES: Mapping[str, Callable[[PageRequest, str], RenderedPage]] = {
+    "/": _fleet,
+    "/enrol": _enrol,
+    "/events": _events,
+    "/wall": _wall,
+    "deployments": _deployment,
+    "nodes": _node,
+    "sites": _site,
+}
+"""Path, or its first segment if a name follows → the function that renders it."""

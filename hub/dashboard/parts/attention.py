@@ -1,0 +1,388 @@
+"""The "Needs attention" list: problems in the snapshot merged with the hub's alerts.
+
+It lists causes, not symptoms, worst first: outages, then failures that are covered,
+then offline and pending devices. An offline site is one item, not one per device. An
+alert about a device that is already listed joins that item. Sites under maintenance are
+left out.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import groupby
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.api.alerts import AlertRow
+from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.badges import WORST_FIRST, Badge
+from hub.dashboard.model.devices import (
+    DeviceSummary,
+    as_sentence,
+    format_times,
+    natural_sort_key,
+)
+from hub.dashboard.model.replicas import ReplicaSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.parts.times import TimeFormatter
+
+SIMULTANEOUS_WITHIN = 2.0
+"""Seconds within which a site's devices count as having gone offline together."""
+OFFLINE_TEXT = "It is unreachable. It keeps its last configuration."
+COVERED_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
+"""Alert kinds that the snapshot already shows, sooner and with their impact."""
+DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
+"""Alert kinds whose subject is a deployment or secret, not a device."""
+
+
+class AttentionItem(Struct, frozen=True, kw_only=True):
+    """One problem that needs an operator's attention."""
+
+    badge: Badge
+    title: str
+    href: str
+    at: float = 0.0
+    """When it started, or 0.0 if that is unknown."""
+    text: str
+    brief: str = ""
+    """A shorter text for the wall display."""
+    advice: str = ""
+    """Advice, with commands in backticks; not shown on the wall display."""
+    devices: frozenset[str] = frozenset()
+    """The names of the affected devices."""
+    covered_alerts: frozenset[tuple[str, str]] = frozenset()
+    """Kind and subject of the alerts that would duplicate this item."""
+
+
+def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
+    """Return the snapshot's problems, except at sites under maintenance."""
+    devices = [
+        e for e in snapshot.devices.values() if e.site not in snapshot.maintenance
+    ]
+    items = [
+        *_dead(devices),
+        *_failing(devices),
+        *_unschedulable(snapshot.replicas.values()),
+        *_degraded(devices),
+        *_offline(devices),
+        *_isolated(devices),
+        *_blocked_rollouts(snapshot),
+        *_awaiting_approval(snapshot.pending_devices),
+    ]
+    return sort_items(items)
+
+
+def sort_items(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
+    """Sort items worst first, then newest first."""
+    return tuple(sorted(items, key=lambda each: (_rank(each), -each.at, each.title)))
+
+
+def _rank(item: AttentionItem) -> int:
+    return WORST_FIRST.index(item.badge)
+
+
+def _names(devices: Iterable[DeviceSummary]) -> frozenset[str]:
+    return frozenset(each.name for each in devices)
+
+
+def group_by_site(
+    devices: Iterable[DeviceSummary],
+) -> Iterator[tuple[str, list[DeviceSummary]]]:
+    """Yield each site with its devices, in natural order."""
+    in_order = sorted(devices, key=lambda each: natural_sort_key(each.site))
+    for site, members in groupby(in_order, key=lambda each: each.site):
+        yield site, list(members)
+
+
+def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+    dead = (each for each in devices if each.state == "dead")
+    for site, group in group_by_site(dead):
+        down = [each.name for device in group for each in device.down_replicas]
+        moved = sum(len(device.moved) for device in group)
+        is_one = len(group) == 1
+        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
+        back = "it is back" if is_one else "they are back"
+        has_moved = f"{pluralise(moved, 'replica')} moved"
+        named = (
+            f"{join_some(dict.fromkeys(down))} {'is' if len(down) == 1 else 'are'} down"
+        )
+        also = f", {has_moved} to neighbours" if moved else ""
+        covered = "a neighbour took over" if moved else "it had nothing to run"
+        yield AttentionItem(
+            badge="down" if down else "warning",
+            title=f"{subject} {'is' if is_one else 'are'} dead",
+            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            at=max(each.since for each in group),
+            text=f"{named} until {back}{also}. Check its power and network."
+            if down
+            else f"No service is down: {covered}.",
+            brief=f"{named}{f', {has_moved}' if moved else ''}."
+            if down
+            else f"{covered[:1].upper()}{covered[1:]}.",
+            devices=_names(group),
+        )
+
+
+def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+    """Yield workloads that are failing on devices that are not dead."""
+    by_workload: dict[str, list[tuple[DeviceSummary, ReplicaSummary]]] = {}
+    for device in devices:
+        is_failing = device.badge == "down" and device.state != "dead"
+        for each in device.down_replicas if is_failing else ():
+            by_workload.setdefault(each.workload, []).append((device, each))
+    for workload, failures in sorted(by_workload.items()):
+        device, first = max(failures, key=lambda each: each[1].row.restarts)
+        is_one, row = len(failures) == 1, first.row
+        is_one_site = len({each.site for each, _ in failures}) == 1
+        place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
+        ended = (
+            f"exited {format_times(row.restarts)}" if row.restarts else "is not running"
+        )
+        ended = "failed" if row.job else ended
+        why = f": {row.reason}" if row.reason else ""
+        named = device.short_name if is_one_site else device.name
+        yield AttentionItem(
+            badge="down",
+            title=f"{workload} is failing {place}",
+            href=f"/nodes/{device.name}"
+            if is_one
+            else f"/deployments/{row.deployment}",
+            at=max(each.row.since for _, each in failures),
+            text=f"On {named} it {ended}{why}.",
+            brief=f"It {ended} on {named}.",
+            devices=_names(each for each, _ in failures),
+            covered_alerts=frozenset(
+                ("flapping", f"{each.row.slot} on {each.row.node}")
+                for _, each in failures
+            ),
+        )
+
+
+def _unschedulable(replicas: Iterable[ReplicaSummary]) -> Iterator[AttentionItem]:
+    """Yield workloads that have unschedulable replicas."""
+    by_workload: dict[str, list[ReplicaSummary]] = {}
+    for replica in replicas:
+        if not replica.row.node:
+            by_workload.setdefault(replica.workload, []).append(replica)
+    for workload, unplaced in sorted(by_workload.items()):
+        count = pluralise(len(unplaced), "replica")
+        yield AttentionItem(
+            badge="down",
+            title=f"{workload}: {count} cannot be scheduled",
+            href=f"/deployments/{unplaced[0].row.deployment}",
+            text=unplaced[0].row.reason or "No device can run it.",
+            brief="No device can run it.",
+        )
+
+
+def _degraded(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+    """Yield devices that are not ready or have raised an alarm."""
+    for device in devices:
+        if device.badge == "warning" and device.state != "dead":
+            is_idle = device.state == "not ready"
+            problem = "is not ready" if is_idle else "raised an alarm"
+            yield AttentionItem(
+                badge="warning",
+                title=f"{device.name} {problem}",
+                href=f"/nodes/{device.name}",
+                at=device.since,
+                text=device.reason,
+                devices=_names([device]),
+            )
+
+
+def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+    sizes = Counter(each.site for each in devices)
+    offline = (each for each in devices if each.state == "offline")
+    for site, group in group_by_site(offline):
+        times = [each.since for each in group]
+        at_once = " at once" if max(times) - min(times) < SIMULTANEOUS_WITHIN else ""
+        if len(group) == 1:
+            title, href = f"{group[0].name} is offline", f"/nodes/{group[0].name}"
+            text = brief = OFFLINE_TEXT
+        elif len(group) == sizes[site]:
+            title, href = f"{site} is offline", f"/sites/{site}"
+            text = (
+                f"All {len(group)} devices went offline{at_once}: most likely the "
+                "site's uplink is down. They keep running on their own."
+            )
+            brief = "Most likely its uplink is down."
+        else:
+            title = f"{len(group)} devices of {site} are offline"
+            href = f"/sites/{site}"
+            text = brief = "They are unreachable. They keep their last configuration."
+        yield AttentionItem(
+            badge="offline",
+            title=title,
+            href=href,
+            at=max(times),
+            text=text,
+            brief=brief,
+            devices=_names(group),
+        )
+
+
+def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
+    isolated = (each for each in devices if each.badge == "isolated")
+    for site, group in group_by_site(isolated):
+        is_one = len(group) == 1
+        is_parted = all(each.state == "partitioned" for each in group)
+        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
+        problem = "cannot reach neighbours" if is_parted else "cannot reach the hub"
+        reason = as_sentence(group[0].reason)
+        advice = "Check its network." if is_parted else "Check its uplink."
+        yield AttentionItem(
+            badge="isolated",
+            title=f"{subject} {problem}",
+            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            at=max(each.since for each in group),
+            text=f"{reason} {advice}".strip(),
+            brief=reason or "It keeps running.",
+            devices=_names(group),
+        )
+
+
+def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
+    """Yield rollouts that continue only after an operator's command."""
+    rollouts = snapshot.rollouts.rollouts
+    for line in snapshot.deployments:
+        rollout = rollouts.get(line.name)
+        memory = rollout.step.memory if rollout else None
+        if rollout is None or memory is None:
+            continue
+        what, href = f"{line.name} {rollout.scope.version}", f"/deployments/{line.name}"
+        badge: Badge = "warning"
+        if memory.phase == "promotable":
+            badge, text = "new", "Promote or abort it."
+            title = f"{what} is running next to revision {rollout.scope.fallback}"
+        elif memory.phase == "paused" and memory.paused:
+            title, text = f"{what} was paused automatically", memory.paused
+        else:
+            continue
+        yield AttentionItem(
+            badge=badge,
+            title=title,
+            href=href,
+            at=memory.since,
+            text=text,
+            covered_alerts=frozenset({("rollout-stuck", line.name)}),
+        )
+
+
+def _awaiting_approval(devices: tuple[DeviceSummary, ...]) -> Iterator[AttentionItem]:
+    if devices:
+        sites = join_some(site for site, _ in group_by_site(devices))
+        fingerprints = "their fingerprints" if len(devices) > 1 else "its fingerprint"
+        yield AttentionItem(
+            badge="new",
+            title=f"{pluralise(len(devices), 'device')} awaiting approval",
+            href="/enrol",
+            at=max(each.since for each in devices),
+            text=f"At {sites}. Compare {fingerprints}.",
+        )
+
+
+def merge_alerts(
+    problems: Iterable[AttentionItem], snapshot: DashboardSnapshot
+) -> tuple[AttentionItem, ...]:
+    """Merge the hub's alerts into the items without duplicates, worst first."""
+    items = list(problems)
+    for alert in _alerts(snapshot):
+        if alert.sites and snapshot.maintenance.keys() >= set(alert.sites):
+            continue
+        devices, keys = _devices(alert), {(alert.kind, each) for each in alert.subjects}
+        index = next(
+            (i for i, e in enumerate(items) if devices and devices <= e.devices), -1
+        )
+        if any(keys <= each.covered_alerts for each in items):
+            continue
+        if index < 0:
+            items.append(_alert_item(alert, snapshot))
+        else:
+            item = items[index]
+            text = f"{item.text} {_capitalise(alert, alert.text)}.".strip()
+            items[index] = replace(item, text=text)
+    return sort_items(items)
+
+
+def site_notices(
+    snapshot: DashboardSnapshot, site: str, devices: Collection[str]
+) -> Sequence[AttentionItem]:
+    """Return a site's maintenance notice and the alerts for these devices."""
+    items = [
+        _alert_item(e, snapshot)
+        for e in _alerts(snapshot)
+        if _devices(e) & set(devices)
+    ]
+    return (*_maintenance(snapshot, site), *sort_items(items))
+
+
+def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionItem]:
+    """Yield a notice if the site is under maintenance."""
+    if until := snapshot.maintenance.get(site):
+        clock = TimeFormatter(now=snapshot.taken_at, zone=snapshot.extras.zone)
+        yield AttentionItem(
+            badge="inactive",
+            title=f"{site} is under maintenance until {clock.exact_time(until)[:-3]}",
+            href="",
+            text="Its alerts are silenced. To end it early:",
+            advice=f"`edgectl maintenance {site} --end`",
+        )
+
+
+def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
+    return (
+        each for each in snapshot.extras.alerts if each.kind not in COVERED_ALERT_KINDS
+    )
+
+
+def _devices(alert: AlertRow) -> set[str]:
+    """Return the devices that an alert affects; a subject may be "slot on device"."""
+    if alert.kind in DEPLOYMENT_ALERT_KINDS:
+        return set()
+    return {each.rpartition(" on ")[2] for each in alert.subjects}
+
+
+def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
+    title, _, more = alert.text.partition(": ")
+    return AttentionItem(
+        badge="warning",
+        title=_capitalise(alert, title),
+        href=_href(alert, snapshot),
+        at=alert.began_at,
+        text=as_sentence(more),
+        advice=_format_advice(alert.advice),
+    )
+
+
+def _capitalise(alert: AlertRow, text: str) -> str:
+    """Capitalise a text, unless it starts with the name of a subject."""
+    is_name = text.startswith(alert.subjects)
+    return text if is_name else as_sentence(text).removesuffix(".")
+
+
+def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
+    """Return the link to an alert's single subject, or "" if there is none."""
+    if alert.count == 1 and alert.kind in DEPLOYMENT_ALERT_KINDS:
+        return f"/deployments/{alert.subjects[0].partition('/')[0]}"
+    known = _devices(alert) & snapshot.devices.keys()
+    if len(known) == 1:
+        return f"/nodes/{known.pop()}"
+    return f"/sites/{alert.sites[0]}" if known and len(alert.sites) == 1 else ""
+
+
+def _format_advice(advice: str) -> str:
+    """Put an advice's leading `edgectl` command in backticks."""
+    if not advice.startswith("edgectl "):
+        return as_sentence(advice)
+    command, comma, where = advice.partition(", ")
+    return f"`{command}`{comma}{where}"
+
+
+class SuggestedAction(Struct, frozen=True, kw_only=True):
+    """An action with its effect and a command to copy; the page itself has no key."""
+
+    name: str
+    hint: str
+    text: str = ""
+    command: str = ""

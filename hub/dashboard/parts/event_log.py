@@ -1,0 +1,93 @@
+"""The status badge of each event kind, and the event log of one device."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.hub import Event
+from hub.dashboard.model.badges import Badge
+
+DEDUPLICATION_WINDOW = 60.0
+"""Seconds within which the same event from several devices is shown once."""
+NAME_PATTERN = re.compile(r"[a-z0-9-]+")
+EVENT_BADGES: Mapping[str, Badge] = {
+    "accepted": "busy",
+    "alarm": "warning",
+    "bad": "warning",
+    "cut": "warning",
+    "damaged": "warning",
+    "dead": "down",
+    "disconnected": "isolated",
+    "failed": "warning",
+    "leaving": "inactive",
+    "lost": "offline",
+    "moved": "warning",
+    "refused": "warning",
+    "revoked": "inactive",
+    "rollout": "busy",
+    "silent": "offline",
+    "suspect": "offline",
+    "takeover": "warning",
+    "trial": "busy",
+    "unplaced": "down",
+    "unplanned": "warning",
+    "weak": "warning",
+}
+"""Event kind → badge. Kinds that are not listed are "ok"."""
+
+
+def badge(event: Event) -> Badge:
+    """Return the status badge of an event."""
+    if event.kind == "run" and event.outcome != "done":
+        return "warning"
+    return EVENT_BADGES.get(event.kind, "ok")
+
+
+class DeviceLogEntry(Struct, frozen=True, kw_only=True):
+    """One line of a device's event log, merged from equivalent events."""
+
+    at: float
+    badge: Badge
+    text: str
+
+
+def device_log(
+    events: Iterable[Event], node: str, at_most: int
+) -> tuple[DeviceLogEntry, ...]:
+    """Return a device's latest events, newest first."""
+    groups: dict[tuple[str, str, int], list[Event]] = {}
+    for event in events:
+        is_named = node in {event.node, event.peer} or node in NAME_PATTERN.findall(
+            event.subject
+        )
+        if is_named:
+            key = (
+                event.kind,
+                event.slot or event.peer,
+                int(event.at // DEDUPLICATION_WINDOW),
+            )
+            groups.setdefault(key, []).append(event)
+    newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
+    return tuple(
+        DeviceLogEntry(
+            at=group[0].at, badge=badge(group[0]), text=_summarise(group, node)
+        )
+        for group in reversed(newest)
+    )
+
+
+def _summarise(group: Sequence[Event], node: str) -> str:
+    """Return one sentence for equivalent events about a device."""
+    first, reporters = group[0], {each.node for each in group}
+    if first.kind == "dead" and first.peer == node:
+        who = (
+            "1 neighbour reports"
+            if len(reporters) == 1
+            else f"{len(reporters)} neighbours agree"
+        )
+        return f"{who} that it is dead"
+    if first.kind == "takeover" and first.peer == node and first.node:
+        return f"{first.node} took over {first.slot}, in term {first.term}"
+    about = f"{first.subject} ".removeprefix(f"{node} ").strip()
+    return ": ".join(filter(None, (about, first.text))) or first.kind

@@ -1,0 +1,63 @@
+"""Today's incidents that resolved without an operator, each with its downtime."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec import Struct
+
+from edge.api.hub import Event
+from edge.text_utils import pluralise
+from hub.dashboard.model.failures import DeviceFailure
+from hub.dashboard.parts.times import TimeFormatter, format_duration
+
+SHOWN_MAX = 5
+TENTHS_BELOW = 100.0
+"""Durations below this many seconds are shown with tenths."""
+
+
+class AutoRecovery(Struct, frozen=True, kw_only=True):
+    """An incident that resolved without an operator."""
+
+    at: float
+    text: str
+    seconds: str
+
+
+def todays_recoveries(
+    losses: Iterable[DeviceFailure], events: Sequence[Event], clock: TimeFormatter
+) -> tuple[AutoRecovery, ...]:
+    """Return today's automatic recoveries, newest first."""
+    incidents = [*_losses(losses), *_outages(events)]
+    today = [each for each in incidents if clock.is_today(each.at)]
+    return tuple(sorted(today, key=lambda each: -each.at)[:SHOWN_MAX])
+
+
+def format_seconds(seconds: float) -> str:
+    """Format a downtime, with tenths of a second if it is short."""
+    return f"{seconds:.1f} s" if seconds < TENTHS_BELOW else format_duration(seconds)
+
+
+def _losses(losses: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:
+    for loss in losses:
+        moved = [move for move in loss.moves.values() if move.served_after]
+        if moved:
+            where = "to a neighbour" if len(moved) == 1 else "to neighbours"
+            text = f"{loss.site}: {pluralise(len(moved), 'replica')} moved {where}"
+            yield AutoRecovery(
+                at=loss.at, text=text, seconds=format_seconds(loss.downtime)
+            )
+        elif loss.back_at:
+            text = f"{loss.peer} went down and came back"
+            away = format_duration(max(0.0, loss.back_at - loss.at))
+            yield AutoRecovery(at=loss.at, text=text, seconds=away)
+
+
+def _outages(events: Iterable[Event]) -> Iterator[AutoRecovery]:
+    """Yield the broker's outages, during which devices keep running."""
+    lost_at = 0.0
+    for event in events:
+        if event.kind == "disconnected" and event.subject == "broker":
+            lost_at = lost_at or event.at
+        elif event.kind == "connected" and lost_at:
+            text = f"Broker down for {format_duration(event.at - lost_at)}: nothing stopped"
+            yield AutoRecovery(at=lost_at, text=text, seconds="0 s")
+            lost_at = 0.0

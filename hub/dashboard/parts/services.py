@@ -1,0 +1,92 @@
+"""A site's services with their allowed callers (network policy), and its tunnels."""
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import Struct
+
+from edge.services import policy
+from edge.text_utils import join_some
+from hub.dashboard.model.badges import Badge
+from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.replicas import HEALTHIEST_FIRST, ReplicaSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+
+
+class SiteService(Struct, frozen=True, kw_only=True):
+    """A service that runs at a site, with its health and allowed callers."""
+
+    name: str
+    """``shop/db``."""
+    deployment: str
+    callers: str
+    badge: Badge
+    state: str
+
+
+class SiteTunnel(Struct, frozen=True, kw_only=True):
+    """A tunnel to another site."""
+
+    site: str
+    ends: str
+    """The gateway devices at its two ends."""
+    badge: Badge
+    state: str
+
+
+def tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTunnel]:
+    """Return a site's tunnels to other sites, and whether each carries traffic."""
+    ledger = snapshot.rollouts.fleet.ledger
+    plan = ledger.plans.get(site)
+    return tuple(
+        SiteTunnel(
+            site=gateway.site,
+            ends=" ↔ ".join(
+                ledger.members[each].member.name
+                for each in (gateway.by, gateway.device)
+                if each in ledger.members
+            ),
+            badge="ok" if gateway.port in snapshot.active_relay_ports else "down",
+            state="connected"
+            if gateway.port in snapshot.active_relay_ports
+            else "no traffic",
+        )
+        for gateway in (plan.doors if plan else ())
+    )
+
+
+def site_services(
+    snapshot: DashboardSnapshot, devices: Iterable[DeviceSummary]
+) -> Sequence[SiteService]:
+    """Return the services that have a replica on these devices, by name."""
+    replicas: dict[str, list[ReplicaSummary]] = {}
+    for item in devices:
+        for replica in item.replicas:
+            replicas.setdefault(replica.workload, []).append(replica)
+    deployments = snapshot.rollouts.fleet.ledger.deployments
+    here = {name.partition("/")[0] for name in replicas}
+    served = policy.list_services({k: v for k, v in deployments.items() if k in here})
+    return tuple(
+        _service(item.deployment, item.name, callers, replicas[item.name])
+        for item in served
+        if item.name in replicas
+        for callers in [
+            policy.allowed_callers(deployments, item.deployment, item.workload)
+        ]
+    )
+
+
+def _service(
+    deployment: str,
+    name: str,
+    callers: Iterable[tuple[str, str]],
+    replicas: Sequence[ReplicaSummary],
+) -> SiteService:
+    others = [f"{owner}/{caller}" for owner, caller in callers if owner != deployment]
+    healthy = sum(each.badge == "ok" for each in replicas)
+    return SiteService(
+        name=name,
+        deployment=deployment,
+        callers=join_some([f"all of {deployment}", *others]),
+        badge=min((each.badge for each in replicas), key=HEALTHIEST_FIRST.index),
+        state=f"{healthy} of {len(replicas)} healthy",
+    )

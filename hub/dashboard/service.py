@@ -1,0 +1,59 @@
+"""Connects the dashboard to a running hub: its data source and its two listeners."""
+
+import asyncio
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+from hub.api.routes import RATE_LIMIT, Api, ApiInfo
+from hub.dashboard import certificate
+from hub.dashboard.guest_access import GuestApp
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardSnapshot, SnapshotExtras
+from hub.dashboard.pages import render_page
+from hub.dashboard.routes import Dashboard
+from hub.fleet.rate_limits import RateLimiter
+from hub.intake.writer import StateWriter
+from hub.settings import Settings
+
+RECENT_EVENTS = 1000
+"""Number of newest events that are available to the pages."""
+
+
+class DashboardService:
+    """Serves the dashboard to operators on the API port, and to link holders."""
+
+    def __init__(self, desk: StateWriter, api: Api, info: ApiInfo) -> None:
+        """Add the dashboard's routes to the API."""
+        self._desk = desk
+        self._info = info
+        self._dashboard = Dashboard(
+            render_page, self._take_snapshot, api.poll, desk.clock
+        )
+        api.app.router.routes += self._dashboard.routes(api.require_session)
+
+    async def serve_shared(
+        self, settings: Settings, log: Callable[[str], None]
+    ) -> None:
+        """Serve the shared dashboard, if it is configured, until cancelled."""
+        if not settings.dashboard:
+            return
+        rate_limits, clock = (
+            RateLimiter(rate=RATE_LIMIT),
+            asyncio.get_running_loop().time,
+        )
+        visitors = GuestApp(self._desk, self._dashboard, rate_limits, clock)
+        counters = self._desk.backlog.counters
+        await certificate.serve(visitors.app, settings, counters, log)
+
+    async def _take_snapshot(self) -> DashboardSnapshot:
+        now = self._desk.clock()
+        extras = SnapshotExtras(
+            version=self._info.version,
+            url=self._info.url,
+            hubs=self._desk.hubs,
+            zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
+            events=await self._desk.database.events(None, RECENT_EVENTS),
+            alerts=self._desk.alerts.alerts,
+            metrics=self._desk.history,
+        )
+        return snapshot.take_snapshot(self._desk.state, extras, now)

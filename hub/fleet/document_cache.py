@@ -1,0 +1,188 @@
+"""In-memory cache of the latest signed envelope of every document stream.
+
+It mirrors the database, so publishing a deployment reads no disk. All trust documents
+are kept, because a device that was offline follows their chain. Older deployment
+revisions are kept for rollbacks. Nothing is verified here.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct, field
+
+from edge import documents, envelope
+from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust, schemas
+from edge.errors import WireError
+from edge.trust import Ledger
+from hub.fleet.revisions import RevisionHistory, pinned_revision
+
+SEPARATOR_BYTES = 1
+BUNDLE_OVERHEAD = len(b'{"documents":[]}')
+BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * 1024
+"""Bytes available to a bundle; the rest is for the topic and the MQTT header."""
+
+
+class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
+    """A signed envelope with its document's metadata; stored with rollout evidence."""
+
+    stream: str
+    counter: tuple[int, ...]
+    digest: str
+    envelope: bytes
+    is_end: bool = False
+    """Whether it is a tombstone."""
+    fallback: int = 0
+    """For a deployment, the revision to roll back to; 0 for none."""
+    schema: int = schemas.FIRST_SCHEMA
+    """The schema number that a device needs to read it."""
+
+    @property
+    def is_intact(self) -> bool:
+        """Return whether the envelope's content matches the digest."""
+        try:
+            sealed = envelope.decode(self.envelope)
+        except WireError:
+            return False
+        return envelope.digest(sealed.payload_type, sealed.body) == self.digest
+
+
+class DocumentCache(Struct):
+    """The latest envelope of each stream; only `put` modifies it."""
+
+    newest: dict[str, CachedDocument] = field(default_factory=dict)
+    trust: list[CachedDocument] = field(default_factory=list)
+    """Every trust document, oldest first."""
+    sealed: dict[str, set[str]] = field(default_factory=dict)
+    """Recipient → streams of the secrets sealed to it."""
+    history: RevisionHistory = field(default_factory=RevisionHistory)
+
+    def put(self, document: Document, digest: str, data: bytes) -> CachedDocument:
+        """Cache an accepted document, replacing its stream's previous one."""
+        cached = CachedDocument(
+            stream=document.stream,
+            counter=document.counter,
+            digest=digest,
+            envelope=data,
+            is_end=isinstance(document, Tombstone),
+            fallback=pinned_revision(document),
+            schema=schemas.required_schema(document)[0],
+        )
+        self.newest[document.stream] = cached
+        if isinstance(document, Trust):
+            self.trust.append(cached)
+        if isinstance(document, Deployment | Tombstone):
+            self.history.put(document, digest, data)
+        if isinstance(document, Secret):
+            self.sealed.setdefault(document.recipient, set()).add(document.stream)
+        return cached
+
+    def get(self, stream: str) -> CachedDocument | None:
+        """Return the latest document of a stream."""
+        return self.newest.get(stream)
+
+    def rollback_revision(self, cached: CachedDocument) -> CachedDocument | None:
+        """Return the revision that a deployment rolls back to, if it is cached."""
+        if not cached.fallback:
+            return None
+        name = cached.stream.partition("/")[2]
+        revision = self.history.revision(name, cached.fallback)
+        if revision is None:
+            return None
+        return CachedDocument(
+            stream=cached.stream,
+            counter=(cached.fallback,),
+            digest=revision.digest,
+            envelope=revision.envelope,
+            schema=schemas.required_schema(revision.document)[0],
+        )
+
+    def trust_since(self, version: int) -> tuple[CachedDocument, ...]:
+        """Return one bundle of trust documents after ``version``, oldest first."""
+        newer = (each for each in self.trust if each.counter > (version,))
+        return fit_in_bundle(newer)
+
+    def trust_documents(self) -> Iterator[Trust]:
+        """Yield all trust documents, oldest first."""
+        for cached in self.trust:
+            sealed = envelope.decode(cached.envelope)
+            document = documents.parse(sealed.payload_type, sealed.body)
+            if isinstance(document, Trust):
+                yield document
+
+    def newest_trust(self, count: int) -> tuple[CachedDocument, ...]:
+        """Return the last ``count`` trust documents that fit, oldest first."""
+        return fit_in_bundle(reversed(self.trust[-count:]))[::-1]
+
+    def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
+        """Return one bundle of streams with a prefix, and the next cursor or ""."""
+        streams = sorted(
+            stream
+            for stream in self.newest
+            if stream.startswith(prefix) and stream > after
+        )
+        documents = fit_in_bundle(self.newest[stream] for stream in streams)
+        return documents, documents[-1].stream if len(documents) < len(streams) else ""
+
+
+def fit_in_bundle(
+    candidates: Iterator[CachedDocument], reserved: int = 0, count: int = 0
+) -> tuple[CachedDocument, ...]:
+    """Return as many of the first candidates as fit in one bundle.
+
+    ``reserved`` bytes and ``count`` documents are left free for later additions.
+    """
+    room = BUNDLE_BUDGET - BUNDLE_OVERHEAD - reserved
+    selected: list[CachedDocument] = []
+    for cached in candidates:
+        room -= len(cached.envelope) + SEPARATOR_BYTES
+        if room < 0 or len(selected) + count >= envelope.BUNDLE_COUNT_MAX:
+            break
+        selected.append(cached)
+    return tuple(selected)
+
+
+def split_into_bundles(
+    documents: Iterable[CachedDocument], size: int
+) -> tuple[tuple[CachedDocument, ...], ...]:
+    """Split documents into bundles of about ``size`` bytes, keeping their order."""
+    bundles: list[list[CachedDocument]] = []
+    remaining = 0
+    for cached in documents:
+        remaining -= len(cached.envelope) + SEPARATOR_BYTES
+        if not bundles or remaining < 0:
+            bundles.append([])
+            remaining = size - len(cached.envelope)
+        bundles[-1].append(cached)
+    return tuple(tuple(part) for part in bundles)
+
+
+def plan_dependencies(
+    ledger: Ledger, cache: DocumentCache, plan: Plan
+) -> frozenset[str]:
+    """Return the digests of the device documents that a site plan refers to.
+
+    A document that has been updated since is omitted: a device with the plan may have
+    the older version.
+    """
+    versions = {
+        **{f"member/{each.device}": each.member_version for each in plan.members},
+        **{f"node/{each.device}": each.node_version for each in plan.members},
+    }
+    documents = (cache.get(stream) for stream in member_streams(ledger, plan))
+    return frozenset(
+        cached.digest
+        for cached in documents
+        if cached and cached.counter == (versions.get(cached.stream, 1),)
+    )
+
+
+def member_streams(ledger: Ledger, plan: Plan) -> Iterable[str]:
+    """Return the streams that identify a plan's devices, in verification order."""
+    remote = (each.device for each in plan.doors)
+    listed = dict.fromkeys((*(each.device for each in plan.members), *remote))
+    members = [each for each in listed if each in ledger.members]
+    vouchers = {ledger.members[each].member.voucher for each in members}
+    return (
+        *(f"voucher/{each}" for each in sorted(vouchers)),
+        *(f"member/{each}" for each in members),
+        *(f"node/{each}" for each in members),
+    )

@@ -1,0 +1,62 @@
+"""The revision history of each deployment, for `edgectl` and for rollbacks.
+
+It keeps as many revisions as the database does (`edge.documents.kinds`), plus the
+latest revision's rollback target, however old that is.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from edge.documents import Deployment, Tombstone, kinds
+
+HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
+"""Revisions kept per deployment, including tombstones."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SignedRevision:
+    """One signed revision: a deployment, or the tombstone that deleted it."""
+
+    document: Deployment | Tombstone
+    envelope: bytes = field(repr=False)
+    digest: str
+
+
+@dataclass(slots=True)
+class RevisionHistory:
+    """Deployment → revision number → signed revision; only `put` modifies it."""
+
+    by_deployment: dict[str, dict[int, SignedRevision]] = field(default_factory=dict)
+
+    def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
+        """Add an accepted revision and drop the oldest ones."""
+        by_number = self.by_deployment.setdefault(document.name, {})
+        by_number[document.version] = SignedRevision(
+            document=document, digest=digest, envelope=data
+        )
+        pinned = pinned_revision(document)
+        for version in [
+            each for each in by_number if each <= document.version - HISTORY_LIMIT
+        ]:
+            if version != pinned:
+                del by_number[version]
+
+    def deployment(self, name: str, version: int) -> Deployment | None:
+        """Return a revision's deployment; None if it is dropped or a tombstone."""
+        revision = self.by_deployment.get(name, {}).get(version)
+        document = revision.document if revision else None
+        return document if isinstance(document, Deployment) else None
+
+    def revision(self, name: str, version: int) -> SignedRevision | None:
+        """Return one signed revision, if it is kept."""
+        return self.by_deployment.get(name, {}).get(version)
+
+    def revisions(self, name: str) -> Iterable[SignedRevision]:
+        """Return a deployment's kept revisions, oldest first."""
+        by_number = self.by_deployment.get(name, {})
+        return [by_number[version] for version in sorted(by_number)]
+
+
+def pinned_revision(document: object) -> int:
+    """Return the older revision that a document needs for rollback, or 0."""
+    return document.fallback if isinstance(document, Deployment) else 0

@@ -1,0 +1,315 @@
+"""Verifies the documents in a submitted bundle, stopping at the first refusal.
+
+Nothing is written here: the caller commits the accepted documents, or discards its
+state and reloads the database. Reports are refused, because they are valid only on
+their device's own MQTT topic.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from types import MappingProxyType
+
+from msgspec import Struct
+
+from edge import documents, envelope
+from edge.api.hub import Result
+from edge.documents import (
+    Assignment,
+    CertificateRequest,
+    Control,
+    Deployment,
+    Document,
+    Integration,
+    Member,
+    Node,
+    Report,
+    Revocation,
+    Secret,
+    Session,
+    SiteSettings,
+    Tombstone,
+    Trust,
+    Voters,
+    Voucher,
+)
+from edge.errors import WireError
+from edge.trust import Accepted, Known, Refused, judge
+from edge.trust.device_rules import VIEWER_PREFIX
+from hub.keys import enrolment
+from hub.store.state import HubState
+
+SCHEDULING_KINDS = (Deployment, Tombstone, Control, Node, Secret, Revocation, Trust)
+"""Document kinds that trigger a scheduling decision before the sender gets a reply."""
+
+UNRECOVERABLE_KINDS = (Report, CertificateRequest, Session)
+"""Document kinds that are valid only when first sent, and so are never recovered."""
+
+HTTP_STATUSES: Mapping[str, int] = MappingProxyType(
+    {
+        "malformed": 400,
+        "unsigned": 400,
+        "wrong-kind": 400,
+        "future-dated": 400,
+        "rolled-back": 409,
+        "conflict": 409,
+        "counter-jump": 409,
+        "out-of-limits": 429,
+    }
+)
+"""HTTP status of a refusal by its reason; 403 for all others."""
+FORBIDDEN = 403
+
+
+class CertificateSubject(Struct, frozen=True, kw_only=True):
+    """The name and public key that a certificate is issued for."""
+
+    subject: str
+    key: str
+
+
+class BundleResult(Struct, frozen=True, kw_only=True):
+    """The verdicts on a bundle's documents, in order; the last may be a refusal."""
+
+    verdicts: tuple[Accepted | Known | Refused, ...]
+
+    @property
+    def accepted(self) -> tuple[Accepted, ...]:
+        """Return the newly accepted documents."""
+        return tuple(each for each in self.verdicts if isinstance(each, Accepted))
+
+    @property
+    def refused(self) -> Refused | None:
+        """Return the refusal that ended the bundle, if any."""
+        last = self.verdicts[-1] if self.verdicts else None
+        return last if isinstance(last, Refused) else None
+
+    @property
+    def all_refused(self) -> tuple[Refused, ...]:
+        """Return all refusals, for bundles whose documents are verified separately."""
+        return tuple(each for each in self.verdicts if isinstance(each, Refused))
+
+    @property
+    def assignments(self) -> tuple[Assignment, ...]:
+        """Return the newly accepted assignments, which a device returned."""
+        accepted = (each.document for each in self.accepted)
+        return tuple(each for each in accepted if isinstance(each, Assignment))
+
+    @property
+    def affects_placement(self) -> bool:
+        """Return whether the placement may have to change."""
+        return any(
+            isinstance(each.document, SCHEDULING_KINDS) for each in self.accepted
+        )
+
+    @property
+    def has_member(self) -> bool:
+        """Return whether a device enrolled or changed its keys."""
+        return any(isinstance(each.document, Member) for each in self.accepted)
+
+    @property
+    def has_revocation(self) -> bool:
+        """Return whether a revocation was accepted."""
+        return any(isinstance(each.document, Revocation) for each in self.accepted)
+
+    @property
+    def has_viewer(self) -> bool:
+        """Return whether a dashboard client was granted a certificate."""
+        subjects = (certificate_subject(each.document) for each in self.accepted)
+        return any(
+            w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects
+        )
+
+    @property
+    def has_trust(self) -> bool:
+        """Return whether a new trust document was accepted."""
+        return any(isinstance(each.document, Trust) for each in self.accepted)
+
+
+def accept_bundle(
+    state: HubState,
+    envelopes: Iterable[bytes],
+    now: float,
+    bearer: CertificateSubject | None = None,
+) -> BundleResult:
+    """Verify documents in order and add the accepted ones to ``state``.
+
+    ``bearer`` is the subject of the fleet certificate presented with them, if any.
+    """
+    verdicts: list[Accepted | Known | Refused] = []
+    for data in envelopes:
+        verdict = judge(data, state.ledger, now)
+        if isinstance(verdict, Refused) and bearer is not None:
+            verdict = _verify_as_enrolled(data, state, bearer, now) or verdict
+        if not isinstance(verdict, Refused):
+            verdict = _check_hub_policy(state, verdict, now) or verdict
+        verdicts.append(verdict)
+        if isinstance(verdict, Refused):
+            break
+        if isinstance(verdict, Accepted):
+            state.add_document(verdict)
+    return BundleResult(verdicts=tuple(verdicts))
+
+
+def accept_recovered(
+    state: HubState, envelopes: Iterable[bytes], node: str, now: float
+) -> BundleResult:
+    """Verify documents that a device returned, each separately; add the valid ones.
+
+    They were verified once before, and each device decides for itself what may run.
+    ``node`` is the name in the device's certificate, which proves that it enrolled in
+    time. That proves nothing about other devices: their join tokens must still be
+    valid.
+    """
+    verdicts: list[Accepted | Known | Refused] = []
+    for data in envelopes:
+        verdict = judge(data, state.ledger, now, is_held=True)
+        if isinstance(verdict, Accepted) and _is_other_member(verdict.document, node):
+            verdict = judge(data, state.ledger, now)
+        if isinstance(verdict, Accepted):
+            if isinstance(verdict.document, UNRECOVERABLE_KINDS):
+                continue
+            state.add_document(verdict)
+        verdicts.append(verdict)
+    return BundleResult(verdicts=tuple(verdicts))
+
+
+def _verify_as_enrolled(
+    data: bytes, state: HubState, bearer: CertificateSubject, now: float
+) -> Accepted | None:
+    """Accept the bearer's own member document or a voucher: it enrolled in time."""
+    verdict = judge(data, state.ledger, now, is_held=True)
+    if not isinstance(verdict, Accepted):
+        return None
+    document = verdict.document
+    is_own = isinstance(document, Member) and certificate_subject(document) == bearer
+    return verdict if is_own or isinstance(document, Voucher) else None
+
+
+def _is_other_member(document: Document, node: str) -> bool:
+    return isinstance(document, Member) and document.name != node
+
+
+def claimed_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
+    """Return stream → the highest version in these envelopes, unverified."""
+    versions: dict[str, int] = {}
+    for data in envelopes:
+        with suppress(WireError):
+            sealed = envelope.decode(data)
+            document = documents.parse(sealed.payload_type, sealed.body)
+            versions[document.stream] = max(
+                document.counter[-1], versions.get(document.stream, 0)
+            )
+    return versions
+
+
+def certificate_subject(document: Document) -> CertificateSubject | None:
+    """Return the subject that a document requests a certificate for, if any."""
+    match document:
+        case Member():
+            return CertificateSubject(subject=document.name, key=document.keys.tls)
+        case CertificateRequest():
+            return CertificateSubject(subject=document.subject, key=document.key)
+        case _:
+            return None
+
+
+def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
+    """Return the names of the devices that the accepted documents affect."""
+    names: set[str] = set()
+    for verdict in bundle.accepted:
+        match verdict.document:
+            case Node() | Member():
+                names.add(verdict.document.name)
+            case Secret():
+                member = state.ledger.members.get(verdict.document.recipient)
+                names.update([member.member.name] if member else [])
+            case Revocation():
+                names.update(enrolment.revoked_names(state.ledger))
+            case Voters() | SiteSettings():
+                plan = state.ledger.plans.get(verdict.document.site)
+                members = plan.members if plan else ()
+                names.update(neighbour.name for neighbour in members)
+            case Deployment() | Tombstone():
+                names.update(_holders(state, verdict.document.stream))
+            case Integration():
+                names.update(state.ledger.names)
+            case Control():
+                names.update(_holders(state, f"deployment/{verdict.document.name}"))
+            case _:
+                pass
+    return frozenset(names)
+
+
+def to_api_result(
+    verdict: Accepted | Known | Refused, certificate: bytes = b""
+) -> Result:
+    """Convert a verdict into its API result."""
+    if isinstance(verdict, Refused):
+        return Result(
+            kind=verdict.kind,
+            result="refused",
+            reason=verdict.reason,
+            problem=verdict.problem,
+        )
+    return Result(
+        kind=documents.kind_of(type(verdict.document)),
+        stream=verdict.document.stream,
+        digest=verdict.digest,
+        result="accepted" if isinstance(verdict, Accepted) else "known",
+        certificate=certificate.decode(),
+    )
+
+
+def http_status(refused: Refused | None) -> int:
+    """Return the HTTP status for a bundle, given its refusal if there was one."""
+    return HTTP_STATUSES.get(refused.reason, FORBIDDEN) if refused else 200
+
+
+def _holders(state: HubState, stream: str) -> set[str]:
+    """Return the devices that hold a document of a stream, and so need its update."""
+    return {
+        latest.report.node
+        for latest in state.reports.values()
+        if any(held.stream == stream for held in latest.report.held)
+    }
+
+
+def _check_hub_policy(
+    state: HubState, verdict: Accepted | Known, now: float
+) -> Refused | None:
+    """Return a refusal if the hub does not take a document although it is valid."""
+    document = verdict.document
+    if isinstance(document, Report):
+        problem = "a report is accepted only on its device's own MQTT topic"
+        return Refused(reason="wrong-kind", problem=problem, kind="report")
+    if isinstance(document, Control) and isinstance(verdict, Accepted):
+        return _check_not_aborted(state, document)
+    request = certificate_subject(document)
+    if request is None:
+        return None
+    kind = documents.kind_of(type(document))
+    if (
+        request.subject.startswith(VIEWER_PREFIX)
+        and request.key in state.viewers.revoked
+    ):
+        problem = f"this key of {request.subject} was revoked; use a new key"
+        return Refused(reason="revoked", problem=problem, kind=kind)
+    issued = state.issued.get(request.subject, ())
+    if enrolment.find_reusable(
+        issued, request.key, now
+    ) or not enrolment.is_at_certificate_limit(issued, now):
+        return None
+    problem = (
+        f"{request.subject} holds {len(issued)} certificates; wait until some expire"
+    )
+    return Refused(reason="out-of-limits", problem=problem, kind=kind)
+
+
+def _check_not_aborted(state: HubState, control: Control) -> Refused | None:
+    """Refuse to control an aborted revision: devices roll back on the abort."""
+    is_aborted = state.aborted.get(control.name, 0) == control.target
+    if not is_aborted or control.action == "abort":
+        return None
+    aborted = f"revision {control.target} of {control.name} was aborted"
+    problem = f"{aborted}, which cannot be undone; deploy a newer one"
+    return Refused(reason="conflict", problem=problem, kind="control")

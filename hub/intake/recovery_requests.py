@@ -1,0 +1,130 @@
+"""Drives a restored hub's recovery: requests lost documents and emits the events.
+
+`hub.store.recovery` tracks what is missing; this module connects it to the hub's loops
+and the event log.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec import Struct
+
+from edge import envelope, topics
+from edge.errors import WireError
+from edge.mqtt.events import MqttMessage
+from edge.names import FleetName, NodeName
+from edge.text_utils import pluralise
+from hub.intake import bundles
+from hub.intake.work_queue import ChangeNotifier, WorkQueue
+from hub.store import recovery
+from hub.store.state import HubState
+
+EmitEvent = Callable[[str, str, str], None]
+
+
+class DocumentSender(Struct, frozen=True, kw_only=True):
+    """A device that was asked for documents; an unknown device's id is unverified."""
+
+    node: NodeName
+    device: str
+
+
+class RecoveryCoordinator:
+    """Requests lost documents from devices, and pauses signing until they arrive."""
+
+    def __init__(
+        self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent
+    ) -> None:
+        self._queue = queue
+        self._changes = changes
+        self._emit = emit
+        self.is_paused = False
+
+    def update_pause(self, state: HubState) -> None:
+        """Emit one event when signing pauses, and one when it resumes."""
+        tracker = state.recovery
+        if tracker.is_active == self.is_paused:
+            return
+        self.is_paused = tracker.is_active
+        if self.is_paused:
+            names = (
+                *device_names(state, tracker.asked_devices),
+                *tracker.unknown_devices.waiting,
+            )
+            text = (
+                f"signing paused: recovering {tracker.summary} from {', '.join(names)}"
+            )
+            self._emit("paused", "hub", text)
+        else:
+            self._emit("resumed", "hub", "signing resumed")
+        self._queue.decision_due.set()
+        self._changes.notify()
+
+    def expire(self, state: HubState, now: float) -> None:
+        """Give up on the documents that no device returned in time."""
+        names = device_names(state, state.recovery.asked_devices)
+        distrust_until = now + recovery.DISTRUST_PERIOD
+        unknown = state.recovery.unknown_devices.expire(distrust_until, now)
+        self._queue.publish(*unknown)
+        online = [device for device, each in state.presence.items() if each.is_online]
+        expired = state.recovery.expire(state.cache, online, now)
+        if expired.streams:
+            count = pluralise(len(expired.streams), "document")
+            text = f"could not recover {count}, starting with {expired.streams[0]}"
+            self._emit("lost", "hub", text)
+            self._queue.publish(*names)
+        for name in (*device_names(state, expired.distrusted), *unknown):
+            self._emit("doubted", name, "did not return the documents that it reported")
+        self.update_pause(state)
+
+    def on_documents(
+        self,
+        state: HubState,
+        sender: DocumentSender,
+        envelopes: Iterable[bytes],
+        now: float,
+    ) -> MqttMessage | None:
+        """Record returned documents; return a held-back report that is now usable."""
+        tracker = state.recovery
+        tracker.record_returned(
+            state.cache, sender.device, bundles.claimed_versions(envelopes)
+        )
+        tracker.quiet_at = now + recovery.QUIET_PERIOD
+        self._queue.publish(sender.node)
+        if sender.node not in tracker.unknown_devices.waiting:
+            self.update_pause(state)
+            return None
+        is_known = sender.node in state.ledger.names
+        distrust_until = now + recovery.DISTRUST_PERIOD
+        answered = tracker.unknown_devices.mark_answered(
+            sender.node, distrust_until, is_known=is_known
+        )
+        if not is_known:
+            self._emit("doubted", sender.node, "did not prove its identity")
+            self.update_pause(state)
+        return answered.report if is_known else None
+
+
+def identify_sender(state: HubState, message: MqttMessage) -> DocumentSender | None:
+    """Return the sender if the hub asked it for documents, otherwise None."""
+    parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
+    node = parsed[0] if parsed else NodeName("")
+    device = state.ledger.names.get(node, "")
+    unknown = state.recovery.unknown_devices.waiting.get(node)
+    if unknown is not None and not device:
+        return DocumentSender(node=node, device=unknown.device)
+    is_asked = bool(device and state.recovery.requested_streams(device))
+    return DocumentSender(node=node, device=device) if is_asked else None
+
+
+def split_bundle(payload: bytes) -> tuple[bytes, ...]:
+    """Return the envelopes in a device's bundle, or none if it is malformed."""
+    try:
+        return envelope.unbundle(payload)
+    except WireError:
+        return ()
+
+
+def device_names(state: HubState, devices: Iterable[str]) -> Sequence[str]:
+    """Return the sorted names of the enrolled devices among these ids."""
+    members = state.ledger.members
+    return sorted(members[each].member.name for each in devices if each in members)

@@ -1,0 +1,131 @@
+"""The work queue and wake-up events that the hub's loops wait on.
+
+It is level-triggered: requesting work twice is the same as requesting it once. A loop
+takes all pending work and then reads the current state itself.
+"""
+
+import asyncio
+from collections.abc import Iterator
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.api.broker import BrokerChecks
+
+
+class PublishBatch(Struct, frozen=True, kw_only=True):
+    """The devices, and possibly the fleet-wide topics, that are due for publishing."""
+
+    nodes: tuple[str, ...] = ()
+    """Sorted by name."""
+    stale: frozenset[str] = frozenset()
+    """Devices whose topics may differ from what the hub published."""
+    connected: frozenset[str] = frozenset()
+    """Devices that reconnected, and so may have lost earlier messages."""
+    is_fleet_due: bool = False
+
+    def split(self, size: int) -> Iterator["PublishBatch"]:
+        """Yield batches of ``size`` devices; the first has the fleet-wide topics."""
+        yield replace(self, nodes=self.nodes[:size])
+        for start in range(size, len(self.nodes), size):
+            nodes = self.nodes[start : start + size]
+            yield PublishBatch(nodes=nodes)
+
+
+class WorkQueue(Struct):
+    """Pending work for the hub's loops, with one wake-up event per loop."""
+
+    nodes: set[str] = field(default_factory=set)
+    stale: set[str] = field(default_factory=set)
+    connected: set[str] = field(default_factory=set)
+    is_fleet_due: bool = False
+    revoked_online: set[str] = field(default_factory=set)
+    """Revoked devices that are still sending messages."""
+    publish_due: asyncio.Event = field(default_factory=asyncio.Event)
+    decision_due: asyncio.Event = field(default_factory=asyncio.Event)
+    access_due: asyncio.Event = field(default_factory=asyncio.Event)
+    certificate_due: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set by a new trust document, which may list new addresses for this hub."""
+    deploy_started: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when an operator starts a deploy, before any document arrives."""
+    fleet_published: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set once the broker has accepted or refused the latest fleet-wide messages."""
+    can_check_broker: bool = False
+    broker_check_due: asyncio.Event = field(default_factory=asyncio.Event)
+    check_waiters: list[asyncio.Future[BrokerChecks]] = field(default_factory=list)
+    """Requests that are waiting for the results of the broker checks."""
+
+    def publish(self, *nodes: str) -> None:
+        """Queue these devices' retained messages for reconciliation."""
+        self.nodes.update(nodes)
+        if nodes:
+            self.publish_due.set()
+
+    def republish(self, *nodes: str) -> None:
+        """Queue these devices, ignoring what was published for them before."""
+        self.stale.update(nodes)
+        self.publish(*nodes)
+
+    def publish_to_connected(self, node: str) -> None:
+        """Queue a reconnected device, resending what the broker did not retain."""
+        self.connected.add(node)
+        self.publish(node)
+
+    def publish_fleet(self) -> None:
+        """Queue the fleet-wide messages."""
+        self.is_fleet_due = True
+        self.fleet_published.clear()
+        self.publish_due.set()
+
+    def mark_published(self, due: PublishBatch) -> None:
+        """Record that a batch was sent to the broker."""
+        if due.is_fleet_due and not self.is_fleet_due:
+            self.fleet_published.set()
+
+    def request_eviction(self, node: str) -> None:
+        """Queue the eviction of a revoked device that is still connected."""
+        self.revoked_online.add(node)
+        self.access_due.set()
+
+    async def check_broker(self) -> BrokerChecks:
+        """Run the broker checks and return their results."""
+        self.check_waiters.append(asyncio.get_running_loop().create_future())
+        self.broker_check_due.set()
+        return await self.check_waiters[-1]
+
+    def finish_broker_check(self, results: BrokerChecks) -> None:
+        """Deliver the results of the broker checks to all waiting requests."""
+        waiting, self.check_waiters = self.check_waiters, []
+        self.broker_check_due.clear()
+        for waiter in waiting:
+            if not waiter.done():
+                waiter.set_result(results)
+
+    def take_batch(self) -> PublishBatch:
+        """Remove and return everything that is due for publishing."""
+        due = PublishBatch(
+            nodes=tuple(sorted(self.nodes)),
+            stale=frozenset(self.stale),
+            connected=frozenset(self.connected),
+            is_fleet_due=self.is_fleet_due,
+        )
+        self.nodes, self.stale, self.connected = set(), set(), set()
+        self.is_fleet_due = False
+        self.publish_due.clear()
+        return due
+
+
+class ChangeNotifier:
+    """Wakes long polls. No change is missed, and a spurious wake-up is harmless."""
+
+    def __init__(self) -> None:
+        self._next = asyncio.Event()
+
+    def notify(self) -> None:
+        """Wake all current waiters."""
+        self._next.set()
+        self._next = asyncio.Event()
+
+    def next_change(self) -> asyncio.Event:
+        """Return the event that the next change sets; get it before reading state."""
+        return self._next

@@ -1,0 +1,212 @@
+"""Leader election: a hub follows until it gets the database lock, then leads.
+
+- Its port is open whenever it can reach the database, whatever its role. Otherwise it
+  is closed, so that clients try the next address.
+- A follower that loses the database waits for it. A leader exits and is restarted as a
+  follower, so nothing from its memory is used again.
+"""
+
+import asyncio
+import socket
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from edge.errors import ConfigError, StoreAway
+from edge.trust import hubkeys
+from hub import settings
+from hub.api import server
+from hub.api.connections import listener as connections_listener
+from hub.api.connections import proxy_protocol
+from hub.intake import adoption
+from hub.intake.writer import StateWriter
+from hub.keys import identity
+from hub.leader_election import roles
+from hub.leader_election.forwarding import LeaderProxy
+from hub.leader_election.heartbeat import HubHeartbeat
+from hub.settings import WILDCARD_HOSTS, Settings
+from hub.store import connect
+from hub.store.database import Database
+from hub.store.follower_state import FollowerState
+from hub.store.records import WriteBatch
+from hub.store.state import LEADER_SINCE_KEY, TERM_KEY, TERM_MAX, HubState
+from netmesh import addresses, netlink
+
+RECONNECT_DELAY = 0.5
+"""Seconds between attempts to reach the database."""
+SYNC_INTERVAL = 2.0
+NO_LEADER_MESSAGE = "waiting for the leader lock; no hub of this database user holds it"
+LogFunction = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Leadership:
+    """The resources that a newly elected leader starts with."""
+
+    store: Database
+    state: HubState
+    listener: socket.socket
+    heartbeat: HubHeartbeat
+
+    def is_hub(self, address: str) -> bool:
+        """Return whether an address belongs to a hub connected to the database."""
+        peers = (
+            settings.parse_host_port(each.address, 0) for each in self.heartbeat.hubs
+        )
+        return any(
+            each.host == proxy_protocol.normalise_address(address) for each in peers
+        )
+
+    async def track_hubs(self, writer: StateWriter) -> None:
+        """Keep the writer's list of hubs current and emit events, until cancelled."""
+        meta = {key: writer.get_meta(key) for key in (TERM_KEY, LEADER_SINCE_KEY)}
+        while True:
+            before, writer.hubs = writer.hubs, roles.hub_rows(self.heartbeat.hubs, meta)
+            for address, text in roles.role_changes(before, writer.hubs):
+                writer.emit_event("leadership", address, text)
+            await self.heartbeat.wait_for_beat()
+
+
+LeaderMain = Callable[[Leadership], Awaitable[bool]]
+
+
+@dataclass(slots=True, kw_only=True)
+class LeaderCandidate:
+    """A hub that follows until it is elected and runs ``lead``, or until ``stop``."""
+
+    config: Settings
+    lead: LeaderMain
+    check: Callable[[HubState, float], None]
+    """Raises if this hub could not lead, so that it is not counted on as a standby."""
+    stop: asyncio.Event
+    log: LogFunction
+    _has_led: bool = False
+    _last_message: str = ""
+
+    async def run(self) -> bool:
+        """Return the result of ``lead``, or False if stopped before being elected."""
+        while not self.stop.is_set():
+            try:
+                return await self._run_session()
+            except* StoreAway as lost:
+                first: BaseException = lost
+                while isinstance(first, BaseExceptionGroup):
+                    first = first.exceptions[0]
+                problem = str(first)
+            if self._has_led:
+                raise StoreAway(f"lost leadership, exiting: {problem}")
+            self._log_once(f"waiting for the database: {problem}")
+            await asyncio.sleep(RECONNECT_DELAY)
+        return False
+
+    async def _run_session(self) -> bool:
+        """Follow, then lead, for the lifetime of one database connection."""
+        postgres, api = connect.connect_postgres(self.config), self.config.api_address
+        with closing(Database(postgres)) as store:
+            follower = FollowerState(store, self._check(store))
+            host = _own_address(api.host, postgres.own_address)
+            with server.bind(api.host, api.port) as listener:
+                address = f"{settings.url_host(host)}:{api.port}"
+                postgres.register_hub(address)
+                pulse = HubHeartbeat(postgres)
+                forwarder = LeaderProxy(pulse, address, self.log)
+                async with _background_tasks() as tasks:
+                    tasks.create_task(pulse.run())
+                    tasks.create_task(forwarder.watch_leader())
+                    accept_loop = connections_listener.accept(
+                        listener, tasks, forwarder.forward
+                    )
+                    accepting = tasks.create_task(accept_loop)
+                    if not await self._follow(follower, pulse):
+                        return False
+                    state = await asyncio.to_thread(self._begin_term, store, follower)
+                    accepting.cancel()
+                    await asyncio.wait({accepting})
+                    forwarder.is_accepting = False
+                    return await self.lead(
+                        Leadership(
+                            store=store, state=state, listener=listener, heartbeat=pulse
+                        )
+                    )
+
+    async def _follow(self, follower: FollowerState, pulse: HubHeartbeat) -> bool:
+        """Sync state until this hub gets the lock; return False if stopped first."""
+        read_at = -SYNC_INTERVAL
+        while not pulse.has_lock and not self.stop.is_set():
+            if time.monotonic() - read_at >= SYNC_INTERVAL:
+                self.check(await asyncio.to_thread(follower.sync), time.time())
+                read_at, pulse.is_eligible = time.monotonic(), True
+                continue
+            await pulse.wait_for_beat()
+            leader = roles.find_leader(pulse.hubs)
+            if not pulse.has_lock:
+                self._log_once(
+                    f"following {leader.address}" if leader else NO_LEADER_MESSAGE
+                )
+        return not self.stop.is_set()
+
+    def _begin_term(self, store: Database, follower: FollowerState) -> HubState:
+        """Load the remaining state and store a term higher than all earlier ones."""
+        self._check(store)
+        state = follower.load_all()
+        state.term = min(state.term + 1, TERM_MAX)
+        meta = {TERM_KEY: str(state.term), LEADER_SINCE_KEY: str(time.time())}
+        store.commit(WriteBatch(meta={**meta, connect.USAGE_KEY: connect.IN_USE}))
+        self._has_led = True
+        self._log_once(f"elected leader in term {state.term}")
+        return state
+
+    def _check(self, store: Database) -> str:
+        """Return the hub's key; raise `StoreError` if the database is another hub's."""
+        store.is_migrated()
+        return check_database_owner(store, self.config)
+
+    def _log_once(self, text: str) -> None:
+        if text != self._last_message:
+            self.log(text)
+        self._last_message = text
+
+
+def check_database_owner(store: Database, config: Settings) -> str:
+    """Return the hub's key; raise `StoreError` if the database is another hub's."""
+    key, meta = identity.load(config.state).key.public, store.meta()
+    if restored_keys := meta.get(
+        adoption.RESTORED_KEYS
+    ):  # they may be installed already
+        is_installed = hubkeys.parse(restored_keys).public == key
+        meta |= {connect.OWNER_KEY: key} if is_installed else {}
+    connect.check_owner(store.engine.name, meta, key)
+    return key
+
+
+class _CancelGroupError(Exception):
+    """Raised to cancel the tasks of a task group."""
+
+
+@asynccontextmanager
+async def _background_tasks() -> AsyncIterator[asyncio.TaskGroup]:
+    """Yield a task group whose tasks are cancelled when the block ends."""
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            yield tasks
+            raise _CancelGroupError  # noqa: TRY301 - a group has no other way to end
+    except* _CancelGroupError:
+        pass
+
+
+def _own_address(listen_host: str, database_side: str) -> str:
+    """Return the address at which other hubs reach this one, preferring IPv4."""
+    if listen_host not in WILDCARD_HOSTS:
+        try:
+            return proxy_protocol.normalise_address(
+                str(socket.getaddrinfo(listen_host, None)[0][4][0])
+            )
+        except (OSError, UnicodeError) as error:
+            advice = "set `listen` to an address of this machine"
+            raise ConfigError(f"cannot listen on {listen_host!r}; {advice}") from error
+    candidates = [*addresses.ranked_addresses(netlink.read_network_state())]
+    if database_side and not ip_address(database_side).is_loopback:
+        candidates.insert(0, proxy_protocol.normalise_address(database_side))
+    return min(candidates, key=lambda each: ":" in each, default=settings.LOOPBACK[1])

@@ -1,0 +1,115 @@
+"""A follower hub forwards its clients' TCP connections to the leader.
+
+Without a leader, clients wait; if this hub is elected, it forwards them to itself.
+Forwarded connections are closed when the leader changes, because a leader that lost
+power cannot close them.
+"""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from hub import settings
+from hub.api.connections import forwarding, proxy_protocol
+from hub.api.connections.forwarding import StreamPair
+from hub.fleet import rate_limits
+from hub.fleet.rate_limits import ConnectionLimits, Quota
+from hub.leader_election import roles
+from hub.leader_election.heartbeat import HubHeartbeat
+
+LEADER_TIMEOUT = 30.0
+"""Seconds that a client waits for a leader."""
+CONNECT_TIMEOUT = 1.0
+"""Seconds to wait for the leader to accept before checking again who leads."""
+RETRY_DELAY = 0.1
+LIMITS = ConnectionLimits()
+
+
+class LeaderProxy:
+    """Forwards connections to the leader; ``address`` is this hub's own address."""
+
+    def __init__(
+        self, pulse: HubHeartbeat, address: str, log: Callable[[str], None]
+    ) -> None:
+        self._log = log
+        self._unreachable_leader = ""
+        self.is_accepting = True
+        """Whether this proxy owns the hub's port, and so must not forward to itself."""
+        self._heartbeat = pulse
+        self._address = address
+        self._host = settings.parse_host_port(address, settings.API_PORT).host
+        self._quota = Quota(total_max=LIMITS.open_max, sender_max=LIMITS.address_max)
+        self._open: set[asyncio.StreamWriter] = set()
+        self._leader = ""
+
+    async def watch_leader(self) -> None:
+        """Close forwarded connections whenever the leader changes, until cancelled."""
+        while True:
+            await self._heartbeat.wait_for_beat()
+            leader = roles.find_leader(self._heartbeat.hubs)
+            before, self._leader = self._leader, leader.address if leader else ""
+            for stream in tuple(self._open) if before != self._leader else ():
+                stream.transport.abort()
+
+    async def forward(self, accepted: socket.socket, address: str) -> None:
+        """Forward one client connection until it closes."""
+        with (
+            accepted,
+            suppress(OSError),
+            self._quota.reserve(rate_limits.sender_key(address)) as reservation,
+        ):
+            if not reservation.grow(1):
+                return
+            header = proxy_protocol.encode_header(
+                accepted.getpeername(), accepted.getsockname()
+            )
+            upstream = await self._wait_for_leader(header)
+            with closing(upstream[1]):
+                client = await asyncio.open_connection(sock=accepted.dup())
+                accepted.close()
+                await self._pipe(client, upstream)
+
+    async def _wait_for_leader(self, header: bytes) -> StreamPair:
+        """Connect to the leader; raise `TimeoutError`, logged once per leader."""
+        try:
+            async with asyncio.timeout(LEADER_TIMEOUT):
+                while (upstream := await self._try_connect(header)) is None:  # noqa: ASYNC110
+                    await asyncio.sleep(RETRY_DELAY)
+                return upstream
+        except TimeoutError:
+            if self._leader not in {"", self._unreachable_leader}:
+                self._unreachable_leader = self._leader
+                problem = f"cannot forward clients from {self._host} to {self._leader}"
+                self._log(f"{problem}: check the firewall, and `listen` on both hubs")
+            raise
+
+    async def _pipe(self, client: StreamPair, upstream: StreamPair) -> None:
+        ends = {client[1], upstream[1]}
+        self._open |= ends
+        try:
+            await forwarding.pipe_streams(client, upstream)
+        finally:
+            self._open -= ends
+
+    async def _try_connect(self, header: bytes) -> StreamPair | None:
+        """Return a forwarded connection that the leader accepted, or None to retry."""
+        # The leader may be our own previous process, whose database session lingers.
+        if not self._leader or (self.is_accepting and self._leader == self._address):
+            return None
+        leader, upstream = (
+            settings.parse_host_port(self._leader, settings.API_PORT),
+            None,
+        )
+        with suppress(OSError):
+            async with asyncio.timeout(CONNECT_TIMEOUT):
+                source = (self._host, 0)
+                upstream = await asyncio.open_connection(
+                    leader.host, leader.port, local_addr=source
+                )
+                upstream[1].write(header)
+                if await upstream[0].read(1) == proxy_protocol.ACK:
+                    return upstream
+        if upstream is not None:
+            upstream[1].close()
+        return None

@@ -1,0 +1,82 @@
+"""A hub's heartbeat on the shared database, which also polls the other hubs' state.
+
+It runs in a thread, because a large fleet can block the event loop for seconds. It
+stops if the loop hangs for good. `HubHeartbeat.run` ends when the connection does.
+"""
+
+import asyncio
+import threading
+import time
+from typing import TYPE_CHECKING
+
+from edge.errors import StoreAway
+from hub.leader_election import roles
+from hub.store.records import HubSession
+
+if TYPE_CHECKING:
+    from hub.store.engines.postgres import PostgresEngine
+
+FOLLOWER_INTERVAL, LEADER_INTERVAL = 0.1, 1.0
+"""Seconds between heartbeats; the follower's bounds how long the lock stays free."""
+DATABASE_TIMEOUT = 30.0
+"""Seconds after which an unresponsive database counts as lost."""
+LOOP_HANG_TIMEOUT = 120.0
+"""Seconds for which the event loop may be blocked."""
+
+
+class HubHeartbeat:
+    """Polls the database, and takes the free leader lock if ``is_eligible``."""
+
+    def __init__(self, server: "PostgresEngine") -> None:
+        self.hubs: tuple[HubSession, ...] = ()
+        self.is_eligible = False
+        self.has_lock = False
+        self._server = server
+        self._next = asyncio.Event()
+        self._loop_alive_at = time.monotonic()
+
+    async def wait_for_beat(self) -> None:
+        """Wait until the database answers the next heartbeat."""
+        await self._next.wait()
+
+    async def confirm_lock(self) -> None:
+        """Query now; raise `StoreAway` if the connection, and so the lock, is lost."""
+        await asyncio.to_thread(self._server.hub_sessions)
+
+    async def run(self) -> None:
+        """Run until cancelled; raise `StoreAway` when the connection is lost."""
+        loop, stop = asyncio.get_running_loop(), threading.Event()
+        polling = loop.run_in_executor(None, self._poll, loop, stop)
+        try:
+            while not polling.done():
+                latest = self._next
+                await asyncio.wait({polling}, timeout=DATABASE_TIMEOUT)
+                if not latest.is_set():
+                    self._server.abort()
+            polling.result()
+        finally:
+            stop.set()
+            polling.cancel()
+
+    def _poll(self, loop: asyncio.AbstractEventLoop, stop: threading.Event) -> None:
+        watchdog = roles.LeaderWatchdog()
+        while not stop.is_set():
+            hubs = self._server.hub_sessions()
+            leader, now = roles.find_leader(hubs), time.monotonic()
+            if self.is_eligible and not self.has_lock:
+                if leader is None and self._server.try_lock():
+                    self.has_lock, hubs = True, self._server.hub_sessions()
+                elif watchdog.is_hung(leader, now) and leader:
+                    self._server.terminate_session(leader)
+            if now - self._loop_alive_at > LOOP_HANG_TIMEOUT:
+                self._server.abort()
+                raise StoreAway(
+                    f"cannot continue: the hub hung for over {LOOP_HANG_TIMEOUT:g} s"
+                )
+            loop.call_soon_threadsafe(self._publish, hubs)
+            stop.wait(LEADER_INTERVAL if self.has_lock else FOLLOWER_INTERVAL)
+
+    def _publish(self, hubs: tuple[HubSession, ...]) -> None:
+        self.hubs, self._loop_alive_at = hubs, time.monotonic()
+        self._next.set()
+        self._next = asyncio.Event()

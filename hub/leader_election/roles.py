@@ -1,0 +1,69 @@
+"""Derives each hub's role (leader, follower or hung) from its database session.
+
+Every hub queries the database each second. A hung hub keeps its connection, because its
+kernel still answers, so another hub has to terminate it. That hub measures how long it
+has seen no change on its own clock; clocks are never compared.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.hub import HubRow
+from hub.store.records import HubSession
+from hub.store.state import LEADER_SINCE_KEY, TERM_KEY
+
+HUNG_TIMEOUT = 10.0
+"""Seconds without a heartbeat; longer than a commit on a busy disk."""
+MAX_POLL_GAP = 3.0
+"""Seconds. After a longer gap between polls, the database itself may have stalled."""
+
+
+def find_leader(hubs: Sequence[HubSession]) -> HubSession | None:
+    """Return the hub that holds the leader lock, if any."""
+    return next((each for each in hubs if each.has_lock), None)
+
+
+class LeaderWatchdog(Struct):
+    """Detects a hung leader from a follower; ``now`` is a monotonic time."""
+
+    _leader: HubSession | None = None
+    _since: float = 0.0
+    _polled_at: float = 0.0
+
+    def is_hung(self, leader: HubSession | None, now: float) -> bool:
+        """Record a poll; return whether the leader's session must be terminated."""
+        if leader != self._leader or now - self._polled_at > MAX_POLL_GAP:
+            self._leader, self._since = leader, now
+        self._polled_at = now
+        return bool(leader and leader.last_seen) and now - self._since >= HUNG_TIMEOUT
+
+
+def hub_rows(hubs: Sequence[HubSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
+    """Return the hubs as API rows, with the leader first."""
+    now = max((each.last_seen for each in hubs), default=0.0)
+    ordered = sorted(hubs, key=lambda each: not each.has_lock)
+    return tuple(_row(each, meta, now) for each in ordered)
+
+
+def role_changes(
+    before: Sequence[HubRow], after: Sequence[HubRow]
+) -> list[tuple[str, str]]:
+    """Return (address, event text) for each hub that joined, left or changed role."""
+    gone = {each.address for each in before} - {each.address for each in after}
+    return [
+        *((each.address, each.summary) for each in after if each not in before),
+        *((each, f"{each} disconnected") for each in sorted(gone)),
+    ]
+
+
+def _row(hub: HubSession, meta: Mapping[str, str], now: float) -> HubRow:
+    if now - hub.last_seen >= HUNG_TIMEOUT:
+        return HubRow(address=hub.address, role="silent", since=hub.last_seen)
+    if not hub.has_lock:
+        return HubRow(address=hub.address, role="follower", since=hub.since)
+    since, term = (
+        float(meta.get(LEADER_SINCE_KEY, hub.since)),
+        int(meta.get(TERM_KEY, 1)),
+    )
+    return HubRow(address=hub.address, role="leader", since=since, term=term)

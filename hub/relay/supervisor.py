@@ -1,0 +1,121 @@
+"""Runs the UDP relay process and sends it the ports that the site plans use."""
+
+import asyncio
+import os
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+
+import msgspec
+
+from edge.documents import Plan
+from edge.events.details import EventFields
+from edge.trust import Ledger
+from hub.intake.writer import StateWriter
+
+COMMAND = (sys.executable, "-Pm", "hub.relay.server")
+RESTART_DELAY = 5.0
+"""Seconds before the relay is restarted after it exits."""
+PortTable = Mapping[int, tuple[str, str]]
+
+
+def port_table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
+    """Return port → the WireGuard keys of the two gateways that use it."""
+    ports = {}
+    for plan in plans:
+        for gateway in plan.doors:
+            ends = [
+                ledger.members.get(each)
+                for each in sorted((gateway.by, gateway.device))
+            ]
+            keys = [each.member.keys.wireguard for each in ends if each]
+            if len(keys) == len(ends):
+                ports[gateway.port] = (keys[0], keys[1])
+    return dict(sorted(ports.items()))
+
+
+async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
+    """Keep the relay in line with the site plans; start it once a gateway exists."""
+    while True:
+        latest = writer.changes.next_change()
+        if not _current_ports(writer):
+            await latest.wait()
+            continue
+        try:
+            await _run_process(writer)
+        except OSError as error:
+            log(f"cannot start the relay between sites: {error}")
+        else:
+            log("the relay between sites exited; restarting it")
+        await asyncio.sleep(RESTART_DELAY)
+
+
+async def _run_process(writer: StateWriter) -> None:
+    """Run the relay process until it exits; it also exits with the hub."""
+    process = await asyncio.create_subprocess_exec(
+        *COMMAND,
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        env={**os.environ},
+    )
+    assert process.stdin is not None  # noqa: S101 - pipes were asked for
+    assert process.stdout is not None  # noqa: S101
+    try:
+        async with asyncio.TaskGroup() as group:
+            sender = group.create_task(_send_ports(writer, process.stdin))
+            await _read_active_ports(writer, process.stdout)
+            await process.wait()
+            sender.cancel()
+    finally:
+        _record_active_ports(writer, frozenset())
+        process.stdin.close()
+        await process.wait()
+
+
+async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
+    """Send the port table to the relay whenever it changes."""
+    before: PortTable = {}
+    while True:
+        latest = writer.changes.next_change()
+        ports = _current_ports(writer)
+        if ports != before:
+            stdin.write(msgspec.json.encode(ports) + b"\n")
+            with suppress(ConnectionError):  # it just exited, which the caller notices
+                await stdin.drain()
+            before = ports
+        await latest.wait()
+
+
+async def _read_active_ports(writer: StateWriter, stdout: asyncio.StreamReader) -> None:
+    """Record the ports on which both gateways are active, until the relay exits."""
+    while line := await stdout.readline():
+        _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
+
+
+def _record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
+    """Store the active ports, and emit an event for each change."""
+    state = writer.state
+    for text, parts in link_events(state.ledger, state.active_relay_ports, active):
+        writer.emit_event("path", parts["site"], text, **parts)
+    if state.active_relay_ports != active:
+        state.active_relay_ports = active
+        writer.changes.notify()
+
+
+def link_events(
+    ledger: Ledger, before: frozenset[int], now: frozenset[int]
+) -> Iterator[tuple[str, EventFields]]:
+    """Yield an event for each pair of sites whose link went up or down."""
+    for site, plan in sorted(ledger.plans.items()):
+        for gateway in plan.doors:
+            if site < gateway.site and gateway.port in before ^ now:
+                change = "up" if gateway.port in now else "down"
+                yield (
+                    f"relay link to site {gateway.site} is {change}",
+                    EventFields(site=site),
+                )
+
+
+def _current_ports(writer: StateWriter) -> dict[int, tuple[str, str]]:
+    ledger = writer.state.ledger
+    return port_table(ledger, ledger.plans.values())

@@ -1,0 +1,258 @@
+"""The disruption budget: which units of a rollout may change now.
+
+- An updating unit counts as unavailable until it passes its health checks, and one that
+  is rolling back until it is healthy. Any other online, unhealthy unit counts too.
+- Units that were failing before, and new units, do not count and change at once.
+- An offline unit is not updated. One that goes offline while updating counts until the
+  deadline; if it never started the new revision, that is then withdrawn.
+- Once the rollout is done or rolling back, no unit counts beyond the deadline, so it
+  cannot block the others for ever.
+- With ``group_by = "site"``, only one device per site changes at a time.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.placement import colocation
+from edge.rollout import strategies, waves, windows
+from edge.rollout.shapes import Rollout, Window
+from edge.rollout.waves import lot
+from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+
+
+class BudgetDecision(Struct, frozen=True, kw_only=True):
+    """The units that start changing now, and those already in progress."""
+
+    starting: frozenset[str] = frozenset()
+    changing: dict[str, float] = field(default_factory=dict)
+    """Slot → when it was assigned the revision that it has not reached yet."""
+    withdrawn: frozenset[str] = frozenset()
+    """Slots that were assigned the new revision but never started it."""
+    unavailable: int = 0
+    allowed: int = 0
+    wake_at: float | None = None
+    """When the next unit in progress times out."""
+
+
+class WindowState(Struct, frozen=True, kw_only=True):
+    """A rollout's time window, if any: when it opened, or when it opens next."""
+
+    window: Window | None
+    now: float
+    began_at: float | None = None
+    opens_at: float | None = None
+
+    def opens_for(self, unit: RolloutUnit) -> float | None:
+        """Return when a unit may change: now at the earliest, or None for never."""
+        if self.window is None or unit.is_new:
+            return self.now
+        delay = windows.own_delay(self.window, unit.node)
+        if self.began_at is not None:
+            return max(self.now, self.began_at + delay)
+        return None if self.opens_at is None else self.opens_at + delay
+
+
+class _BudgetUsage(Struct, frozen=True, kw_only=True):
+    """The units that currently count against the budget."""
+
+    counted: Sequence[RolloutUnit]
+    changing: Mapping[str, float]
+    """All units in progress, whether they count or not."""
+
+
+def max_unavailable(rollout: Rollout, fleet: RolloutScope) -> int:
+    """Return how many units may be unavailable at once because of the rollout."""
+    count = len(fleet.units)
+    if not strategies.get_strategy(rollout.strategy).is_limited:
+        return count
+    return waves.allowed(rollout.max_unavailable, count)
+
+
+def select_updates(
+    inputs: RolloutInput, candidates: Iterable[RolloutUnit]
+) -> BudgetDecision:
+    """Select the ``candidates`` that the budget allows to update now."""
+    fleet, memory = inputs.scope, inputs.memory
+    is_over = memory.verdict == "done"
+    changing = {
+        unit.slot: memory.changing.get(unit.slot, inputs.now)
+        for unit in fleet.units
+        if fleet.has_new_revision(unit)
+        and not (unit.proved or unit.bad)
+        and (not is_over or unit.slot in memory.changing)
+    }
+    withdrawn = frozenset(
+        unit.slot
+        for unit in fleet.units
+        if unit.slot in changing
+        and inputs.now >= inputs.deadline_from(changing[unit.slot])
+        and not unit.online
+        and unit.running != fleet.version
+    )
+    exempt = memory.ignored_slots.union(memory.new)
+    counted = [
+        unit
+        for unit in fleet.units
+        if unit.slot not in exempt
+        and _counts_as_unavailable(
+            inputs, unit, changing.get(unit.slot), is_over=is_over
+        )
+    ]
+    usage = _BudgetUsage(counted=counted, changing=changing)
+    return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
+
+
+def select_rollbacks(
+    inputs: RolloutInput, candidates: Sequence[RolloutUnit]
+) -> BudgetDecision:
+    """Select the units to roll back now; unhealthy ones roll back at once."""
+    fleet, memory = inputs.scope, inputs.memory
+    changing = {
+        unit.slot: memory.changing.get(unit.slot, inputs.now)
+        for unit in fleet.units
+        if unit.assigned == fleet.fallback
+        and not _is_healthy_at(unit, fleet.fallback)
+        and (unit.slot in memory.changing or unit.online)
+    }
+    unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
+    rolled_back = {
+        each.slot for each in candidates if _is_healthy_at(each, fleet.fallback)
+    }
+    counted = [
+        unit
+        for unit in fleet.units
+        if unit.slot not in memory.failing
+        and (
+            unit.slot in unhealthy
+            or _counts_as_unavailable(
+                inputs, unit, changing.get(unit.slot), is_over=True
+            )
+        )
+    ]
+    usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
+    leaving = (e for e in candidates if e.healthy and e.slot not in rolled_back)
+    starting = _select(inputs, usage, leaving)
+    decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
+    # Units that rolled back alone only need the assignment, and use no budget.
+    return replace(decision, starting=decision.starting | rolled_back)
+
+
+def _is_healthy_at(unit: RolloutUnit, version: int) -> bool:
+    return unit.running == version and unit.healthy
+
+
+def window_state(rollout: Rollout, now: float) -> WindowState:
+    """Return the current state of a rollout's time window."""
+    window = rollout.window
+    if window is None or windows.malformed(window):
+        return WindowState(window=window, now=now)
+    return WindowState(
+        window=window,
+        now=now,
+        began_at=windows.began_at(window, now),
+        opens_at=windows.opens_next(window, now),
+    )
+
+
+def _counts_as_unavailable(
+    inputs: RolloutInput, unit: RolloutUnit, since: float | None, *, is_over: bool
+) -> bool:
+    """Return whether a unit uses budget; ``since`` is when it started changing."""
+    if since is None:
+        return not is_over and unit.online and bool(unit.running) and not unit.healthy
+    is_capped = is_over or not unit.online
+    return not is_capped or inputs.now < inputs.deadline_from(since)
+
+
+def _select(
+    inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutUnit]
+) -> frozenset[str]:
+    """Return the candidates that fit in the budget, in wave and hash order."""
+    rollout, fleet = inputs.rollout, inputs.scope
+    # With a budget of zero, the new replica starts beside the old one.
+    free = max(1, max_unavailable(rollout, fleet)) - len(usage.counted)
+    unavailable = {unit.slot for unit in usage.counted}
+    sites = _SiteLimiter(rollout, usage)
+    starting: set[str] = set()
+    for units in _update_groups(fleet, candidates):
+        counted = [each for each in units if not _is_exempt(inputs.memory, each)]
+        # Units that are already down cost nothing, or unhealthy ones would wait for
+        # ever.
+        costs = sum(each.slot not in unavailable for each in counted)
+        is_alone = len(units) > 1 and not (usage.counted or starting)
+        if not counted:
+            starting.update(each.slot for each in units)
+        elif (is_alone or costs <= max(0, free)) and sites.has_room_for(counted[0]):
+            starting.update(each.slot for each in units)
+            sites.add(counted[0])
+            free -= costs
+    return frozenset(starting)
+
+
+def _update_groups(
+    fleet: RolloutScope, candidates: Iterable[RolloutUnit]
+) -> Iterator[list[RolloutUnit]]:
+    """Yield the units in update order, grouping those that change together.
+
+    A group may exceed the budget; it then changes when no other unit does.
+    """
+    groups: dict[str, list[RolloutUnit]] = {}
+    for unit in sorted(candidates, key=lambda each: _order(fleet, each)):
+        place = colocation.group_key(unit.slot) if fleet.together else unit.slot
+        groups.setdefault(place, []).append(unit)
+    yield from groups.values()
+
+
+class _SiteLimiter:
+    """Tracks the devices of each site that are changing or otherwise unavailable."""
+
+    def __init__(self, rollout: Rollout, usage: _BudgetUsage) -> None:
+        self._is_enabled = rollout.group_by == "site"
+        self._changing: dict[str, set[str]] = {}
+        self._unavailable: dict[str, set[str]] = {}
+        for unit in usage.counted if self._is_enabled else ():
+            self._unavailable.setdefault(unit.site, set()).add(unit.node)
+            if unit.slot in usage.changing:
+                self._changing.setdefault(unit.site, set()).add(unit.node)
+
+    def has_room_for(self, unit: RolloutUnit) -> bool:
+        # Two unhealthy units must not wait for each other.
+        blockers = self._unavailable if unit.healthy else self._changing
+        return not blockers.get(unit.site, set()) - {unit.node}
+
+    def add(self, unit: RolloutUnit) -> None:
+        if self._is_enabled:
+            self._changing.setdefault(unit.site, set()).add(unit.node)
+            self._unavailable.setdefault(unit.site, set()).add(unit.node)
+
+
+def _is_exempt(memory: RolloutMemory, unit: RolloutUnit) -> bool:
+    return unit.is_new or unit.slot in memory.ignored_slots
+
+
+def _order(
+    fleet: RolloutScope, unit: RolloutUnit
+) -> tuple[int, bool, int, str, int, str]:
+    position = lot(fleet.deployment, unit.node)
+    return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
+
+
+def _decision(
+    inputs: RolloutInput,
+    usage: _BudgetUsage,
+    starting: frozenset[str],
+    withdrawn: frozenset[str],
+) -> BudgetDecision:
+    ongoing = {slot: at for slot, at in usage.changing.items() if slot not in withdrawn}
+    changing = {**dict.fromkeys(sorted(starting), inputs.now), **ongoing}
+    deadlines = [inputs.deadline_from(at) for at in changing.values()]
+    return BudgetDecision(
+        starting=starting,
+        changing=changing,
+        withdrawn=withdrawn,
+        unavailable=sum(not (each.healthy and each.online) for each in usage.counted),
+        allowed=max_unavailable(inputs.rollout, inputs.scope),
+        wake_at=min((end for end in deadlines if end > inputs.now), default=None),
+    )

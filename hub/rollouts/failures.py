@@ -1,0 +1,148 @@
+"""Decides whether a replica's failure counts against the new revision.
+
+- A device that already failed with the old revision proves nothing about the new one.
+  It is updated as usual, but neither waited for nor counted.
+- Every other failure counts until the rollout is done. A device that comes back later
+  and fails rolls back alone, not with the whole fleet.
+- If a device was never seen healthy before (it was offline, or the record was lost),
+  its behaviour after rolling back decides. If it is healthy with the old revision, the
+  failure counts. If it fails again or misses the deadline, the failure does not count.
+- A failed slot that was assigned the old revision has already been counted, since only
+  a rollback does that. So a hub that lost its record continues the rollback.
+"""
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
+
+OLD_FAILURE_GRACE = 30.0
+"""Seconds that a replica may fail on the old revision before it counts as having failed
+before. A port or file left by the new revision may take a moment to be freed."""
+
+
+class FailureAnalysis(Struct, frozen=True, kw_only=True):
+    """The updated rollout memory, and the units whose failure counts."""
+
+    memory: RolloutMemory
+    blamed: tuple[RolloutUnit, ...] = ()
+
+
+def initial_memory(fleet: RolloutScope, now: float) -> RolloutMemory:
+    """Return the memory for a new rollout, or for one whose record was lost."""
+    failing = {unit.slot for unit in fleet.units if _is_failing_on_old(fleet, unit)}
+    unseen = [
+        unit.slot
+        for unit in fleet.units
+        if not (unit.proved or unit.is_new or _is_healthy_on_old(fleet, unit))
+        and unit.slot not in failing
+    ]
+    return RolloutMemory(
+        since=now,
+        progress_at=now,
+        failing=tuple(sorted(failing)),
+        harmless=_late_failures(fleet),
+        unseen=tuple(unseen),
+        control=fleet.control.version if fleet.control else 0,
+    )
+
+
+def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
+    """Classify the failures of all units."""
+    analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
+    for unit in inputs.scope.units:
+        if unit.bad and unit.slot not in analysis.memory.ignored_slots:
+            analysis = _add_failure(analysis, inputs, unit)
+    return analysis
+
+
+def _add_failure(
+    analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutUnit
+) -> FailureAnalysis:
+    """Return the analysis with one more failed unit classified."""
+    memory, fleet = analysis.memory, inputs.scope
+    if memory.verdict == "done":
+        harmless = (*memory.harmless, unit.slot)
+        return replace(analysis, memory=update_memory(memory, harmless=harmless))
+    if unit.slot not in memory.unseen or unit.assigned not in {0, fleet.version}:
+        return replace(analysis, blamed=(*analysis.blamed, unit))
+    is_rolled_back = unit.running != fleet.version
+    since = memory.doubted.get(unit.slot, inputs.now)
+    is_undecided = not (is_rolled_back and unit.healthy)
+    if is_undecided and inputs.now < _undecided_until(inputs, unit, since):
+        doubted = {**memory.doubted, unit.slot: since}
+        return replace(analysis, memory=update_memory(memory, doubted=doubted))
+    if is_undecided and is_rolled_back:
+        return replace(analysis, memory=_mark_failing_before(memory, unit))
+    return replace(analysis, blamed=(*analysis.blamed, unit))
+
+
+def _mark_failing_before(memory: RolloutMemory, unit: RolloutUnit) -> RolloutMemory:
+    """Record that a unit also fails with the previous revision."""
+    doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
+    return update_memory(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
+
+
+def _undecided_until(inputs: RolloutInput, unit: RolloutUnit, since: float) -> float:
+    """Return when an undecided failure is classified, if the unit does not change."""
+    fails_now = unit.running != inputs.scope.version and unit.is_failing
+    deadline = inputs.rollout.progress_deadline
+    return since + (min(OLD_FAILURE_GRACE, deadline) if fails_now else deadline)
+
+
+def _refresh_memory(fleet: RolloutScope, memory: RolloutMemory) -> RolloutMemory:
+    """Update the memory from the units' current state, dropping stale entries."""
+    units = {unit.slot: unit for unit in fleet.units}
+    unseen, failing = set(memory.unseen), set(memory.failing)
+    healthy = {
+        slot
+        for slot, unit in units.items()
+        if unit.proved or _is_healthy_on_old(fleet, unit)
+    }
+    unhealthy = {
+        slot for slot in unseen & units.keys() if _is_failing_on_old(fleet, units[slot])
+    }
+    finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
+    doubted = {
+        slot: since
+        for slot, since in memory.doubted.items()
+        if slot in units and units[slot].bad and slot not in failing
+    }
+    return update_memory(
+        memory,
+        unseen=tuple(sorted((unseen & units.keys()) - healthy - unhealthy)),
+        failing=tuple(sorted(((failing & units.keys()) | unhealthy) - healthy)),
+        harmless=tuple(s for s in memory.harmless if s in units and units[s].bad),
+        new=tuple(s for s in memory.new if s in units and s not in finished),
+        doubted=doubted,
+    )
+
+
+def _is_healthy_on_old(fleet: RolloutScope, unit: RolloutUnit) -> bool:
+    """Return whether a unit is healthy on its previous revision."""
+    is_on_old = not (fleet.has_new_revision(unit) or unit.bad)
+    return is_on_old and unit.online and unit.healthy
+
+
+def _is_failing_on_old(fleet: RolloutScope, unit: RolloutUnit) -> bool:
+    """Return whether a unit is failing on its previous revision."""
+    is_on_old = not (fleet.has_new_revision(unit) or unit.bad)
+    return is_on_old and unit.online and unit.is_failing
+
+
+def _late_failures(fleet: RolloutScope) -> tuple[str, ...]:
+    """Return the failed slots of a finished rollout, which were updated late.
+
+    Had there been a rollback, they would have been assigned the old revision.
+    """
+    others = [unit for unit in fleet.units if unit.online and not unit.bad]
+    is_over = bool(others) and all(unit.proved for unit in others)
+    bad = [unit for unit in fleet.units if unit.bad]
+    is_marked = any(unit.assigned not in {0, fleet.version} for unit in bad)
+    return tuple(unit.slot for unit in bad) if is_over and not is_marked else ()
+
+
+def update_memory(memory: RolloutMemory, **changes: object) -> RolloutMemory:
+    """Return a copy of the memory with these fields changed."""
+    return msgspec.structs.replace(memory, **changes)

@@ -1,0 +1,203 @@
+"""Advances all rollouts, between placement and the building of assignments.
+
+- During a rollout, placement follows the newest revision, and slots that only the
+  previous revision has stay. After a rollback, placement follows the previous revision.
+- A deployment with no rollout, or no revision to roll back to, is not managed here.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec import Struct, field
+
+from edge.documents import Assignment, Control, Deployment, Report
+from edge.names import NodeName, Slot, deployment_of
+from hub.fleet.revisions import RevisionHistory
+from hub.placement.moves import PlacementTargets
+from hub.rollouts import state_machine, units
+from hub.rollouts.models import RolloutMemory, RolloutScope, RolloutStep
+from hub.rollouts.units import RolloutFleetView, RolloutSpec
+
+FINAL_PHASES = frozenset({"done", "failed", "aborted"})
+
+
+class RolloutRecord(Struct, frozen=True, kw_only=True):
+    """The memory of one revision's rollout, as stored in the database."""
+
+    version: int
+    memory: RolloutMemory
+
+
+RolloutRecords = Mapping[str, RolloutRecord]
+"""By deployment; only the record of the newest revision applies."""
+
+
+class RolloutState(Struct, frozen=True, kw_only=True):
+    """A rollout's input and result at its latest step."""
+
+    spec: RolloutSpec
+    scope: RolloutScope
+    step: RolloutStep
+    pinned: Mapping[Slot, int] = field(default_factory=dict)
+    """Slots that are not units of the rollout, and the revision they keep."""
+
+    @property
+    def is_in_progress(self) -> bool:
+        """Return whether the rollout still depends on device reports."""
+        memory = self.step.memory
+        return memory.phase not in FINAL_PHASES or bool(memory.changing)
+
+    @property
+    def target_revision(self) -> int:
+        """Return the revision that all slots are currently heading for."""
+        is_rollback = self.step.memory.is_rollback
+        return self.scope.fallback if is_rollback else self.scope.version
+
+    @property
+    def versions(self) -> dict[Slot, int]:
+        """Return the revision of each slot."""
+        stepped = {Slot(slot): each for slot, each in self.step.versions.items()}
+        return {**self.pinned, **stepped}
+
+
+def rollout_specs(
+    deployments: Mapping[str, Deployment],
+    history: RevisionHistory,
+    controls: Mapping[str, Control],
+    aborted: Mapping[str, int],
+) -> dict[str, RolloutSpec]:
+    """Return the deployments that use a rollout, with their signed controls."""
+    return {
+        name: RolloutSpec(
+            newest=newest,
+            rollout=newest.rollout,
+            previous=history.deployment(name, newest.fallback),
+            control=controls.get(name),
+            aborted=aborted.get(name, 0),
+        )
+        for name, newest in sorted(deployments.items())
+        if newest.rollout is not None and newest.fallback
+    }
+
+
+def placement_targets(
+    deployments: Mapping[str, Deployment],
+    specs: Mapping[str, RolloutSpec],
+    records: RolloutRecords,
+) -> PlacementTargets:
+    """Return the revisions that placement should follow, given the records."""
+    followed, before = dict(deployments), {}
+    for name, spec in specs.items():
+        memory = _memory(records, name, spec.newest.version)
+        if spec.previous is None:
+            continue
+        if memory is not None and memory.is_rollback:
+            followed[name] = spec.previous
+        elif memory is None or memory.verdict != "done":
+            before[name] = spec.previous
+    return PlacementTargets(
+        deployments=followed, previous=before, rolling=frozenset(specs)
+    )
+
+
+def step_all(
+    specs: Mapping[str, RolloutSpec],
+    records: RolloutRecords,
+    snapshot: RolloutFleetView,
+    places: Mapping[Slot, NodeName],
+    now: float,
+) -> dict[str, RolloutState]:
+    """Advance every rollout by one step; return the states by deployment."""
+    by_owner: dict[str, dict[Slot, NodeName]] = {name: {} for name in specs}
+    for slot, node in places.items():
+        owned = by_owner.get(deployment_of(slot))
+        if owned is not None:
+            owned[slot] = node
+    states: dict[str, RolloutState] = {}
+    for name, spec in specs.items():
+        built = units.build_units(spec, snapshot, by_owner[name])
+        memory = _memory(records, name, spec.newest.version)
+        stage = state_machine.step(spec.rollout, memory, built.scope, now)
+        states[name] = RolloutState(
+            spec=spec, scope=built.scope, step=stage, pinned=built.pinned
+        )
+    return states
+
+
+def to_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
+    """Return the records to store for these rollouts."""
+    return {
+        name: RolloutRecord(version=each.scope.version, memory=each.step.memory)
+        for name, each in states.items()
+    }
+
+
+def slot_revisions(states: Iterable[RolloutState]) -> dict[Slot, int]:
+    """Return the revision of every slot in a rollout."""
+    return {slot: each for state in states for slot, each in state.versions.items()}
+
+
+def affects_rollout(
+    states: Mapping[str, RolloutState], before: Report | None, after: Report
+) -> bool:
+    """Return whether a report changes anything for a rollout in progress.
+
+    Ten thousand devices report constantly, and few of those reports need a decision.
+    """
+    active = {name for name, each in states.items() if each.is_in_progress}
+    if not active:
+        return False
+    return _rollout_facts(active, after) != (
+        _rollout_facts(active, before) if before else set()
+    )
+
+
+def involves_device(
+    states: Mapping[str, RolloutState], assigned: Assignment | None
+) -> bool:
+    """Return whether a device has a replica in a rollout that is in progress."""
+    places = assigned.replicas if assigned else ()
+    matches = (states.get(each.deployment) for each in places)
+    return any(each is not None and each.is_in_progress for each in matches)
+
+
+def is_behind(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
+    """Return whether a device still has to change, although the rollout is over."""
+    for place in assigned.replicas if assigned else ():
+        state = states.get(place.deployment)
+        if state is not None and place.version != state.target_revision:
+            return True
+    return False
+
+
+def lagging_nodes(states: Iterable[RolloutState]) -> list[str]:
+    """Return the devices that report a different revision than they should run."""
+    return sorted(
+        {
+            unit.node
+            for state in states
+            for unit in state.scope.units
+            if state.step.versions.get(unit.slot) not in {unit.running, 0}
+        }
+    )
+
+
+def next_wake_time(states: Iterable[RolloutState]) -> float | None:
+    """Return when to step again even if nothing is reported."""
+    times = [each.step.wake_at for each in states]
+    return min((each for each in times if each is not None), default=None)
+
+
+def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, ...]]:
+    """Return the parts of a report that can affect these deployments' rollouts."""
+    replicas = [each for each in report.replicas if each.deployment in names]
+    failures = {
+        (each.slot, each.version)
+        for each in report.failures
+        if each.deployment in names
+    }
+    return units.rollout_facts(replicas) | failures
+
+
+def _memory(records: RolloutRecords, name: str, version: int) -> RolloutMemory | None:
+    record = records.get(name)
+    return record.memory if record and record.version == version else None

@@ -1,0 +1,344 @@
+"""The rollout state machine: decides which slots get the new revision, or roll back.
+
+Rules (docs/adr/0011-rollouts.md):
+
+- Waves start in order and never close (`hub.rollouts.progress`). `hub.rollouts.budget`
+  limits how many units change at once, and `hub.rollouts.failures` decides which
+  failures count.
+- Offline devices block nothing; they get the new revision when they are back.
+- No update starts until the hub knows which devices are online, because an offline one
+  would use up the disruption budget.
+- A failure causes a rollback or a pause, as the manifest says. An abort causes a
+  rollback. Once a rollback has begun, no slot gets the new revision any more.
+- A blue-green rollout whose new replicas are healthy waits for the operator's promote.
+- If no unit passes its health checks within the deadline, the rollout pauses. A later
+  resume or promote continues it.
+- A newer revision starts its own rollout, which ends this one.
+
+This is a pure function of the signed documents, the reports and the stored memory.
+Repeating a step with the same input changes nothing.
+"""
+
+import math
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edge.rollout.shapes import Rollout
+from edge.text_utils import join_some
+from hub.rollouts import budget as rollouts_budget
+from hub.rollouts import failures, progress
+from hub.rollouts.budget import BudgetDecision
+from hub.rollouts.failures import OLD_FAILURE_GRACE, update_memory
+from hub.rollouts.models import (
+    Phase,
+    RolloutInput,
+    RolloutMemory,
+    RolloutScope,
+    RolloutStep,
+    RolloutUnit,
+)
+from hub.rollouts.progress import WindowTimes
+
+
+def step(
+    rollout: Rollout, memory: RolloutMemory | None, fleet: RolloutScope, now: float
+) -> RolloutStep:
+    """Advance the rollout to ``now``, in seconds since the epoch.
+
+    ``memory`` is from the previous step; None for the first step or if it was lost.
+    """
+    updated = memory or failures.initial_memory(fleet, now)
+    inputs = RolloutInput(rollout=rollout, scope=fleet, memory=updated, now=now)
+    inputs = replace(inputs, memory=_restart_timers(inputs))
+    inputs = replace(inputs, memory=_apply_control(inputs))
+    analysis = failures.analyse_failures(inputs)
+    updated = _apply_verdict(replace(inputs, memory=analysis.memory), analysis.blamed)
+    inputs = replace(inputs, memory=updated)
+    return _step_rollback(inputs) if updated.is_rollback else _step_forward(inputs)
+
+
+def _restart_timers(inputs: RolloutInput) -> RolloutMemory:
+    """Restart all running timers if the hub was down."""
+    memory, now = inputs.memory, inputs.now
+    if not memory.is_rested:
+        return memory
+    return update_memory(
+        memory,
+        is_rested=not inputs.is_presence_known,
+        progress_at=now,
+        changing=dict.fromkeys(memory.changing, now),
+        doubted=dict.fromkeys(memory.doubted, now),
+    )
+
+
+def _apply_control(inputs: RolloutInput) -> RolloutMemory:
+    """Apply the operator's latest control document, if it is new."""
+    control, memory = inputs.scope.control, inputs.memory
+    if control is None or control.version <= memory.control:
+        return memory
+    memory = update_memory(memory, control=control.version)
+    if control.action not in {"resume", "promote"}:
+        return memory
+    return update_memory(
+        memory,
+        paused="",
+        accused=(),
+        harmless=(*memory.harmless, *memory.accused),
+        progress_at=inputs.now,
+    )
+
+
+def _apply_verdict(
+    inputs: RolloutInput, blamed: Sequence[RolloutUnit]
+) -> RolloutMemory:
+    """Start a rollback or pause after a failure or an abort."""
+    fleet, memory = inputs.scope, inputs.memory
+    if memory.is_rollback:
+        return memory
+    if fleet.is_aborted:
+        reason = "the operator aborted it"
+        return update_memory(memory, verdict="aborted", reason=reason, changing={})
+    if not blamed:
+        return memory
+    reason = _failure_reason(fleet, blamed)
+    if inputs.rollout.on_failure == "rollback":
+        return update_memory(memory, verdict="failed", reason=reason, changing={})
+    accused = tuple(unit.slot for unit in blamed)
+    return update_memory(memory, paused=reason, accused=accused)
+
+
+def _failure_reason(fleet: RolloutScope, blamed: Sequence[RolloutUnit]) -> str:
+    first = min(blamed, key=lambda unit: (unit.node, unit.slot))
+    why = f": {first.reason}" if first.reason else ""
+    more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
+    failure = f"{first.slot} failed at revision {fleet.version}"
+    return f"{failure} on {first.node}{why}{more}"
+
+
+def _step_rollback(inputs: RolloutInput) -> RolloutStep:
+    """Advance the rollback of a rollout that failed or was aborted."""
+    fleet, memory = inputs.scope, inputs.memory
+    candidates = [
+        unit
+        for unit in fleet.units
+        if unit.online and unit.can_roll_back and unit.assigned != fleet.fallback
+        if inputs.is_presence_known
+    ]
+    budget = rollouts_budget.select_rollbacks(inputs, candidates)
+    versions = {
+        unit.slot: _rollback_revision(fleet, unit, budget) for unit in fleet.units
+    }
+    is_over = memory.phase == memory.verdict or _is_rollback_complete(inputs, budget)
+    phase: Phase = "going-back"
+    if is_over:
+        phase = "aborted" if memory.verdict == "aborted" else "failed"
+    stage = _result(inputs, phase, versions, budget)
+    deadline = None if is_over else _stray_deadline(inputs)
+    return _with_wake_time(stage, inputs, deadline)
+
+
+def _rollback_revision(
+    fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision
+) -> int:
+    """Return the revision that a unit runs during a rollback.
+
+    A serving replica keeps running until its turn. An offline one is left alone, or a
+    whole site would change at once on reconnecting; but it never gets the new revision.
+    """
+    if not unit.can_roll_back:
+        return 0
+    is_updated = unit.running == fleet.version
+    if unit.slot in budget.starting or not is_updated:
+        return fleet.fallback
+    return unit.assigned or fleet.fallback
+
+
+def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
+    """Return whether every online unit is healthy on the old revision or timed out."""
+    fleet, failing = inputs.scope, frozenset(inputs.memory.failing)
+    if inputs.now < (_stray_deadline(inputs) or 0.0):
+        return False
+    for unit in fleet.units:
+        if not (unit.online and unit.can_roll_back) or unit.slot in failing:
+            continue
+        since = budget.changing.get(unit.slot)
+        is_starting = unit.slot in budget.starting  # it had already rolled back alone
+        if since is None and fleet.has_new_revision(unit) and not is_starting:
+            return False
+        if since is not None and inputs.now < inputs.deadline_from(since):
+            return False
+    return True
+
+
+def _stray_deadline(inputs: RolloutInput) -> float | None:
+    """Return how long to wait for slots that the previous revision does not have."""
+    if not any(each.online for each in inputs.scope.strays):
+        return None
+    memory = inputs.memory
+    started_at = max(memory.since, memory.progress_at)
+    is_begun = memory.phase == "going-back"
+    return inputs.deadline_from(started_at if is_begun else inputs.now)
+
+
+def _step_forward(inputs: RolloutInput) -> RolloutStep:
+    """Advance a rollout that has not failed so far."""
+    halted = _pause_reason(inputs)
+    updated = progress.advance(inputs, is_halted=bool(halted))
+    inputs = replace(inputs, memory=updated)
+    windows = _window_times(inputs)
+    is_timed = inputs.is_presence_known and not halted
+    updated, deadline = progress.update_deadline(
+        inputs, windows, is_halted=not is_timed
+    )
+    if deadline is not None and deadline <= inputs.now:
+        halted, deadline = progress.stall_reason(inputs, windows), None
+        updated = update_memory(updated, paused=halted)
+    inputs = replace(inputs, memory=updated)
+    is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
+    ready = [
+        unit
+        for unit in inputs.scope.units
+        if windows.get(unit.slot) == inputs.now
+        and inputs.is_presence_known
+        and not is_held
+    ]
+    budget = rollouts_budget.select_updates(inputs, ready)
+    phase = _phase(
+        inputs, halted, is_moving=bool(ready or budget.changing), windows=windows
+    )
+    reason = halted if phase == "paused" else _wait_reason(inputs)
+    updated = update_memory(
+        inputs.memory, reason=reason, new=_new_slots(inputs, budget)
+    )
+    inputs = replace(inputs, memory=updated)
+    versions = {
+        u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units
+    }
+    stage = _result(inputs, phase, versions, budget)
+    return _with_deadlines(stage, inputs, windows, deadline)
+
+
+def _pause_reason(inputs: RolloutInput) -> str:
+    """Return why the rollout is paused, or "" if it is not."""
+    control = inputs.scope.control
+    if control is not None and control.action == "pause":
+        return "the operator paused it"
+    return inputs.memory.paused
+
+
+def _window_times(inputs: RolloutInput) -> WindowTimes:
+    """Return the units that are ready to update, and when their windows open."""
+    fleet, wave = inputs.scope, inputs.memory.wave
+    window = rollouts_budget.window_state(inputs.rollout, inputs.now)
+    return {
+        unit.slot: window.opens_for(unit)
+        for unit in fleet.units
+        if unit.online and unit.wave <= wave
+        if not (fleet.has_new_revision(unit) or unit.bad)
+    }
+
+
+def _phase(
+    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowTimes
+) -> Phase:
+    if inputs.memory.verdict == "done":
+        return "done"
+    if halted:
+        return "paused"
+    if progress.is_promotable(inputs):
+        return "promotable"
+    is_closed = any(at != inputs.now for at in windows.values())
+    return "waiting" if is_closed and not is_moving else "rolling"
+
+
+def _wait_reason(inputs: RolloutInput) -> str:
+    """Describe what the rollout waits for besides updating devices, or return ""."""
+    fleet, memory = inputs.scope, inputs.memory
+    if memory.verdict == "done":
+        alone = [unit.node for unit in fleet.units if unit.bad]
+        bad = f"revision {fleet.version} failed on {join_some(alone)}"
+        return f"{bad}, which rolled back alone" if alone else ""
+    if memory.doubted:
+        return f"checking whether {join_some(memory.doubted)} also fails on the old revision"
+    if not inputs.is_presence_known:
+        return "waiting to learn which devices are online"
+    if not fleet.units:
+        return "no device runs it yet"
+    offline = [] if progress.is_waiting(inputs) else progress.offline_units(inputs)
+    names = join_some(unit.node for unit in offline)
+    if progress.is_promotable(inputs):
+        both = f"revision {fleet.version} runs beside revision {fleet.fallback}"
+        return f"{both}; offline: {names}" if offline else both
+    return f"waiting for {names}: offline" if offline else ""
+
+
+def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
+    starting = (
+        u.slot for u in inputs.scope.units if u.slot in budget.starting and u.is_new
+    )
+    return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
+
+
+def _forward_revision(
+    fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision
+) -> int:
+    """Return the new revision for a unit that has or gets it, else its current one."""
+    is_given = fleet.has_new_revision(unit) and unit.slot not in budget.withdrawn
+    if is_given or unit.slot in budget.starting:
+        return fleet.version
+    if unit.can_roll_back and fleet.fallback in {unit.assigned, unit.running}:
+        return fleet.fallback
+    for version in (unit.running, unit.assigned):
+        if version not in {0, fleet.version}:
+            return version
+    return fleet.fallback if unit.can_roll_back else 0
+
+
+def _result(
+    inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: BudgetDecision
+) -> RolloutStep:
+    memory = inputs.memory
+    is_new_phase = phase != memory.phase
+    updated = update_memory(
+        memory,
+        phase=phase,
+        since=inputs.now if is_new_phase else memory.since,
+        changing=budget.changing,
+    )
+    return RolloutStep(
+        memory=updated,
+        versions=versions,
+        unavailable=budget.unavailable,
+        allowed=budget.allowed,
+        wake_at=budget.wake_at,
+    )
+
+
+def _with_deadlines(
+    stage: RolloutStep,
+    inputs: RolloutInput,
+    windows: WindowTimes,
+    deadline: float | None,
+) -> RolloutStep:
+    """Return the result with its deadline and its next wake-up time."""
+    opens_at = min(
+        (at for at in windows.values() if at and at > inputs.now), default=None
+    )
+    reported = opens_at if stage.memory.phase == "waiting" else deadline
+    undecided = [at + OLD_FAILURE_GRACE for at in inputs.memory.doubted.values()]
+    undecided += [inputs.deadline_from(at) for at in inputs.memory.doubted.values()]
+    return replace(
+        _with_wake_time(stage, inputs, opens_at, deadline, *undecided),
+        deadline=reported,
+    )
+
+
+def _with_wake_time(
+    stage: RolloutStep, inputs: RolloutInput, *times: float | None
+) -> RolloutStep:
+    """Return the result, set to wake at the earliest of these future times."""
+    known_at = inputs.scope.presence_known_at
+    candidates = (stage.wake_at, None if math.isinf(known_at) else known_at, *times)
+    future = (each for each in candidates if each is not None and each > inputs.now)
+    return replace(stage, wake_at=min(future, default=None))

@@ -1,0 +1,66 @@
+"""Opens the configured database and checks that it belongs to this hub.
+
+An SQLite file in the state folder always does. A PostgreSQL database stores its hub's
+key, and a hub with another key may neither follow nor lead there.
+"""
+
+import sys
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from edge.errors import ConfigError, StoreError
+from hub.settings import FILE, Settings
+from hub.store.database import Database
+
+if TYPE_CHECKING:
+    from hub.store.engines.postgres import PostgresEngine
+
+SQLITE_FILE, PGPASS_FILE = "hub.db", "pgpass"
+OWNER_KEY, USAGE_KEY = "hub", "standing"
+"""Keys in the meta table: the owning hub's public key, and one of the values below."""
+IN_USE, UNUSED_COPY, MOVED_AWAY = "", "copy", "left"
+"""In use; copied but not yet used by a hub; its fleet moved to another database."""
+
+
+def open_database(settings: Settings, *, writes: bool = True) -> Database:
+    """Open the configured database without checking its owner; raise `StoreError`."""
+    if settings.database:
+        return Database(connect_postgres(settings, writes=writes))
+    return Database(settings.state / SQLITE_FILE)
+
+
+def connect_postgres(settings: Settings, *, writes: bool = True) -> "PostgresEngine":
+    """Connect to PostgreSQL; psycopg is imported only here, as it costs 10 MiB."""
+    try:
+        from hub.store.engines.postgres import PostgresEngine  # noqa: PLC0415
+    except ImportError as error:
+        advice = f"{sys.executable} -m pip install 'tutti-edge[hub,postgres]'"
+        raise ConfigError(f"cannot use PostgreSQL without psycopg: {advice}") from error
+    return PostgresEngine(
+        settings.database, settings.state / PGPASS_FILE, writes=writes
+    )
+
+
+def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:
+    """Raise `StoreError` unless a shared database belongs to the hub with this key."""
+    if not meta.get(OWNER_KEY):
+        problem = "it is empty"
+        advice = f"remove `database` from {FILE} and run `edge-hub move-database`, or"
+        advice += " fill it with `edge-hub restore`"
+    elif meta[OWNER_KEY] != key:
+        problem = "it belongs to a hub with other keys"
+        advice = "use another database, or `edge-hub restore` that hub's backup here"
+    elif meta.get(USAGE_KEY) == MOVED_AWAY:
+        problem = "its fleet was moved to another database"
+        advice = f"set that one in {FILE}, or remove this hub"
+    else:
+        return
+    raise StoreError(f"cannot use {name}: {problem}; {advice}")
+
+
+def check_replaceable(name: str, meta: Mapping[str, str], key: str) -> None:
+    """Raise `StoreError` if overwriting this database would lose data."""
+    is_spare = meta.get(OWNER_KEY) == key and meta.get(USAGE_KEY, IN_USE) != IN_USE
+    if meta.get(OWNER_KEY) and not is_spare:
+        advice = "use an empty one; to add another hub, run `edge-hub restore`"
+        raise StoreError(f"cannot fill {name}: it holds a hub already; {advice}")

@@ -1,0 +1,73 @@
+"""Asyncio access to the database: one thread runs all calls, in order.
+
+One thread is enough (a commit takes 2 ms) and gives SQLite a single writer. A batch
+that has started is finished even if its caller is cancelled.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Self, TypeVar
+
+from edge.api.hub import Event
+from edge.events.query import EventFilter
+from hub.store.database import NO_FILTER, Database
+from hub.store.records import WriteBatch
+from hub.store.state import DatabaseSnapshot
+
+Result = TypeVar("Result")
+
+
+class DatabaseThread:
+    """Runs the calls to an open `Database` on a dedicated thread."""
+
+    def __init__(self, store: Database) -> None:
+        self._store = store
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="database")
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._thread.shutdown()
+        self._store.close()
+
+    async def commit(self, batch: WriteBatch) -> None:
+        """Write a batch durably; raise `StoreError` if none of it was written."""
+        if batch:
+            await self._run(lambda: self._store.commit(batch))
+
+    async def read(self) -> DatabaseSnapshot:
+        """Return the database content from which the hub's state is built."""
+        return await self._run(lambda: read_snapshot(self._store))
+
+    async def meta(self) -> dict[str, str]:
+        """Return the meta table: the hub's own key-value data."""
+        return await self._run(self._store.meta)
+
+    async def events(
+        self, after: int | None, limit: int, sought: EventFilter = NO_FILTER
+    ) -> tuple[Event, ...]:
+        """Return the events after an id, oldest first; None returns the latest."""
+        return await self._run(lambda: self._store.events(after, limit, sought))
+
+    async def delete_expired_certificates(self, before: float) -> None:
+        """Delete the certificates that expired before a time."""
+        await self._run(lambda: self._store.delete_expired_certificates(before))
+
+    async def _run(self, call: Callable[[], Result]) -> Result:
+        loop = asyncio.get_running_loop()
+        return await asyncio.shield(loop.run_in_executor(self._thread, call))
+
+
+def read_snapshot(store: Database) -> DatabaseSnapshot:
+    """Return the database content from which the hub's state is built."""
+    return DatabaseSnapshot(
+        meta=store.meta(),
+        documents=store.documents(),
+        reports=store.reports(),
+        slot_owners=store.slot_owners(),
+        certificates=store.certificates(),
+        rollouts=store.rollouts(),
+        evidence=store.evidence(),
+    )

@@ -1,0 +1,52 @@
+"""A follower hub's warm copy of the state, kept in sync with the leader's writes.
+
+Verifying the documents of 10,000 devices takes many seconds. A follower does it in
+advance, and on failover reads only the rest. The copy is valid for one connection only,
+because the next one may lead to an older database.
+"""
+
+from msgspec import structs
+
+from hub.store import state
+from hub.store.database import Database
+from hub.store.state import ANCHOR_KEY, DatabaseSnapshot, HubState
+
+
+class FollowerState:
+    """Loads the hub's state from a database incrementally; all methods block."""
+
+    def __init__(self, store: Database, hub: str) -> None:
+        """``hub`` is the hub's public key."""
+        self._store = store
+        self._state = state.load_state(hub, DatabaseSnapshot(meta={}))
+        self._document = 0
+        self._reports: dict[str, float] = {}
+
+    def sync(self) -> HubState:
+        """Return the state, updated with the documents and reports since last time."""
+        changes = self._read_changes()
+        return state.catch_up(self._state, changes)
+
+    def load_all(self) -> HubState:
+        """Return the complete state; no other hub may be writing."""
+        changes = structs.replace(
+            self._read_changes(),
+            slot_owners=self._store.slot_owners(),
+            certificates=self._store.certificates(),
+            rollouts=self._store.rollouts(),
+            evidence=self._store.evidence(),
+        )
+        return state.catch_up(self._state, changes)
+
+    def _read_changes(self) -> DatabaseSnapshot:
+        # Read in this order, so that everything needed for verification is read too.
+        reports = self._store.changed_reports(self._reports)
+        documents = self._store.documents_after(self._document)
+        meta = self._store.meta()
+        if meta.get(ANCHOR_KEY, "") != self._state.ledger.anchor:  # adopted meanwhile
+            self._state = state.load_state(self._state.hub, DatabaseSnapshot(meta=meta))
+        self._reports |= {each.device: each.at for each in reports}
+        self._document = max(documents, default=self._document)
+        return DatabaseSnapshot(
+            meta=meta, documents=documents.values(), reports=reports
+        )

@@ -1,0 +1,87 @@
+"""Moves all data to another database while the hubs are stopped.
+
+First it copies the data in one transaction. Then it marks the old database, so that a
+forgotten hub cannot keep using it. Last it updates ``hub.toml``. After a power cut, the
+same command redoes all steps. Nothing is deleted from the old database.
+"""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from edge import files
+from edge.errors import ConfigError, StoreAway, StoreError
+from edge.settings import FILE_MAX
+from hub import settings
+from hub.settings import FILE, Settings
+from hub.store import connect
+from hub.store.connect import (
+    IN_USE,
+    MOVED_AWAY,
+    OWNER_KEY,
+    SQLITE_FILE,
+    UNUSED_COPY,
+    USAGE_KEY,
+)
+from hub.store.database import Database
+from hub.store.records import WriteBatch
+
+
+def move_data(config: Settings, target: str, key: str) -> str:
+    """Move to a PostgreSQL URL, or "" for SQLite; return the old database's name.
+
+    ``key`` is the hub's public key. Raises `StoreError` if data would be lost.
+    """
+    path = config.state / FILE
+    text = _updated_toml(config, target)
+    if not config.database and not (config.state / SQLITE_FILE).exists():
+        raise StoreError(f"cannot find {config.state / SQLITE_FILE}: restore a backup")
+    with (
+        closing(connect.open_database(config)) as old,
+        old.engine.exclusive(),
+        closing(connect.open_database(replace(config, database=target))) as new,
+        _lock_target(new, old, path),
+    ):
+        if config.database:
+            connect.check_owner(old.engine.name, old.meta() | {USAGE_KEY: IN_USE}, key)
+        connect.check_replaceable(new.engine.name, new.meta(), key)
+        new.copy_from(old, {OWNER_KEY: key, USAGE_KEY: UNUSED_COPY})
+        old.commit(WriteBatch(meta={OWNER_KEY: key, USAGE_KEY: MOVED_AWAY}))
+        files.write(path, text)
+        new.commit(WriteBatch(meta={USAGE_KEY: IN_USE}))
+        return old.engine.name
+
+
+@contextmanager
+def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
+    """Lock the new database; if it is the old one, we already hold its lock."""
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(new.engine.exclusive())
+        except StoreAway as error:
+            if new.engine.name != old.engine.name:
+                raise
+            problem = f"cannot move the fleet to {new.engine.name}: it is there already"
+            advice = f"for another password or options, edit {path}"
+            raise ConfigError(f"{problem}; {advice}") from error
+        yield
+
+
+def _updated_toml(config: Settings, target: str) -> bytes:
+    """Return ``hub.toml`` with the new database and all other lines unchanged."""
+    path, state = config.state / FILE, {"state": config.state}
+    content = files.read(path, at_most=FILE_MAX) or b""
+    if settings.load({}, state, content).database != config.database:
+        problem = "cannot move a database that is set by a flag or a variable"
+        raise ConfigError(f"{problem}: write it into {path} first")
+    other_lines = (
+        line + b"\n"
+        for line in content.removeprefix(b"\xef\xbb\xbf").splitlines()
+        if line.partition(b"=")[0].strip(b" \t\"'") != b"database"
+    )
+    text = (
+        b"".join(other_lines) + settings.render_toml(Settings(database=target)).encode()
+    )
+    settings.load({}, state, text)
+    return text

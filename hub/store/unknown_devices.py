@@ -1,0 +1,110 @@
+"""Recovers devices that enrolled after a backup was made, and so are unknown.
+
+The broker accepted such a device, so it has a certificate from the fleet's CA. Its
+report cannot be verified until its member document is recovered, so the report only
+indicates which device to ask. It is held here and processed afterwards.
+
+No I/O happens here; the caller passes times in seconds since the epoch.
+"""
+
+from dataclasses import dataclass, field
+
+from edge import documents, envelope
+from edge.documents import Report, kinds
+from edge.errors import WireError
+from edge.mqtt.events import MqttMessage
+
+MAX_UNKNOWN_DEVICES = 1_000
+STREAMS_MAX = 8  # per device: one of each kind, plus its vouchers
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnknownDevice:
+    """A device that the hub has no record of, as described by its unverified report."""
+
+    device: str
+    streams: tuple[str, ...]
+    report: MqttMessage = field(repr=False)
+    until: float
+
+
+@dataclass(slots=True, kw_only=True)
+class UnknownDevices:
+    """The unknown devices that were asked for their identity documents, by name."""
+
+    waiting: dict[str, UnknownDevice] = field(default_factory=dict)
+    distrusted: dict[str, float] = field(default_factory=dict)
+    """Name → until when it is not asked again."""
+
+    def request_identity(
+        self, node: str, message: MqttMessage, until: float, now: float
+    ) -> bool:
+        """Ask an unknown device for its documents; return whether it was asked."""
+        if now < self.distrusted.get(node, 0.0) or self._is_full(node):
+            return False
+        report = parse_unverified_report(message.payload)
+        if report is None or report.node != node or not _identity_streams(report):
+            return False
+        before = self.waiting.get(node)
+        self.waiting[node] = UnknownDevice(
+            device=report.device,
+            streams=_identity_streams(report),
+            report=message,
+            until=before.until if before else until,
+        )
+        return True
+
+    def requested_streams(self, node: str) -> tuple[str, ...]:
+        """Return the identity streams requested from a device."""
+        device = self.waiting.get(node)
+        return device.streams if device else ()
+
+    def was_asked(self, node: str) -> bool:
+        """Return whether its ``wanted`` topic may hold a request from this hub."""
+        return node in self.waiting or node in self.distrusted
+
+    def mark_answered(
+        self, node: str, distrust_until: float, *, is_known: bool
+    ) -> UnknownDevice:
+        """Record a device's answer; distrust the device if it is still unknown."""
+        if not is_known:
+            self.distrusted[node] = distrust_until
+        return self.waiting.pop(node)
+
+    def expire(self, distrust_until: float, now: float) -> tuple[str, ...]:
+        """Distrust the devices that did not answer in time; return their names."""
+        expired = sorted(n for n, each in self.waiting.items() if now >= each.until)
+        for node in expired:
+            self.mark_answered(node, distrust_until, is_known=False)
+        return tuple(expired)
+
+    def _is_full(self, node: str) -> bool:
+        return node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
+
+
+def parse_unverified_report(data: bytes) -> Report | None:
+    """Parse a report without checking its signature; None if it is not a report."""
+    try:
+        sealed = envelope.decode(data)
+        document = documents.parse(sealed.payload_type, sealed.body)
+    except WireError:
+        return None
+    return document if isinstance(document, Report) else None
+
+
+def _identity_streams(report: Report) -> tuple[str, ...]:
+    """Return the identity streams to request, if it has its member document."""
+    identity = {
+        f"member/{report.device}",
+        f"node/{report.device}",
+        "trust",
+        "revocation",
+    }
+    listed = [
+        each.stream
+        for each in report.held
+        if each.stream in identity or each.stream.startswith("voucher/")
+    ]
+    if f"member/{report.device}" not in listed:
+        return ()
+    return tuple(kinds.in_verification_order(listed)[:STREAMS_MAX])

@@ -1,0 +1,73 @@
+"""Buffers reports and events that are in effect but not yet written to the database.
+
+It is bounded to one report per device and the latest `EVENTS_MAX` events. All refusals
+are counted, but their events are rate-limited per reason.
+"""
+
+from collections import Counter, deque
+from collections.abc import Iterable
+from typing import Unpack
+
+from msgspec import Struct, field
+
+from edge.api.hub import Event
+from edge.events.details import EventFields, fields_from_subject
+from edge.rate_limit import RateLimit
+from edge.trust import Refused
+from hub.fleet.rate_limits import RateLimiter
+from hub.store.records import ReportRow, WriteBatch
+
+EVENTS_MAX = 2_000
+"""Events buffered until the next flush; beyond this, the oldest are dropped."""
+REFUSAL_EVENT_RATE = RateLimit(burst=50.0, per_second=0.1)
+"""Rate limit on refusal events, per reason."""
+
+
+class WriteBuffer(Struct, kw_only=True):
+    """Reports and events waiting to be written; ``now`` is in epoch seconds."""
+
+    counters: Counter[str] = field(default_factory=Counter)
+    """Counts of refusals, by ``<kind>: <reason>``."""
+    reports: dict[str, ReportRow] = field(default_factory=dict)
+    """Device id → its newest report."""
+    events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
+    refusals: RateLimiter = field(
+        default_factory=lambda: RateLimiter(rate=REFUSAL_EVENT_RATE)
+    )
+
+    def add_event(
+        self,
+        kind: str,
+        subject: str,
+        text: str,
+        now: float,
+        **parts: Unpack[EventFields],
+    ) -> None:
+        all_parts: EventFields = {**fields_from_subject(subject), **parts}
+        event = Event(
+            at=now, happened_at=now, kind=kind, subject=subject, text=text, **all_parts
+        )
+        self.events.append(event)
+
+    def record_refusal(self, refused: Refused, now: float) -> None:
+        """Count a refusal, and add an event for it unless the rate limit is reached."""
+        kind = refused.kind or "message"
+        self.counters[f"{kind}: {refused.reason}"] += 1
+        if self.refusals.take(refused.reason, now):
+            self.add_event("refused", kind, f"{refused.reason}: {refused.problem}", now)
+
+    def take_batch(self) -> WriteBatch:
+        """Return the pending writes; reports stay until `mark_written` is called."""
+        events, self.events = self.events, deque(maxlen=EVENTS_MAX)
+        return WriteBatch(reports=tuple(self.reports.values()), events=tuple(events))
+
+    def mark_written(self, reports: Iterable[ReportRow]) -> None:
+        """Drop the written reports, unless a newer one arrived meanwhile."""
+        for row in reports:
+            if self.reports.get(row.device) is row:
+                del self.reports[row.device]
+
+    def requeue(self, events: Iterable[Event]) -> None:
+        """Requeue events that could not be written."""
+        newer = self.events
+        self.events = deque([*events, *newer], maxlen=EVENTS_MAX)

@@ -1,0 +1,131 @@
+"""Saves the metrics history to disk, one file per hour, so it survives a restart.
+
+It is written twice an hour and at shutdown: 75 MB a day for 1,000 devices, and under
+half a megabyte for five. Losing these files loses only charts, so no error here stops
+the hub. For a finished hour, memory holds only its position in the file.
+"""
+
+import asyncio
+import os
+import weakref
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge import files
+from edge.errors import StoreError
+from hub.telemetry import block
+from hub.telemetry.history import RETENTION, MetricsHistory
+
+FOLDER = "telemetry"
+SAVE_INTERVAL = 1800.0
+DEVICES_PER_BATCH = 20
+"""Devices compressed before yielding to the event loop: 2 ms."""
+FILE_MAX = 256 * 1024 * 1024
+Clock = Callable[[], float]
+LogLine = Callable[[str], None]
+
+
+class _OpenFile:
+    """Keeps a file open while slices refer to it, even if its path is replaced."""
+
+    def __init__(self, path: Path) -> None:
+        self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        weakref.finalize(self, os.close, self.descriptor)
+
+
+class _FileSlice(msgspec.Struct, frozen=True, gc=False):
+    """The position of one device's hour in a file."""
+
+    file: _OpenFile
+    begin: int
+    size: int
+
+    def __bytes__(self) -> bytes:
+        with suppress(OSError):
+            return os.pread(self.file.descriptor, self.size, self.begin)
+        return b""
+
+
+async def save_periodically(
+    history: MetricsHistory, state: Path, clock: Clock, log: LogLine
+) -> None:
+    """Save changes at an interval, and once more when cancelled."""
+    while True:
+        try:
+            await asyncio.sleep(SAVE_INTERVAL)
+        finally:
+            await save(history, state, clock(), log)
+
+
+async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None:
+    """Write the hours that changed, and delete those older than a day."""
+    for count, node in enumerate(history.nodes):
+        history.compact(node, now)
+        if count % DEVICES_PER_BATCH == 0:
+            await asyncio.sleep(0)
+    try:
+        for hour, path in _hours(state / FOLDER):
+            if hour < block.hour_index(now - RETENTION):
+                files.remove(path)
+        history.unsaved_hours = {
+            e for e in history.unsaved_hours if e >= block.hour_index(now - RETENTION)
+        }
+        for hour in sorted(history.unsaved_hours):
+            await _save_hour(history, hour, state / FOLDER / str(hour))
+    except (StoreError, OSError) as error:
+        log(str(error))
+
+
+async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
+    """Save one hour at a time: a device that was offline all day changes them all."""
+    history.unsaved_hours.discard(hour)
+    blocks: dict[str, bytes] = {}
+    try:
+        for count, node in enumerate(history.nodes):
+            if packed := history.packed_hour(node, hour):
+                blocks[node] = packed
+            if count % DEVICES_PER_BATCH == 0:
+                await asyncio.sleep(0)
+        data = msgspec.msgpack.encode(blocks)
+        await asyncio.to_thread(files.write, path, data)
+    except BaseException:
+        history.unsaved_hours.add(hour)
+        raise
+    for node, part in _parts(path, data, blocks):
+        history.evict_to_disk(node, hour, part)
+
+
+def load(history: MetricsHistory, state: Path, now: float, log: LogLine) -> None:
+    """Load the saved history, skipping corrupt and expired files."""
+    for hour, path in _hours(state / FOLDER):
+        if block.hour_index(now - RETENTION) <= hour <= block.hour_index(now):
+            try:
+                data = files.read(path, at_most=FILE_MAX) or b""
+                blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
+                for node, part in _parts(path, data, blocks):
+                    history.restore(node, hour, part)
+            except (StoreError, OSError, msgspec.MsgspecError) as error:
+                log(f"charts will miss an hour: cannot read {path}: {error}")
+    history.rebuild_latest()
+
+
+def _parts(
+    path: Path, data: bytes, blocks: Mapping[str, bytes]
+) -> Iterator[tuple[str, _FileSlice]]:
+    """Yield the position of each block in a file whose content is ``data``."""
+    file, end = _OpenFile(path), 0
+    for node, packed in blocks.items():
+        if (begin := data.find(packed, end)) >= 0:
+            end = begin + len(packed)
+            yield node, _FileSlice(file, begin, len(packed))
+
+
+def _hours(folder: Path) -> list[tuple[int, Path]]:
+    """Return the hour files, oldest first, ignoring any other files."""
+    if not folder.is_dir():
+        return []
+    names = (each.name for each in folder.iterdir() if each.name.isdecimal())
+    return sorted((int(name), folder / name) for name in names)

@@ -1,0 +1,166 @@
+"""The failure detector: a sequential test over unanswered probes (heartbeats).
+
+* A probe times out after the mean round trip plus four mean deviations, as in TCP (RFC
+  6298).
+* The weight of a missed probe depends on the network: at a loss rate q it is ``-ln q``
+  (Wald's sequential test; the phi detector is similar). On a clean LAN a handful is
+  enough, at 50 % loss it takes thirty. q is measured while the device is healthy, and
+  is at least `LOSS_FLOOR`, because networks degrade without warning.
+* Declaring a device dead needs a score of `DEAD_SCORE`, and a silence longer than a
+  busy device's pause. That time is shorter if others suspect the device too, and longer
+  if this device is running late (Lifeguard: local health, suspicion timeouts).
+"""
+
+import math
+from typing import Literal
+
+from msgspec import Struct, field
+
+PathKind = Literal["direct", "peer", "broker"]
+
+LOSS_FLOOR = 0.05
+LOSS_CEILING = 0.75
+LOSS_WEIGHT = 1 / 12  # of the newest probe in the moving average
+RTT_WEIGHT, RTT_DEVIATION_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
+INITIAL_TIMEOUT = 0.3  # seconds, before any round trip was measured
+TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
+SUSPECT_SCORE = 6.0  # nats: 1 in 400
+DEAD_SCORE = 20.0  # nats: 1 in 500,000,000, while probes fail independently
+SILENCE_MIN = 0.8
+"""Seconds for which a busy small device may be unresponsive although it is healthy."""
+SILENCE_MAX = 1.2
+"""Seconds of silence required while no other device confirms the suspicion."""
+CONFIRMATIONS = 2  # needed to reduce SILENCE_MAX to SILENCE_MIN
+PROBING_MIN = 0.45  # seconds that this device must have probed without a reply
+ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
+MISSES_REQUIRED: dict[PathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
+"""Unanswered probes required on each available path."""
+EXTRA_TIMEOUT: dict[PathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
+HOPS: dict[PathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
+
+
+class LinkEstimate(Struct):
+    """The estimated round-trip time and packet loss of a link."""
+
+    rtt: float = 0.0
+    """The smoothed round-trip time in seconds; 0.0 before the first sample."""
+    rtt_deviation: float = 0.0
+    loss: float = LOSS_FLOOR
+
+    def record_reply(self, seconds: float) -> None:
+        """Record a probe that was answered in time."""
+        self._count(0.0)
+        self.record_rtt(seconds)
+
+    def record_rtt(self, seconds: float) -> None:
+        """Record a round-trip time without changing the loss estimate."""
+        if not self.rtt:
+            self.rtt, self.rtt_deviation = seconds, seconds / 2
+            return
+        self.rtt_deviation += RTT_DEVIATION_WEIGHT * (
+            abs(seconds - self.rtt) - self.rtt_deviation
+        )
+        self.rtt += RTT_WEIGHT * (seconds - self.rtt)
+
+    def record_miss(self) -> None:
+        """Record a probe that timed out."""
+        self._count(1.0)
+
+    def timeout(self, via: PathKind = "direct") -> float:
+        """Return the probe timeout on a path, in seconds."""
+        if not self.rtt:
+            return INITIAL_TIMEOUT + EXTRA_TIMEOUT[via]
+        base = self.rtt + 4 * self.rtt_deviation
+        scaled = min(max(base, TIMEOUT_MIN), TIMEOUT_MAX) * HOPS[via]
+        return scaled + EXTRA_TIMEOUT[via]
+
+    def _count(self, lost: float) -> None:
+        self.loss += LOSS_WEIGHT * (lost - self.loss)
+        self.loss = min(max(self.loss, LOSS_FLOOR), LOSS_CEILING)
+
+
+class FailureCheck(Struct, kw_only=True):
+    """The probing of one unresponsive device, until it replies or is declared dead."""
+
+    began_at: float
+    """When this check last saw the silence begin."""
+    probing_since: float
+    """When probing began."""
+    loss: float
+    """The share of probes that would be lost if the device were healthy."""
+    gap: float
+    last_round_at: float = -math.inf
+    """When the last round of probes was sent."""
+    rounds: int = 0
+    unanswered: dict[PathKind, int] = field(default_factory=dict)
+    confirmed_by: set[str] = field(default_factory=set)
+    is_suspect: bool = False
+
+    def reset(self, now: float) -> None:
+        """Start over: the device sent something, though it has not replied yet."""
+        self.began_at = now
+        self.unanswered.clear()
+
+    def record_miss(self, via: PathKind) -> None:
+        """Count a probe that timed out."""
+        self.unanswered[via] = self.unanswered.get(via, 0) + 1
+
+    def shift(self, seconds: float) -> None:
+        """Discount a pause of this device's own process."""
+        self.began_at += seconds
+        self.probing_since += seconds
+
+    @property
+    def score(self) -> float:
+        """Return the evidence in nats."""
+        total = 0.0
+        for via, count in self.unanswered.items():
+            lost = 1 - (1 - self.loss) ** HOPS[via]
+            total -= count * math.log(lost)
+        return total
+
+
+def is_suspect(trial: FailureCheck) -> bool:
+    """Return whether the device should be reported to others as suspect."""
+    return trial.score >= SUSPECT_SCORE and trial.unanswered.get("direct", 0) > 1
+
+
+def is_dead(trial: FailureCheck, silent_for: float, now: float, extra: float) -> bool:
+    """Return whether the silence, probing time and score all show a failure.
+
+    ``extra`` adds seconds for a slow network or poor local health.
+    """
+    probed_for = now - trial.began_at
+    return (
+        silent_for >= silence_required(len(trial.confirmed_by)) + extra
+        and probed_for >= PROBING_MIN + extra
+        and trial.score >= DEAD_SCORE
+    )
+
+
+def silence_required(confirmations: int) -> float:
+    """Return the seconds of silence before a device is dead (Lifeguard, IV-B)."""
+    share = math.log(confirmations + 1) / math.log(CONFIRMATIONS + 1)
+    span = SILENCE_MAX - SILENCE_MIN
+    return max(SILENCE_MIN, SILENCE_MAX - span * share)
+
+
+def is_probed_enough(trial: FailureCheck, paths: frozenset[PathKind]) -> bool:
+    """Return whether enough probes went unanswered on every available path."""
+    return all(trial.unanswered.get(via, 0) >= MISSES_REQUIRED[via] for via in paths)
+
+
+def describe(trial: FailureCheck, silent_for: float) -> str:
+    """Describe why a device is considered dead or suspect."""
+    labels: dict[PathKind, str] = {
+        "direct": "directly",
+        "peer": "through neighbours",
+        "broker": "through the broker",
+    }
+    tries = [
+        f"{trial.unanswered[via]} {label}"
+        for via, label in labels.items()
+        if trial.unanswered.get(via)
+    ]
+    summary = ", ".join(tries) or "none yet"
+    return f"silent for {silent_for:.1f} s; unanswered probes: {summary}"

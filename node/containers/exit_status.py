@@ -1,0 +1,178 @@
+"""Finds out why each container last exited, and describes it for users.
+
+Podman's list loses the exit code once its restart policy restarts the container, so the
+code is then read from Podman's events. Each exit is queried once.
+
+The code alone hides two common causes: a command missing from the image exits with 1,
+because the init cannot start it, and running out of memory exits with 137.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from edge.errors import EdgeError
+from edge.model import MIB
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
+
+STOPPED_STATES = frozenset({"exited", "stopped"})
+KILLED_EXIT_CODE = 137
+"""128 + SIGKILL, sent by the kernel or by a user on the device."""
+INIT_BINARY = "podman-init"
+"""Podman's name for the tiny init inside a container."""
+INIT_FAILED = 1
+# The C library's messages for execve(2) errors.
+EXEC_ERRORS = "No such file or directory|Permission denied|Exec format error"
+EXEC_FAILED_PATTERN = re.compile(f"failed to exec pid1: ({EXEC_ERRORS})")
+"""The init's (catatonit's) error message. Other output may follow without a space."""
+LOG_TAIL_LINES = 3
+"""Log lines to search for that message."""
+
+
+class ListedProcess(NamedTuple):
+    """The process fields of one entry in Podman's container list."""
+
+    container: str
+    state: str
+    pid: int
+    exit_code: int
+    started_at: int
+
+
+class LastExit(NamedTuple):
+    """Why a container last exited ("" if never), and whether Podman will restart it."""
+
+    exit_reason: str = ""
+    restart_pending: bool = False
+
+
+class _CachedExit(NamedTuple):
+    pid: int
+    """The last process seen; 0 once its exit was seen too."""
+    finished_at: str = ""
+    ending: str = ""
+
+
+class ExitTracker:
+    """Caches the last exit of each container, by container ID."""
+
+    def __init__(self, api: PodmanApi) -> None:
+        self._api = api
+        self._cache: dict[str, _CachedExit] = {}
+
+    def prune(self, containers: Iterable[str]) -> None:
+        """Forget containers that are gone."""
+        existing = frozenset(containers)
+        self._cache = {
+            name: each for name, each in self._cache.items() if name in existing
+        }
+
+    def last_exit(self, run: ListedProcess) -> LastExit:
+        """Return why the container last exited, whether or not it is running again."""
+        cached = self._cache.get(run.container)
+        if run.state in STOPPED_STATES:
+            return self._stopped(run, cached)
+        if not run.pid:
+            return LastExit()
+        if cached is None or cached.pid == run.pid:
+            ending = cached.ending if cached else ""
+        else:
+            ending = cached.ending if not cached.pid else self._missed(run, cached)
+        self._cache[run.container] = _CachedExit(pid=run.pid, ending=ending)
+        return LastExit(exit_reason=ending)
+
+    def _stopped(self, run: ListedProcess, cached: _CachedExit | None) -> LastExit:
+        if run.exit_code == 0:
+            ending = describe_exit({}, 0)
+            self._cache[run.container] = _CachedExit(pid=0, ending=ending)
+            return LastExit(exit_reason=ending)
+        inspected = self._inspect(run.container)
+        if not inspected:
+            return LastExit()
+        finished_at = str(inspected["State"].get("FinishedAt", ""))
+        if cached is None or cached.finished_at != finished_at:
+            ending = self._describe(run.container, inspected, run.exit_code)
+            cached = _CachedExit(pid=0, finished_at=finished_at, ending=ending)
+            self._cache[run.container] = cached
+        return LastExit(
+            exit_reason=cached.ending, restart_pending=_is_restart_pending(inspected)
+        )
+
+    def _missed(self, run: ListedProcess, cached: _CachedExit) -> str:
+        """Describe an exit between two observations, if Podman recorded it."""
+        try:
+            code = self._last_code(run)
+            if code is None:
+                return cached.ending
+            return self._describe(run.container, self._inspect(run.container), code)
+        except EdgeError:
+            return cached.ending  # a missing description must not fail the observation
+
+    def _last_code(self, run: ListedProcess) -> int | None:
+        filters = {"container": [run.container], "event": ["died"]}
+        query = {
+            "stream": "false",
+            "since": str(max(0, run.started_at - 60)),
+            "filters": msgspec.json.encode(filters).decode(),
+        }
+        lines = self._api.call(PodmanCall("GET", "/events", query)).body.splitlines()
+        if not lines:
+            return None
+        try:
+            attributes = msgspec.json.decode(lines[-1])["Actor"]["Attributes"]
+            return int(attributes["containerExitCode"])
+        except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
+            return None
+
+    def _inspect(self, container: str) -> dict[str, Any]:
+        request = PodmanCall("GET", f"/containers/{container}/json")
+        answer = self._api.call(request, missing_is_fine=True)
+        return {} if answer.status == NOT_FOUND else dict(answer.json())
+
+    def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:
+        if not may_be_init_failure(inspected, code):
+            return describe_exit(inspected, code)
+        query = {"stdout": "true", "stderr": "true", "tail": str(LOG_TAIL_LINES)}
+        request = PodmanCall("GET", f"/containers/{container}/logs", query)
+        log = self._api.call(request, missing_is_fine=True).body
+        return describe_exit(inspected, code, log.decode("utf-8", "replace"))
+
+
+def _is_restart_pending(inspected: dict[str, Any]) -> bool:
+    """Return whether Podman's restart policy has a retry left."""
+    policy = inspected["HostConfig"]["RestartPolicy"]
+    tries = policy["MaximumRetryCount"] if policy["Name"] == "on-failure" else 0
+    return bool(inspected["RestartCount"] < tries)
+
+
+def may_be_init_failure(inspected: Mapping[str, Any], code: int) -> bool:
+    """Return whether the exit code may come from the init; only the log can confirm."""
+    return code == INIT_FAILED and str(inspected.get("Path", "")).endswith(INIT_BINARY)
+
+
+def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str:
+    """Describe a container's exit for users, given Podman's inspect output."""
+    summary = f"ended with exit code {code}"
+    cause = ""
+    if may_be_init_failure(inspected, code):
+        cause = _not_started(inspected.get("Args") or (), log)
+    elif code == KILLED_EXIT_CODE:
+        state, limits = inspected.get("State") or {}, inspected.get("HostConfig") or {}
+        is_certain = bool(state.get("OOMKilled"))
+        cause = _out_of_memory(int(limits.get("Memory") or 0), is_certain=is_certain)
+    return f"{summary}: {cause}" if cause else summary
+
+
+def _not_started(arguments: Sequence[str], log: str) -> str:
+    match = EXEC_FAILED_PATTERN.search(log)
+    if match is None:
+        return ""
+    program = next((each for each in arguments if each != "--"), "its program")
+    return f"cannot start {program}: {match[1]}"
+
+
+def _out_of_memory(limit: int, *, is_certain: bool) -> str:
+    words = "out of memory" if is_certain else "killed, most likely out of memory"
+    return f"{words}, its limit is {limit / MIB:.4g} MiB" if limit else words

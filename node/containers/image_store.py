@@ -1,0 +1,149 @@
+"""Podman's image store: pulls by digest, verifies, and removes without force."""
+
+from collections.abc import Mapping
+from urllib.parse import quote
+
+import msgspec
+
+from edge.errors import RuntimeFailure, TrustError
+from edge.model import Image, PlatformImage
+from edge.placement import platforms
+from node.containers import runtime
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
+from node.containers.runtime import ProxyPull
+
+PULL_TIMEOUT = 7 * 24 * 3600.0
+"""Seconds. Podman is silent until a pull completes, however slow the uplink is.
+
+The registry proxy (`node.images.registry_proxy`) detects a stalled registry.
+"""
+SHA256 = "sha256:"
+
+
+class ImageStore:
+    """Podman's images, with a cache of those known to be present."""
+
+    def __init__(self, api: PodmanApi) -> None:
+        self._api = api
+        self._seen: set[str] = set()
+        self._volume_paths: dict[str, tuple[str, ...]] = {}
+
+    def has(self, image_id: str) -> bool:
+        """Return whether an image is present, using the cache."""
+        if image_id in self._seen:
+            return True
+        if self.has_uncached(image_id):
+            self._seen.add(image_id)
+        return image_id in self._seen
+
+    def has_uncached(self, image_id: str) -> bool:
+        """Ask Podman whether an image is present, bypassing the cache."""
+        request = PodmanCall("GET", f"/images/{without_prefix(image_id)}/exists")
+        return self._api.call(request, missing_is_fine=True).status != NOT_FOUND
+
+    def invalidate(self, image_id: str) -> None:
+        """Drop an image from the cache, because it may be gone."""
+        self._seen.discard(image_id)
+
+    def pull(
+        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None
+    ) -> str:
+        """Pull the signed image and return its ID; any other image is removed.
+
+        The ID is needed when only the manifest digest was signed.
+        """
+        name = f"{proxy.source if proxy else image.reference}@{platform.manifest}"
+        query = {"reference": name, "quiet": "true"}
+        if proxy:
+            query["tlsVerify"] = "false"  # the proxy is on the loopback address
+        answer = self._api.call(
+            PodmanCall("POST", "/images/pull", query=query, within=PULL_TIMEOUT)
+        )
+        # A pull that fails halfway still returns 200; the last line has the error.
+        lines = answer.body.splitlines()
+        last = PodmanReply(answer.status, lines[-1] if lines else b"{}").json()
+        if last.get("error"):
+            raise RuntimeFailure(f"cannot pull {image.pinned}: {last['error']}")
+        image_id = self._verify(image, platform, name)
+        if proxy:
+            self._rename(image_id, name, proxy)
+        self._seen.add(image_id)
+        return image_id
+
+    def volume_paths(self, image_id: str) -> tuple[str, ...]:
+        """Return the `VOLUME` paths that an image declares; Podman is asked once."""
+        if (paths := self._volume_paths.get(image_id)) is None:
+            details = self._api.call(
+                PodmanCall("GET", f"/images/{without_prefix(image_id)}/json")
+            ).json()
+            paths = tuple((details.get("Config") or {}).get("Volumes") or ())
+            self._volume_paths[image_id] = paths
+        return paths
+
+    def discard(self, image_id: str, repositories: frozenset[str]) -> bool:
+        """Remove an image's extra names, then remove it by ID.
+
+        Podman refuses if the image has gained another name or a container uses it.
+        """
+        names = self._names(image_id)
+        used_in = {
+            _repository(each) for each in names if not runtime.is_proxy_name(each)
+        }
+        if not used_in <= repositories:
+            return False
+        self._seen.discard(image_id)
+        self._volume_paths.pop(image_id, None)
+        for path in (*map(quote, names[1:]), without_prefix(image_id)):
+            request = PodmanCall("DELETE", f"/images/{path}")
+            self._api.call(request, missing_is_fine=True)
+        return True
+
+    def _verify(self, image: Image, platform: PlatformImage, name: str) -> str:
+        path = f"/images/{quote(name, safe='/:@')}"
+        details = self._api.call(PodmanCall("GET", f"{path}/json")).json()
+        image_id = with_prefix(str(details["Id"]))
+        is_right = image_id == platform.image_id or platforms.is_unresolved(platform)
+        if is_right and platform.manifest in _digests(details):
+            return image_id
+        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
+        problem = f"cannot use {image.pinned}: the pulled image is {image_id}, but "
+        problem += f"{platform.image_id} was signed for {platform.architecture}"
+        raise TrustError("image-differs", problem)
+
+    def _rename(self, image_id: str, name: str, proxy: ProxyPull) -> None:
+        """Replace an image's proxy name with the name of its origin."""
+        repository, _, tag = proxy.name.rpartition(":")
+        path = f"/images/{without_prefix(image_id)}/tag"
+        self._api.call(PodmanCall("POST", path, {"repo": repository, "tag": tag}))
+        path = f"/images/{quote(name, safe='/:@')}"
+        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
+
+    def _names(self, image_id: str) -> list[str]:
+        """Return the names of an image: ``registry/name:tag``, or with its digest."""
+        filters = msgspec.json.encode({"id": [without_prefix(image_id)]}).decode()
+        request = PodmanCall("GET", "/images/json", query={"filters": filters})
+        listed = self._api.call(request).json()
+        return sorted(name for each in listed or () for name in each.get("Names") or ())
+
+
+def with_prefix(image_id: str) -> str:
+    """Return an image ID with its ``sha256:`` prefix, as in signed documents."""
+    return image_id if image_id.startswith(SHA256) else f"{SHA256}{image_id}"
+
+
+def without_prefix(image_id: str) -> str:
+    """Return an image ID without its ``sha256:`` prefix, as in API paths."""
+    return image_id.removeprefix(SHA256)
+
+
+def _digests(details: Mapping[str, object]) -> frozenset[object]:
+    """Return the digests of the manifests that an image is known by."""
+    names = details.get("RepoDigests")
+    listed = names if isinstance(names, list) else []
+    # What is behind the name in ``registry/name@sha256:…``.
+    return frozenset({details.get("Digest"), *(e.rpartition("@")[2] for e in listed)})
+
+
+def _repository(reference: str) -> str:
+    """Return what is before the digest in ``registry/name@sha256:…``."""
+    return reference.partition("@")[0]

@@ -1,0 +1,43 @@
+"""Podman's log settings: each container logs to a file on disk or in memory.
+
+conmon discards a full log and starts a new one. To keep some history, a log is split
+into `FILES_PER_LOG` files, and `node.containers.log_rotation` keeps the older ones. A
+file's name includes its size limit: ``tutti-web_web.1_r3.349525.log``.
+"""
+
+from typing import Any, NamedTuple
+
+from edge.model import Log
+
+DRIVER = "k8s-file"
+SUFFIX = ".log"
+FILES_PER_LOG = 3
+"""The current file, the previous one, and one started since the last rotation."""
+DEFAULT_LOG = Log()
+
+
+class LogLocations(NamedTuple):
+    """The folders for container logs on disk and in memory."""
+
+    disk: str
+    memory: str
+
+
+def render(log: Log | None, container: str, folders: LogLocations) -> dict[str, Any]:
+    """Return the ``log_configuration`` of a container's Podman spec."""
+    log = log or DEFAULT_LOG
+    folder = folders.memory if log.keep == "memory" else folders.disk
+    size = log.size // FILES_PER_LOG
+    path = f"{folder}/{container}.{size}{SUFFIX}"
+    return {"driver": DRIVER, "size": size, "path": path}
+
+
+def glob_pattern(container: str) -> str:
+    """Return the glob pattern that matches a container's log file."""
+    return f"{container}.*{SUFFIX}"
+
+
+def parse_file_name(name: str) -> tuple[str, int]:
+    """Return the container name and size limit encoded in a log file's name."""
+    container, _, size = name.removesuffix(SUFFIX).rpartition(".")
+    return container, int(size) if size.isdecimal() else 0

@@ -1,0 +1,71 @@
+"""Rotates container logs, and removes the logs of deleted containers.
+
+The current file gets a second hard link, so its content survives when conmon discards
+it; nothing is copied. conmon counts bytes from its own start, so this module also
+bounds the log of a crash-looping container.
+"""
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from node.containers import log_config
+from node.containers.log_config import SUFFIX, LogLocations
+
+FOLDER_MODE = 0o700
+PREVIOUS_SUFFIX, CURRENT_SUFFIX = ".1", ".0"
+"""Suffixes of the previous log file and of the hard link to the current one."""
+
+
+class LogRotator:
+    """Rotates and prunes the log files, which are named after their containers."""
+
+    def __init__(self, folders: LogLocations) -> None:
+        self._folders = tuple(map(Path, folders))
+        self._known: frozenset[str] | None = None
+
+    def prune(self, containers: Iterable[str]) -> None:
+        """Remove the logs of containers not listed; call it before starting any.
+
+        A container created after the list was read keeps its log.
+        """
+        existing = frozenset(containers)
+        if self._known is None:
+            for folder in self._folders:
+                with suppress(OSError):  # the container's start will report the error
+                    folder.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+            self._known = frozenset(
+                log_config.parse_file_name(each.name)[0] for each in self._logs()
+            )
+        for name in self._known - existing:
+            for folder in self._folders:
+                for each in folder.glob(f"{log_config.glob_pattern(name)}*"):
+                    each.unlink(missing_ok=True)
+        self._known = existing
+
+    def rotate(self) -> None:
+        """Preserve the previous file of each log."""
+        for log in self._logs():
+            with suppress(OSError):  # a full disk, or a log that is being recreated
+                _rotate(log)
+
+    def _logs(self) -> Iterator[Path]:
+        for folder in self._folders:
+            yield from folder.glob(f"*{SUFFIX}")
+
+
+def _rotate(log: Path) -> None:
+    current, previous = (
+        log.with_name(f"{log.name}{end}") for end in (CURRENT_SUFFIX, PREVIOUS_SUFFIX)
+    )
+    if log.stat().st_size > log_config.parse_file_name(log.name)[1]:
+        # conmon keeps writing to it, and starts a new file by the next run.
+        current.unlink(missing_ok=True)
+        log.replace(previous)
+        return
+    if current.exists():
+        if current.samefile(log):
+            return
+        current.replace(previous)
+    os.link(log, current)

@@ -1,0 +1,104 @@
+"""Builds the network fields of a container's Podman spec."""
+
+import re
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec import Struct
+
+from edge.model import Port
+from edge.names import replica_of
+from edge.placement.ports import container_ports
+from node.containers.network import veth
+from node.containers.network.veth import (
+    ADDRESS_LABEL,
+    NAME_LABEL,
+    PORTS_LABEL,
+    ContainerEndpoint,
+)
+from node.containers.replica import Replica
+
+HOST_NAME_MAX = 63  # RFC 1035: a DNS label
+UNPRIVILEGED_PORTS = "net.ipv4.ip_unprivileged_port_start"
+HOSTS_FILE, RESOLVER_FILE = ETC_FILES = ("hosts", "resolv.conf")
+"""The files in /etc that Podman would write for a container on its own networks."""
+
+
+class VethAttachment(Struct, frozen=True, kw_only=True):
+    """A container's veth endpoint, and the host folder with its `ETC_FILES`."""
+
+    endpoint: ContainerEndpoint
+    folder: str
+
+
+def host_name(replica: Replica) -> str:
+    """Return a container's hostname: the manifest's, or one such as ``web-2``."""
+    name = re.sub(r"[.@~]", "-", replica_of(replica.slot))
+    return replica.workload.hostname or name[:HOST_NAME_MAX].rstrip("-")
+
+
+def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any]:
+    """Return the spec's network fields; with ``attachment`` they use a veth pair."""
+    workload = replica.workload
+    network: dict[str, Any] = {"netns": {"nsmode": workload.network}}
+    if workload.network == "host":
+        # Without a hostname of its own, it uses the device's.
+        if workload.hostname:
+            network |= {"hostname": workload.hostname, "utsns": {"nsmode": "private"}}
+        return network | (
+            _managed_files(attachment, (HOSTS_FILE,)) if attachment else {}
+        )
+    network["hostname"] = host_name(replica)
+    # Without capabilities a process cannot bind port 80. Allowing that is safe in a
+    # private network namespace.
+    network["sysctl"] = {UNPRIVILEGED_PORTS: "0"}
+    if workload.network != "bridge":
+        return network
+    if attachment is None:
+        network["portmappings"] = [_port(port) for port in container_ports(workload)]
+        if workload.hosts:
+            hosts = sorted(workload.hosts.items())
+            network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
+        return network
+    fields, address = _managed_files(attachment, ETC_FILES), attachment.endpoint.address
+    fields["labels"] |= {
+        ADDRESS_LABEL: address,
+        PORTS_LABEL: veth.encode_ports(container_ports(workload)),
+    }
+    return (
+        network
+        | fields
+        | {
+            "netns": {"nsmode": "none"},  # the hook gives it one
+            "annotations": {ADDRESS_LABEL: address},
+            "use_image_resolve_conf": True,
+        }
+    )
+
+
+def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str, Any]:
+    """Return the spec fields that mount the daemon's files in /etc."""
+    return {
+        "labels": {NAME_LABEL: attachment.endpoint.host_name},
+        "use_image_hosts": True,
+        "mounts": [_file(attachment, name) for name in files],
+    }
+
+
+def _file(attachment: VethAttachment, name: str) -> dict[str, Any]:
+    """Return the mount of a file in /etc, which is updated while the container runs."""
+    return {
+        "Type": "bind",
+        "Source": f"{attachment.folder}/{name}",
+        "Destination": f"/etc/{name}",
+        "Options": ["rbind", "rw", "nosuid", "nodev", "noexec", "z"],
+    }
+
+
+def _port(port: Port) -> dict[str, Any]:
+    return {
+        "host_ip": port.address,
+        "host_port": port.host,
+        "container_port": port.container,
+        "protocol": port.protocol,
+    }

@@ -1,0 +1,134 @@
+"""Address allocation for the veth pair that connects each container to its device.
+
+Podman creates the container without a network. At every start, before the first
+process, an OCI hook (`cable.sh`) creates the veth pair. There is no bridge, on which
+containers could bypass the network policy, and none of Podman's firewall rules. The
+policy is in `node.network.nft_table`.
+"""
+
+import ipaddress
+from collections.abc import Iterable
+
+from msgspec import Struct, field
+
+from edge.errors import ConfigError
+from edge.install import oci_hook
+from edge.model import Port
+from edge.names import DeploymentName, Slot, WorkloadName
+from edge.placement.ports import container_ports
+from node.containers.replica import Replica
+
+ADDRESS_LABEL = oci_hook.ADDRESS_ANNOTATION
+"""Also the annotation that makes Podman run the hook for a container."""
+PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
+SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
+"""LANs, VPNs and mobile networks do not use 240.0.0.0/4, so this never conflicts."""
+GATEWAY_ADDRESS = SUBNET + "1"
+FIRST_HOST, LAST_HOST = 2, 253
+SELFTEST_HOST = 254
+"""The host number that `edge-node install` uses to test the hook."""
+
+
+class ContainerEndpoint(Struct, frozen=True, kw_only=True):
+    """The network identity of a container, running or not: address, names, ports."""
+
+    name: str
+    address: str
+    """The container's address; "" if it uses the host network."""
+    slot: Slot
+    deployment: DeploymentName
+    workload: WorkloadName
+    host_name: str = ""
+    ports: tuple[Port, ...] = ()
+
+
+class AddressAllocator(Struct):
+    """Allocates container addresses round-robin, to avoid reusing a recent one.
+
+    A client of a removed container must not reach a different container.
+    """
+
+    taken: dict[str, ContainerEndpoint] = field(default_factory=dict)
+    """By the container's name."""
+    _seen: frozenset[str] = frozenset()
+    _last: int = 0
+
+    def sync(self, endpoints: Iterable[ContainerEndpoint]) -> frozenset[str]:
+        """Record the existing containers; return the names of those that are gone."""
+        current = {each.name: each for each in endpoints}
+        gone = self._seen - current.keys()
+        self._seen = frozenset(current)
+        self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
+        if not self._last:
+            self._last = max(
+                (host_number(each.address) for each in current.values()), default=0
+            )
+        return gone
+
+    def allocate(
+        self, replica: Replica, name: str, host_name: str
+    ) -> ContainerEndpoint:
+        """Allocate a new container's address; raise `ConfigError` if none is left."""
+        if replica.workload.network == "host":
+            return self._register(replica, name, host_name, "")
+        used = {host_number(e.address) for e in self.taken.values() if e.name != name}
+        count = LAST_HOST - FIRST_HOST + 1
+        later = range(max(self._last + 1, FIRST_HOST), LAST_HOST + 1)
+        free = (
+            each
+            for each in (*later, *range(FIRST_HOST, LAST_HOST + 1))
+            if each not in used
+        )
+        number = next(free, 0)
+        if not number:
+            problem = f"cannot give {replica.slot} an address: all {count} container"
+            raise ConfigError(f"{problem} addresses of this device are in use")
+        self._last = number
+        return self._register(replica, name, host_name, f"{SUBNET}{number}")
+
+    def _register(
+        self, replica: Replica, name: str, host_name: str, address: str
+    ) -> ContainerEndpoint:
+        # It may replace a container of the same name, whose removal must not free it.
+        self._seen -= {name}
+        self.taken[name] = endpoint = ContainerEndpoint(
+            name=name,
+            address=address,
+            slot=replica.slot,
+            deployment=replica.deployment,
+            workload=WorkloadName(replica.workload.name),
+            host_name=host_name,
+            ports=container_ports(replica.workload),
+        )
+        return endpoint
+
+
+def host_number(address: str) -> int:
+    """Return the last octet of an IPv4 address, or 0 for ""."""
+    return int(address.rpartition(".")[2] or 0)
+
+
+def ipv6_address(address: str) -> str:
+    """Return the IPv6 address of the container with this IPv4 address."""
+    return str(ipaddress.IPv6Address(f"{SUBNET_6}{host_number(address)}"))
+
+
+def encode_ports(ports: Iterable[Port]) -> str:
+    """Encode ports as a label; Podman lists ports only for its own networks."""
+    return " ".join(
+        f"{each.address}|{each.host}|{each.container}|{each.protocol}" for each in ports
+    )
+
+
+def decode_ports(label: str) -> tuple[Port, ...]:
+    """Decode a label made by `encode_ports`."""
+    entries = (word.split("|") for word in label.split())
+    return tuple(
+        Port(
+            address=address,
+            host=int(host),
+            container=int(container),
+            protocol="udp" if protocol == "udp" else "tcp",
+        )
+        for address, host, container, protocol in entries
+    )

@@ -1,0 +1,102 @@
+"""The host folders that no container may see, under all their paths.
+
+`edge.trust.host_access` rejects their default paths. A device may be configured differently,
+and symlinks and mounts add more paths. Accepted documents are not checked again:
+`DocumentVerifier` checks new ones, and a container gets its masks when it is created.
+"""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from edge.documents import Deployment, Document
+from edge.model import Workload
+from edge.trust import Refused, host_access
+from node.containers import masked_paths, mountinfo
+from node.containers.masked_paths import ContainerMount
+from node.settings import Settings
+
+MOUNTINFO = Path("/proc/self/mountinfo")
+SOCKET_SCHEME = "unix://"
+SHARED_FOLDER_DEPTH = 2
+"""Path parts of a folder such as ``/run``; for a socket there, only it is private."""
+
+
+class PrivateFolders:
+    """Tutti's and Podman's folders on one device."""
+
+    def __init__(self, folders: Iterable[str] = ()) -> None:
+        """Start with the default private folders plus ``folders``."""
+        self._folders = {*host_access.PROTECTED_FOLDERS, *folders}
+
+    def add(self, *folders: str) -> None:
+        """Add private folders, such as the storage paths that Podman reports."""
+        self._folders.update(each for each in folders if each.startswith("/"))
+
+    def check_document(self, document: Document) -> Refused | None:
+        """Return a refusal if a deployment mounts a private folder, or else None."""
+        if not isinstance(document, Deployment) or not _has_paths(document.workloads):
+            return None
+        names = self._names()
+        return host_access.check_protected_mounts(
+            document, lambda path: _folder_of(path, names)
+        )
+
+    def masks_for(self, workload: Workload) -> tuple[str, ...]:
+        """Return the paths to mask in a workload's container."""
+        if not _has_paths([workload]):
+            return ()
+        volumes = [
+            ContainerMount(
+                os.path.realpath(each.source)
+                if host_access.is_host_path(each.source)
+                else "",
+                os.path.normpath(each.target),
+            )
+            for each in workload.volumes
+        ]
+        # /proc/PID/root exposes other containers' files. A workload that needs /proc
+        # mounts it explicitly, and `edgectl plan` points that out.
+        processes = mountinfo.path_aliases(_mountinfo(), host_access.PROC_FOLDER)
+        # A missing folder cannot be masked, and exposes nothing.
+        private = filter(os.path.isdir, (*self._names(), *processes))
+        return masked_paths.paths_to_mask(volumes, private)
+
+    def _names(self) -> tuple[str, ...]:
+        """Return all current paths of the private folders, with symlinks resolved."""
+        table = _mountinfo()
+        aliases = {
+            name
+            for folder in self._folders
+            for name in mountinfo.path_aliases(table, os.path.realpath(folder))
+        }
+        return tuple(sorted(aliases))
+
+
+def from_settings(settings: Settings) -> PrivateFolders:
+    """Return the private folders for a device's settings."""
+    folders = [str(each.absolute()) for each in (settings.state, settings.run)]
+    if settings.podman.startswith(SOCKET_SCHEME):
+        socket = Path(settings.podman.removeprefix(SOCKET_SCHEME))
+        is_shared = len(socket.parent.parts) <= SHARED_FOLDER_DEPTH
+        folders.append(str(socket if is_shared else socket.parent))
+    return PrivateFolders(folders)
+
+
+def _has_paths(workloads: Iterable[Workload]) -> bool:
+    sources = (volume.source for each in workloads for volume in each.volumes)
+    return any(map(host_access.is_host_path, sources))
+
+
+def _folder_of(path: str, names: Iterable[str]) -> str:
+    """Return the private folder a path leads to, by its name or by its links."""
+    return host_access.protected_folder_of(path) or host_access.protected_folder_of(
+        os.path.realpath(path), names
+    )
+
+
+def _mountinfo() -> str:
+    try:
+        return MOUNTINFO.read_text(errors="surrogateescape")
+    except OSError:
+        return ""

@@ -1,0 +1,64 @@
+"""Extends a container spec to run a virtual machine in QEMU.
+
+The container is hardened like any other. Its entrypoint,
+``edge/image/machines/scripts/start``, reads the variables and mounts set here.
+"""
+
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from edge import virtual_machines
+from edge.model import MIB, QEMU_MEMORY, Workload
+from node.containers import secret_mounts
+
+DISK_LABEL = "tutti.disk"
+KUBEVIRT_GROUP = "107"
+"""Container disks are often readable by this group alone."""
+SCRATCH_MOUNT = {
+    "Type": "tmpfs",
+    "Source": "tmpfs",
+    "Destination": "/machine",
+    "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup"],
+}
+"""The tmpfs in which the guest's disk of files and secrets is assembled."""
+
+
+def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, Any]:
+    """Convert a container spec to a virtual machine's; ``disk`` is an image ID."""
+    limit = workload.resources.memory + QEMU_MEMORY
+    memory = {"memory": {"limit": limit, "swap": limit}}
+    boot = {"Source": disk.removeprefix("sha256:"), "Destination": "/boot"}
+    return {
+        **spec,
+        "labels": spec["labels"] | {DISK_LABEL: disk},
+        "env": spec["env"] | _environment(workload),
+        "image_volumes": [boot | {"ReadWrite": False}],
+        "mounts": [
+            *(_relocate(each, workload) for each in spec["mounts"]),
+            SCRATCH_MOUNT,
+        ],
+        "groups": [*spec["groups"], KUBEVIRT_GROUP],
+        "resource_limits": spec["resource_limits"] | memory,
+    }
+
+
+def _environment(workload: Workload) -> dict[str, str]:
+    ports = virtual_machines.forwarded_ports(workload)
+    return {
+        "GUEST_MEMORY": str(workload.resources.memory // MIB),
+        "GUEST_CPUS": str(math.ceil(workload.resources.cpus) or 1),
+        "GUEST_NETWORK": workload.network,
+        "GUEST_PORTS": " ".join(f"{each.protocol}:{each.port}" for each in ports),
+        "GUEST_DISKS": " ".join(f"{e.source}:{e.size}" for e in workload.volumes),
+    }
+
+
+def _relocate(mount: dict[str, Any], workload: Workload) -> dict[str, Any]:
+    """Move a mount that is meant for the guest below ``/guest``."""
+    path = mount["Destination"]
+    if path in workload.files:
+        return mount | {"Destination": f"/guest/files{path}"}
+    if path in secret_mounts.secret_folders(workload.secrets.values()):
+        return mount | {"Destination": f"/guest/secrets{path}"}
+    return mount

@@ -1,0 +1,69 @@
+"""Pauses replicas outside the active hours in their manifest.
+
+While the clock is not set, each replica stays in its current state.
+"""
+
+from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
+
+from msgspec.structs import replace
+
+from edge.model import Hours
+from edge.names import Slot
+from edge.rollout import windows
+from edge.rollout.shapes import Window
+from edge.runs import schedule
+from node.containers.replica import Replica
+
+
+def mark_paused(
+    replicas: Iterable[Replica],
+    wall: float,
+    running: AbstractSet[Slot],
+    *,
+    has_clock: bool,
+) -> tuple[Replica, ...]:
+    """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
+    return tuple(
+        each
+        if each.workload.hours is None
+        else replace(
+            each,
+            pause_reason=_pause_reason(each.workload.hours, wall)
+            if has_clock
+            else ("" if each.slot in running else "waiting for clock sync"),
+        )
+        for each in replicas
+    )
+
+
+def next_change_at(replicas: Iterable[Replica], wall: float) -> float | None:
+    """Return when the next of these replicas is due to start or stop."""
+    times = [
+        at
+        for each in replicas
+        if each.workload.hours is not None
+        for at in _edges(_window(each.workload.hours), wall)
+        if at is not None and at > wall
+    ]
+    return min(times, default=None)
+
+
+def _edges(window: Window, wall: float) -> tuple[float | None, float | None]:
+    began = windows.began_at(window, wall)
+    return windows.opens_next(window, wall), began and began + window.lasts
+
+
+def _pause_reason(hours: Hours, wall: float) -> str:
+    """Return why a replica is paused now, or "" during its active hours."""
+    window = _window(hours)
+    if windows.began_at(window, wall) is not None:
+        return ""
+    opens = windows.opens_next(window, wall)
+    if opens is None:
+        return f"time zone {hours.zone} is not installed on this device"
+    return f"paused until {schedule.format_local_time(opens, hours.zone)}"
+
+
+def _window(hours: Hours) -> Window:
+    return Window(opens=hours.opens, lasts=hours.lasts, zone=hours.zone)

@@ -1,0 +1,201 @@
+"""Builds the desired replicas from the assigned slots and their signed revisions.
+
+A replica is not started until all its secrets have arrived, because a partial
+configuration is worse than none. A running replica keeps running while a newer version
+of a secret is on its way.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterable, Mapping
+from types import MappingProxyType
+
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import ReplicaPlace, Workload
+from edge.names import DeploymentName, Slot
+from edge.placement import substitution, volumes
+from edge.rollout import order
+from edge.runs import dependencies
+from node.containers.replica import Replica
+from node.rollout.limits import DeviceStatus, workload_of
+
+Revisions = Mapping[tuple[str, int], Deployment]
+
+
+def build_replicas(
+    places: Iterable[ReplicaPlace],
+    revisions: Revisions,
+    secret_versions: Mapping[str, int],
+    baked: Mapping[str, int] = MappingProxyType({}),
+) -> tuple[Replica, ...]:
+    """Return the replicas to run, sorted by slot.
+
+    ``revisions`` are the stored deployments, ``secret_versions`` the secrets that this
+    device can decrypt, and ``baked`` the revision that passed its bake time in each
+    slot. A slot whose revision is not stored is omitted.
+    """
+    result = []
+    for place in sorted(places, key=lambda each: each.slot):
+        deployment = revisions.get((place.deployment, place.version))
+        workload = workload_of(place, deployment) if deployment else None
+        if deployment is not None and workload is not None:
+            replica = _replica(place, workload, secret_versions)
+            fills_volume = workload.run is not None and (
+                workload.name in volumes.seeding_jobs(deployment.workloads)
+            )
+            result.append(
+                replace(
+                    replica,
+                    fills_volume=fills_volume,
+                    ended=0 if fills_volume else replica.ended,
+                    starts_first=starts_first(place, revisions),
+                    has_baked=baked.get(place.slot) == place.version,
+                    issued_at=deployment.issued_at,
+                    inputs=_steps_before(workload, deployment),
+                )
+            )
+    return tuple(result)
+
+
+def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]:
+    """Return the jobs that a job follows in its run."""
+    if workload.run is None or not workload.needs:
+        return ()
+    jobs = [each.name for each in deployment.workloads if each.run is not None]
+    return tuple(
+        each.workload for each in dependencies.job_dependencies(workload, jobs)
+    )
+
+
+def substitute_labels(
+    replicas: Iterable[Replica], status: DeviceStatus
+) -> tuple[Replica, ...]:
+    """Replace label placeholders in the replicas with this device's values."""
+    own = {substitution.SITE_LABEL: status.site, substitution.NODE_LABEL: status.name}
+    labels = {**dict(status.labels), **own}
+    return tuple(
+        _configured(each, labels) if each.workload.values else each for each in replicas
+    )
+
+
+def _configured(replica: Replica, labels: Mapping[str, str]) -> Replica:
+    """Substitute labels in one replica; if one is missing, make it wait.
+
+    Placement required these labels, so their document must have been damaged since.
+    """
+    if missing := substitution.missing_label(replica.workload, labels):
+        return replace(replica, waits_for=f"this device's label {missing} is missing")
+    return replace(
+        replica, workload=substitution.substitute_workload(replica.workload, labels)
+    )
+
+
+def mark_blue(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+    """Mark the replicas as the old (blue) side of a blue-green rollout.
+
+    Jobs are dropped, because they would run twice.
+    """
+    return tuple(
+        replace(each, is_blue=True, starts_first=False, has_baked=False)
+        for each in replicas
+        if each.workload.run is None
+    )
+
+
+def with_job_progress(
+    replicas: Iterable[Replica], ended: Mapping[str, int], notes: Mapping[str, str]
+) -> tuple[Replica, ...]:
+    """Add to each job what other devices have finished or started.
+
+    ``ended`` comes from the previous owners, and ``notes`` from the voters.
+    """
+    return tuple(
+        _with_progress(each, ended.get(each.slot, 0), notes.get(each.slot))
+        if each.workload.run
+        else each
+        for each in replicas
+    )
+
+
+def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
+    if job.fills_volume:  # it still waits for its lease, but only its own record counts
+        return replace(job, note=None if note is None else "")
+    return replace(job, ended=max(job.ended, ended), note=note)
+
+
+def apply_holds(
+    replicas: Iterable[Replica], waits: Mapping[str, str], lapsed: frozenset[str]
+) -> tuple[Replica, ...]:
+    """Set each replica's wait reason, and drop those whose lease has lapsed."""
+    return tuple(
+        replace(each, waits_for=waits[each.slot])
+        if each.slot in waits and not each.waits_for
+        else each
+        for each in replicas
+        if each.slot not in lapsed
+    )
+
+
+def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
+    """Return the full names of a workload's secrets: ``sensor/token``."""
+    return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))
+
+
+def starts_first(place: ReplicaPlace, revisions: Revisions) -> bool:
+    """Return whether a rollout starts the new replica before stopping the old one."""
+    deployment = revisions.get((place.deployment, place.version))
+    workload = workload_of(place, deployment) if deployment else None
+    if deployment is None or deployment.rollout is None or workload is None:
+        return False
+    return not order.clash(workload, deployment.rollout)
+
+
+def _replica(
+    place: ReplicaPlace, workload: Workload, secret_versions: Mapping[str, int]
+) -> Replica:
+    names = secret_names(place.deployment, workload)
+    missing = [name for name in names if name not in secret_versions]
+    waits_for = f"waiting for secret {', '.join(missing)}" if missing else ""
+    return Replica(
+        slot=Slot(place.slot),
+        deployment=DeploymentName(place.deployment),
+        version=place.version,
+        workload=workload,
+        term=place.term,
+        ended=place.ended,
+        secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
+        waits_for=waits_for,
+    )
+
+
+def _digest(versions: Mapping[str, int]) -> str:
+    if not versions:
+        return ""
+    text = ",".join(f"{name}={number}" for name, number in sorted(versions.items()))
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+RevisionKey = tuple[str, int]
+"""A deployment's name and revision."""
+
+
+def load_revisions(
+    newest: Mapping[str, Deployment],
+    used: Iterable[RevisionKey],
+    cached: Mapping[RevisionKey, Deployment],
+    read: Callable[[str, int], Deployment | None],
+) -> dict[RevisionKey, Deployment]:
+    """Return each deployment's newest revision, those ``used``, and rollback targets.
+
+    Revisions not in ``cached`` are loaded with ``read``; missing ones are omitted.
+    """
+    revisions = {(name, each.version): each for name, each in newest.items()}
+    rollbacks = [
+        (name, each.fallback) for name, each in newest.items() if each.fallback
+    ]
+    for key in (*used, *rollbacks):
+        old = revisions.get(key) or cached.get(key) or read(*key)
+        if old is not None:
+            revisions[key] = old
+    return revisions

@@ -1,0 +1,25 @@
+"""The last observed state of this device's containers, for use by other loops."""
+
+from msgspec import Struct
+
+from edge.model import ReplicaStatus
+from node.containers.replica import Container
+
+
+class ObservedState(Struct, frozen=True, kw_only=True):
+    """The reconciler's latest observation; empty before the first one."""
+
+    containers: tuple[Container, ...] = ()
+    images: frozenset[str] = frozenset()
+    busy: frozenset[str] = frozenset()
+    """Slots with an action in progress, or whose result has not been observed yet."""
+    statuses: tuple[ReplicaStatus, ...] = ()
+
+    def finished_run(self, slot: str) -> int:
+        """Return a job's last finished run (`ReplicaStatus.ended`), or 0."""
+        return next((each.ended for each in self.statuses if each.slot == slot), 0)
+
+    def healthy_revision(self, slot: str) -> int:
+        """Return the revision that is healthy in a slot, or 0."""
+        healthy = (e.version for e in self.statuses if e.slot == slot and e.healthy)
+        return next(healthy, 0)

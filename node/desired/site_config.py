@@ -1,0 +1,224 @@
+"""Derives the site's mesh roster and placement inputs from the stored documents.
+
+The hub's site plan lists the devices and their addresses. Their identities and limits
+come from operator and device documents that this device verified itself. The site loop
+runs every second or two while the documents change every few days, so the results are
+cached.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+from msgspec import Struct, field
+
+from edge.documents import Deployment, Plan, SiteMember
+from edge.model import Workload
+from edge.names import SLOT_PATTERN, NodeName, SiteName, Slot, deployment_of
+from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
+from edge.trust import Ledger
+from netmesh.view import Roster, RosterEntry
+
+
+class MovableSlot(Struct, frozen=True, kw_only=True):
+    """A slot that can fail over, with its workload."""
+
+    slot: Slot
+    deployment: str
+    version: int
+    workload: Workload
+    co_located: tuple[Ask, ...] = ()
+    """Workloads that must run on the same device."""
+    follows: tuple[str, ...] = ()
+    """For a job: the services it shares a volume with. It runs only next to one."""
+
+    @property
+    def placement_request(self) -> Ask:
+        """Return the placement request for the slot and its co-located workloads."""
+        own, others = self.workload, self.co_located
+        return Ask(deployment=self.deployment, workload=own, beside=others)
+
+
+def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
+    """Return the plan's devices whose membership is verified and not revoked."""
+    listed = plan.members if plan else ()
+    return tuple(
+        each
+        for each in listed
+        if each.device in ledger.members and not ledger.is_revoked(each.device)
+    )
+
+
+def build_roster(ledger: Ledger, plan: Plan | None, site: str, port: int) -> Roster:
+    """Return the members of a site's mesh; all use the same UDP ``port``."""
+    entries: dict[str, RosterEntry] = {}
+    for listed in verified_members(ledger, plan):
+        member = ledger.members[listed.device].member
+        entries[listed.device] = RosterEntry(
+            device=listed.device,
+            name=member.name,
+            mesh=member.keys.mesh,
+            sign=member.keys.sign,
+            addresses=((listed.address, port),) if listed.address else (),
+        )
+    return Roster(site=site, members=dict(sorted(entries.items())))
+
+
+def node_views(ledger: Ledger, plan: Plan | None) -> dict[str, NodeView]:
+    """Return the site's devices as placement input, by device ID."""
+    return {each.device: _view(ledger, each) for each in verified_members(ledger, plan)}
+
+
+def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlot]:
+    """Return those of ``slots`` that can fail over, with their workloads."""
+    result: dict[Slot, MovableSlot] = {}
+    for slot in sorted(set(slots)):
+        if SLOT_PATTERN.fullmatch(slot) is None:
+            continue
+        deployment = ledger.deployments.get(deployment_of(slot))
+        for workload in deployment.workloads if deployment else ():
+            if deployment and _moves(workload, slot):
+                copy = colocation.replica_number(slot)
+                result[Slot(slot)] = MovableSlot(
+                    slot=Slot(slot),
+                    deployment=deployment.name,
+                    version=deployment.version,
+                    workload=workload,
+                    co_located=colocation.ask(deployment, workload, copy=copy).beside,
+                    follows=_followed(deployment, workload),
+                )
+    return result
+
+
+def planned_owners(plan: Plan | None) -> Mapping[Slot, tuple[str, int]]:
+    """Return each slot's owner and term in the hub's site plan."""
+    slots = plan.slots if plan else ()
+    return {Slot(each.slot): (each.device, each.term) for each in slots}
+
+
+def planned_revisions(plan: Plan | None) -> Mapping[Slot, int]:
+    """Return each slot's revision in the hub's site plan."""
+    slots = plan.slots if plan else ()
+    return {Slot(each.slot): each.version for each in slots}
+
+
+def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
+    """Return the services a job follows; none if one of them runs on every device."""
+    services = volumes.followed_services(deployment.workloads, job)
+    if deployment.together or any(map(slot_kinds.is_per_device, services)):
+        return ()
+    return tuple(service.name for service in services)
+
+
+def _moves(workload: Workload, slot: str) -> bool:
+    is_movable = workload.failover != "none" and not slot_kinds.is_per_device(workload)
+    return is_movable and slot_kinds.has_slot(workload, slot)
+
+
+def _view(ledger: Ledger, member: SiteMember) -> NodeView:
+    node, approval = ledger.nodes.get(member.device), ledger.word_on(member.device)
+    labels = approval.labels if approval else {}
+    view = NodeView(
+        name=NodeName(member.name),
+        site=SiteName(approval.site if approval else ""),
+        labels=dict(labels),
+        scheduling=node.scheduling if node else "active",
+        ready=ledger.may_run(member.device),
+        sealed=frozenset(member.sealed),
+    )
+    if member.facts is None:
+        return view
+    return msgspec.structs.replace(
+        view,
+        labels={**labels, **facts_labels(member.facts)},
+        architecture=member.facts.architecture,
+        memory=member.facts.memory - member.reserved,
+        cpus=member.facts.cpus,
+        devices=member.facts.devices,
+        ports=member.facts.ports,
+    )
+
+
+class SiteConfig(Struct, kw_only=True):
+    """The site's configuration, cached until the trust ledger changes.
+
+    ``port`` is the mesh's UDP port.
+    """
+
+    ledger: Ledger
+    port: int
+    roster: Roster = field(default_factory=Roster)
+    """The members of the site's mesh."""
+    nodes: Mapping[str, NodeView] = field(default_factory=dict)
+    """The site's devices as placement input, by device ID."""
+    planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
+    """Slot → (owner, term) in the hub's site plan."""
+    versions: Mapping[Slot, int] = field(default_factory=dict)
+    """Slot → revision in the site plan."""
+    has_plan: bool = False
+    listed: frozenset[str] = frozenset()
+    """The devices in the site plan that are not revoked."""
+    _revision: int = -1
+    _known: dict[str, MovableSlot | None] = field(default_factory=dict)
+    _asked: frozenset[str] = frozenset()
+    _movable: Mapping[Slot, MovableSlot] = field(default_factory=dict)
+    """The cached result for `_asked`; its identity changes only with its content."""
+
+    def refresh(self) -> None:
+        """Recompute the cached values if the trust ledger has changed."""
+        ledger = self.ledger
+        if ledger.revision == self._revision:
+            return
+        plan = ledger.plan
+        site = ledger.site_of(ledger.me)
+        self.roster = build_roster(ledger, plan, site, self.port)
+        self.nodes = node_views(ledger, plan)
+        self.planned = planned_owners(plan)
+        self.versions = planned_revisions(plan)
+        self.has_plan = plan is not None
+        named = (each.device for each in plan.members) if plan else ()
+        self.listed = frozenset(each for each in named if not ledger.is_revoked(each))
+        self._known, self._asked, self._movable = {}, frozenset(), {}
+        self._revision = ledger.revision
+
+    def movable(self, slots: Iterable[str]) -> Mapping[Slot, MovableSlot]:
+        """Return those of ``slots`` that can fail over, plus their co-located slots."""
+        self.refresh()
+        requested = frozenset(slots)
+        if requested != self._asked:
+            self._load(requested)
+            joined = {*requested, *self._co_located(requested)}
+            self._load(joined)
+            entries = ((Slot(slot), self._known[slot]) for slot in sorted(joined))
+            self._movable = {slot: each for slot, each in entries if each is not None}
+            self._asked = requested
+        return self._movable
+
+    def permanent_slots(self, slots: Iterable[str]) -> Iterator[str]:
+        """Yield the movable slots that do not depend on autoscaling by the hub."""
+        for slot in slots:
+            entry = self.movable_slot(slot)
+            if entry and not slot_kinds.is_autoscaled_slot(entry.workload, slot):
+                yield slot
+
+    def movable_slot(self, slot: str) -> MovableSlot | None:
+        """Return a slot's workload, or None if the slot cannot fail over."""
+        self.refresh()
+        self._load((slot,))
+        return self._known[slot]
+
+    def _co_located(self, slots: Iterable[str]) -> Iterator[str]:
+        """Yield the slots that share a device with these."""
+        for slot in slots:
+            entry = self._known[slot]
+            if entry is not None and entry.co_located:
+                yield from (
+                    each
+                    for each, _ in colocation.colocated_slots(
+                        entry.placement_request, entry.slot
+                    )
+                )
+
+    def _load(self, slots: Iterable[str]) -> None:
+        new = [slot for slot in slots if slot not in self._known]
+        entries = movable_slots(self.ledger, new)
+        self._known.update({slot: entries.get(Slot(slot)) for slot in new})

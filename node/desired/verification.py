@@ -1,0 +1,237 @@
+"""Verifies each document in a message from the hub.
+
+The broker and the hub may send anything, in any order, any number of times. The result
+is the accepted documents, and refusals counted by reason. The trust ledger is updated
+in memory at once; the caller stores the documents before acting, and reloads the ledger
+if that fails.
+
+Other devices' reports are evidence for rollouts. They and their signers' member and
+voucher documents are trusted for one bundle only; storing them would fill the disk.
+
+An older deployment revision is refused, unless the newest revision names it as its
+rollback target. It is then stored without changing the ledger.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+
+from msgspec import Struct, field
+
+from edge import documents, envelope
+from edge.documents import Deployment, Document, Member, Report, Voucher, kinds
+from edge.errors import WireError
+from edge.model import ReplicaStatus
+from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
+
+REPORT_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
+TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
+"""Document kinds that are trusted only within a bundle that contains reports."""
+
+
+class VerifiedBundle(Struct, frozen=True, kw_only=True):
+    """The documents of one message, sorted into new, already known and refused."""
+
+    accepted: tuple[Accepted, ...] = ()
+    known: tuple[Known, ...] = ()
+    refused: tuple[Refused, ...] = ()
+    rollback_targets: tuple[Accepted, ...] = ()
+    """Older revisions needed for rollback; they are stored but not put in the ledger.
+    """
+    evidence: tuple[Report, ...] = ()
+    """Other devices' signed reports; never stored."""
+
+
+class DocumentVerifier(Struct, kw_only=True):
+    """Verifies incoming documents; ``refusals`` counts by ``kind: reason``."""
+
+    ledger: Ledger
+    refusals: Counter[str] = field(default_factory=Counter)
+    local_check: Callable[[Document], Refused | None] = lambda _: None
+    """Returns a refusal if a new document is not allowed on this particular device."""
+    rejected_revisions: dict[tuple[str, int], str] = field(default_factory=dict)
+    """(Deployment, revision) → why that local check rejected it."""
+
+    def receive(self, payload: bytes, now: float) -> VerifiedBundle:
+        """Verify every document in a bundle; ``now`` is seconds since the epoch."""
+        if not payload:
+            return VerifiedBundle()  # a cleared retained topic
+        try:
+            envelopes = envelope.unbundle(payload)
+        except WireError as error:
+            return self._refuse(Refused(reason="malformed", problem=str(error)))
+        transient = TRANSIENT_KINDS if REPORT_TYPE_PREFIX in payload else ()
+        verdicts = list(self._verify_all(envelopes, now, transient))
+        refused = _noteworthy(verdicts)
+        for each in refused:
+            self.count_refusal(each)
+        accepted = [each for each in verdicts if isinstance(each, Accepted)]
+        verified = tuple(each.document for each in accepted)
+        older = [each for each in accepted if self._is_rollback_target(each.document)]
+        unstored = [each for each in accepted if isinstance(each.document, transient)]
+        return VerifiedBundle(
+            accepted=tuple(e for e in accepted if e not in (*older, *unstored)),
+            rollback_targets=tuple(older),
+            known=tuple(
+                each
+                for each in verdicts
+                if isinstance(each, Known) and not isinstance(each.document, transient)
+            ),
+            refused=refused,
+            evidence=tuple(each for each in verified if isinstance(each, Report)),
+        )
+
+    def count_refusal(self, refused: Refused) -> None:
+        """Count a refusal that was decided elsewhere (`node.desired.assigned`)."""
+        self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
+
+    def rejected_statuses(
+        self, statuses: Iterable[ReplicaStatus]
+    ) -> tuple[ReplicaStatus, ...]:
+        """Return a failed status for each assigned replica that was rejected locally.
+
+        Slots already in ``statuses`` are skipped. Without this, the operator would not
+        learn why one device refuses a revision that all others accept.
+        """
+        assignment, reported = self.ledger.assignment, {each.slot for each in statuses}
+        return tuple(
+            ReplicaStatus(
+                slot=each.slot,
+                deployment=each.deployment,
+                workload=each.workload,
+                version=each.version,
+                term=each.term,
+                state="failed",
+                reason=self.rejected_revisions[each.deployment, each.version],
+            )
+            for each in (assignment.replicas if assignment else ())
+            if (each.deployment, each.version) in self.rejected_revisions
+            and each.slot not in reported
+        )
+
+    def _verify_all(
+        self,
+        envelopes: Iterable[bytes],
+        now: float,
+        transient: tuple[type[Document], ...],
+    ) -> Iterator[Verdict]:
+        """Yield a verdict per document; ``transient`` kinds use a scratch ledger."""
+        scratch: Ledger | None = None
+        for data in envelopes:
+            verdict = judge(data, self.ledger, now)
+            if _is_one_of(verdict, transient):
+                scratch = scratch or _scratch_ledger(self.ledger)
+                verdict = judge(data, scratch, now)
+            verdict = self._allow_rollback_target(self._check_kind(verdict), data, now)
+            verdict = self._check_locally(verdict)
+            if isinstance(verdict, Accepted) and not self._is_rollback_target(
+                verdict.document
+            ):
+                is_transient = isinstance(verdict.document, transient)
+                (scratch if scratch and is_transient else self.ledger).record(verdict)
+            yield verdict
+
+    def _check_kind(self, verdict: Verdict) -> Verdict:
+        if isinstance(verdict, Refused) or self._is_allowed_kind(verdict):
+            return verdict
+        kind = documents.kind_of(type(verdict.document))
+        problem = f"a device does not accept a {kind} from others"
+        return Refused(reason="wrong-kind", problem=problem, kind=kind)
+
+    def _check_locally(self, verdict: Verdict) -> Verdict:
+        """Apply the local check to a new document; known ones are not checked again."""
+        if not isinstance(verdict, Accepted):
+            return verdict
+        document = verdict.document
+        refused = self.local_check(document)
+        if refused is None:
+            return verdict
+        if isinstance(document, Deployment):
+            self.rejected_revisions[document.name, document.version] = refused.problem
+        kind = documents.kind_of(type(document))
+        return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
+
+    def _allow_rollback_target(
+        self, verdict: Verdict, data: bytes, now: float
+    ) -> Verdict:
+        """Verify an outdated revision again, in case it is the rollback target."""
+        cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
+        if cause != ("deployment", "rolled-back"):
+            return verdict
+        again = judge(data, _ledger_before_rollbacks(self.ledger), now)
+        is_named = isinstance(again, Accepted) and self._is_rollback_target(
+            again.document
+        )
+        return again if is_named else verdict
+
+    def _is_rollback_target(self, document: Document) -> bool:
+        """Return whether a deployment's newest revision rolls back to this one."""
+        if not isinstance(document, Deployment):
+            return False
+        newest = self.ledger.deployments.get(document.name)
+        is_older = newest is not None and newest.version > document.version
+        return newest is not None and is_older and newest.fallback == document.version
+
+    def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
+        """Return False for this device's own reports and new memberships."""
+        document = verdict.document
+        if isinstance(document, Report):
+            return document.device != self.ledger.me
+        if isinstance(document, Member) and document.device == self.ledger.me:
+            return isinstance(verdict, Known)
+        return isinstance(document, kinds.STORED_TYPES)
+
+    def _refuse(self, refused: Refused) -> VerifiedBundle:
+        self.count_refusal(refused)
+        return VerifiedBundle(refused=(refused,))
+
+
+def _scratch_ledger(ledger: Ledger) -> Ledger:
+    """Return a copy of the ledger in which other devices can be recorded."""
+    uses = {voucher: set(devices) for voucher, devices in ledger.uses.items()}
+    return replace(
+        ledger,
+        heads=dict(ledger.heads),
+        vouchers=dict(ledger.vouchers),
+        members=dict(ledger.members),
+        names=dict(ledger.names),
+        uses=uses,
+    )
+
+
+def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
+    """Return a copy of the ledger whose counters allow each rollback target."""
+    heads = dict(ledger.heads)
+    for deployment in ledger.deployments.values():
+        head = ledger.head(deployment.stream)
+        if deployment.fallback and head is not None:
+            before = (deployment.fallback - 1,)
+            heads[deployment.stream] = Head(
+                counter=before, digest=head.digest, scope=head.scope
+            )
+    return replace(ledger, heads=heads)
+
+
+def _is_one_of(verdict: Verdict, kinds: tuple[type[Document], ...]) -> bool:
+    if isinstance(verdict, Refused):
+        return verdict.kind in {documents.kind_of(each) for each in kinds}
+    return isinstance(verdict.document, kinds)
+
+
+def _noteworthy(verdicts: Iterable[Verdict]) -> tuple[Refused, ...]:
+    """Return the refusals worth reporting.
+
+    The trust topic carries the whole recent chain for devices that are behind. Its
+    older links are expected, and are not counted.
+    """
+    results = tuple(verdicts)
+    has_newest = any(
+        not isinstance(each, Refused) and isinstance(each.document, documents.Trust)
+        for each in results
+    )
+    return tuple(
+        each
+        for each in results
+        if isinstance(each, Refused)
+        and not (has_newest and (each.kind, each.reason) == ("trust", "rolled-back"))
+    )

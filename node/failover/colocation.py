@@ -1,0 +1,203 @@
+"""Failover of co-located slots: the owner of a group's first slot owns all of it.
+
+A failover step considers only the first slot, so that two neighbours cannot end up with
+parts of a group. The other slots copy its owner, term, waits and claims.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from edge.names import Slot
+from edge.placement import colocation
+from netmesh.view import MeshView
+from node.desired.site_config import MovableSlot
+from node.failover import conflicts
+from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
+from node.failover.owners import OwnershipTable, SlotOwner
+from node.failover.state_machine import FailoverMachine
+
+ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
+"""The first slot of each group → all its slots, including the first."""
+Value = TypeVar("Value")
+
+
+def step(
+    failover: FailoverMachine, inputs: FailoverInput, now: float
+) -> FailoverOutcome:
+    """Run a failover step, treating each co-location group as one slot."""
+    groups = find_groups(inputs.movable)
+    if not groups:
+        return failover.step(inputs, now)
+    ownership = failover.ownership
+    others = frozenset(slot for slots in groups.values() for slot in slots[1:])
+    versions, ended = _only(ownership.versions, others), _only(ownership.ended, others)
+    for slots in groups.values():
+        _seed_first_slot(ownership, slots)
+    outcome = failover.step(collapse_groups(inputs, groups), now)
+    for first, slots in groups.items():
+        _copy_owner(ownership, first, slots)
+    ownership.versions |= versions
+    ownership.ended |= ended
+    conflicts.record_revisions(ownership, conflicts.collect_claims(inputs))
+    return expand_groups(outcome, inputs, groups, ownership)
+
+
+def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, ...]]:
+    """Return the co-location groups, keyed by their first slot."""
+    groups: dict[Slot, tuple[Slot, ...]] = {}
+    for slot, entry in movable.items():
+        if entry.co_located:
+            slots = tuple(
+                sorted(
+                    member
+                    for member, _ in colocation.colocated_slots(
+                        entry.placement_request, slot
+                    )
+                )
+            )
+            groups[slots[0]] = slots
+    return groups
+
+
+def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None:
+    """Give the first slot the group's owner; another revision may order it otherwise.
+
+    If an operator's order took one slot away, it took all of them.
+    """
+    recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
+    if not recorded:
+        return
+    newest = max(recorded, key=lambda each: (each.term, each.device))
+    is_given_up = any(not each.device for each in recorded)
+    if is_given_up:
+        ownership.owners[slots[0]] = SlotOwner(device="", term=newest.term)
+    else:
+        ownership.owners.setdefault(slots[0], newest)
+
+
+def _copy_owner(
+    ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...]
+) -> None:
+    if owner := ownership.owners.get(first):
+        ownership.owners.update(dict.fromkeys(slots, owner))
+
+
+def collapse_groups(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
+    """Return an input in which each group is represented by its first slot."""
+    return replace(
+        inputs,
+        view=_collapse_claims(inputs.view, groups),
+        movable=_without_followers(inputs.movable, groups),
+        planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),
+        versions=_collapse_to_highest(inputs.versions, groups, lambda each: each),
+        assigned=_collapse_to_highest(inputs.assigned, groups, lambda each: each),
+        local=_without_followers(inputs.local, groups)
+        | {
+            first: _combine(
+                [inputs.local.get(slot, LocalReplicaState()) for slot in slots]
+            )
+            for first, slots in groups.items()
+        },
+    )
+
+
+def expand_groups(
+    outcome: FailoverOutcome,
+    inputs: FailoverInput,
+    groups: ColocationGroups,
+    ownership: OwnershipTable,
+) -> FailoverOutcome:
+    """Expand an outcome to all slots; ``ownership`` knows what ran in each."""
+    places = _expand(outcome.owned, groups)
+    standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
+    claims = {}
+    for slot, claim in _expand(outcome.claims, groups).items():
+        local = inputs.local.get(slot, LocalReplicaState())
+        version = local.version or claim.version
+        claims[slot] = replace(claim, slot=slot, version=version, ended=local.ended)
+    return replace(
+        outcome,
+        owned=places,
+        versions=ownership.last_revisions((*places, *standby), inputs.versions),
+        ended={
+            slot: ownership.ended[slot] for slot in places if slot in ownership.ended
+        },
+        waits=_expand(outcome.waits, groups),
+        unschedulable=_expand(outcome.unschedulable, groups),
+        standby=standby,
+        claims=claims,
+        events=tuple(
+            replace(claim, subject=slot)
+            for claim in outcome.events
+            for slot in groups.get(Slot(claim.subject), (claim.subject,))
+        ),
+    )
+
+
+def _combine(replicas: list[LocalReplicaState]) -> LocalReplicaState:
+    """Combine several containers' states; a group is healthy only if all are."""
+    return LocalReplicaState(
+        is_running=any(each.is_running for each in replicas),
+        is_healthy=all(each.is_healthy for each in replicas),
+        running_for=max(each.running_for for each in replicas),
+        is_prepared=all(each.is_prepared for each in replicas),
+        version=replicas[0].version,
+        ended=replicas[0].ended,
+    )
+
+
+def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
+    """Return a view in which a claim to any slot of a group claims the first."""
+    rumours = {
+        device: {**_first_slot_claims(entries, groups), **entries}
+        for device, entries in view.gossip.items()
+    }
+    return replace(view, gossip=rumours)
+
+
+def _first_slot_claims(
+    entries: Mapping[str, bytes], groups: ColocationGroups
+) -> dict[str, bytes]:
+    return {
+        first: entries[slot]
+        for first, slots in groups.items()
+        for slot in reversed(slots)
+        if slot in entries
+    }
+
+
+def _only(values: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Value]:
+    return {slot: each for slot, each in values.items() if slot in slots}
+
+
+def _without_followers(
+    values: Mapping[Slot, Value], groups: ColocationGroups
+) -> dict[Slot, Value]:
+    """Drop the values of all group members but the first."""
+    others = {slot for slots in groups.values() for slot in slots[1:]}
+    return {slot: each for slot, each in values.items() if slot not in others}
+
+
+def _collapse_to_highest(
+    values: Mapping[Slot, Value], groups: ColocationGroups, rank: Callable[[Value], Any]
+) -> dict[Slot, Value]:
+    """Keep one value per group, the highest, under the group's first slot."""
+    highest = {
+        first: max((values[slot] for slot in slots if slot in values), key=rank)
+        for first, slots in groups.items()
+        if not values.keys().isdisjoint(slots)
+    }
+    return _without_followers(values, groups) | highest
+
+
+def _expand(
+    values: Mapping[Slot, Value], groups: ColocationGroups
+) -> dict[Slot, Value]:
+    """Copy the value of each group's first slot to all its slots."""
+    return {
+        slot: each
+        for first, each in values.items()
+        for slot in groups.get(first, (first,))
+    }

@@ -1,0 +1,116 @@
+"""Failover events: which neighbour failed, who took over, and how long it took.
+
+All durations use CLOCK_BOOTTIME of the device that took over, and count from the failed
+device's last heartbeat.
+"""
+
+from collections.abc import Collection, Iterable
+
+from msgspec import Struct, field
+
+from edge.events.details import DeviceEventFields
+from edge.names import Slot
+from netmesh.view import NEVER, MeshView, Peer
+from node.desired.observed import ObservedState
+from node.failover.conflicts import is_drained
+from node.failover.models import FailoverEvent, FailoverInput
+
+GONE_STATES = frozenset({"dead", "leaving"})
+
+
+def takeover_event(
+    inputs: FailoverInput, slot: Slot, before: str, term: int, now: float
+) -> FailoverEvent:
+    """Return the event for a takeover; ``before`` is the slot's previous owner."""
+    text = f"taken over in term {term}: {_takeover_cause(inputs, before)}"
+    parts = DeviceEventFields(term=term)
+    peer = inputs.view.peers.get(before)
+    if peer is not None:
+        parts["peer"] = peer.name
+        if peer.state in GONE_STATES:
+            parts["cause"] = f"{peer.state} {peer.name}"
+        if dead_after := _dead_after(peer):
+            parts["dead_after"] = dead_after
+            parts["taken_after"] = round(now - peer.heard_at, 2)
+    return FailoverEvent(kind="takeover", subject=slot, text=text, parts=parts)
+
+
+def _takeover_cause(inputs: FailoverInput, device: str) -> str:
+    """Return why a slot needs a new owner."""
+    peer = inputs.view.peers.get(device)
+    if peer is None:
+        return f"{device} left"
+    if peer.state == "alive":
+        is_drained_now = is_drained(inputs, device)
+        return f"{peer.name} {'is drained' if is_drained_now else 'does not claim it'}"
+    why = f" ({peer.reason})" if peer.reason else ""
+    return f"{peer.name} is {peer.state}{why}"
+
+
+def _dead_after(peer: Peer) -> float:
+    """Return how long a peer was silent before it was declared dead; 0.0 if unseen."""
+    if peer.state != "dead" or peer.heard_at == NEVER:
+        return 0.0
+    return round(max(0.01, peer.since - peer.heard_at), 2)
+
+
+class PeerEventTracker(Struct):
+    """Emits events when peers change state, and when taken-over slots serve again."""
+
+    _states: dict[str, str] = field(default_factory=dict)
+    _awaited: dict[Slot, tuple[float, DeviceEventFields]] = field(default_factory=dict)
+    """Taken-over slot → its old owner's last heartbeat, and the takeover's details."""
+
+    def peer_changes(self, view: MeshView) -> list[FailoverEvent]:
+        """Return an event for each peer whose state changed since the last call."""
+        events: list[FailoverEvent] = []
+        for device, peer in sorted(view.peers.items()):
+            before = self._states.get(device, "unknown")
+            if peer.state in {
+                "suspect",
+                before,
+            }:  # most suspicions are brief and not worth an event
+                continue
+            self._states[device] = peer.state
+            parts = DeviceEventFields()
+            if dead_after := _dead_after(peer):
+                parts["dead_after"] = dead_after
+            event = FailoverEvent(
+                kind=peer.state, subject=peer.name, text=peer.reason, parts=parts
+            )
+            events.append(event)
+        return events
+
+    def watch_takeovers(self, events: Iterable[FailoverEvent], now: float) -> None:
+        """Remember the slots that were just taken over from a dead device."""
+        for event in events:
+            taken_after = event.parts.get("taken_after", 0.0)
+            if event.kind == "takeover" and taken_after:
+                self._awaited[Slot(event.subject)] = (now - taken_after, event.parts)
+
+    def recovery_events(
+        self, owned: Collection[Slot], local: ObservedState, now: float
+    ) -> list[FailoverEvent]:
+        """Return one event for each taken-over slot that is serving again."""
+        events: list[FailoverEvent] = []
+        for slot, (last_seen, parts) in [*self._awaited.items()]:
+            version = local.healthy_revision(slot)
+            if slot in owned and not version:
+                continue
+            del self._awaited[slot]
+            if slot in owned:
+                events.append(_served_event(slot, version, now - last_seen, parts))
+        return events
+
+
+def _served_event(
+    slot: Slot, version: int, seconds: float, parts: DeviceEventFields
+) -> FailoverEvent:
+    details: DeviceEventFields = {
+        **parts,
+        "version": version,
+        "cause": f"takeover {slot}",
+        "served_after": round(seconds, 2),
+    }
+    text = f"serving again, {seconds:.1f} s after {parts['peer']}'s last heartbeat"
+    return FailoverEvent(kind="served", subject=slot, text=text, parts=details)

@@ -1,0 +1,64 @@
+"""Gossips that Podman is not working here, so that neighbours choose another standby.
+
+The fault is a placement filter for takeovers, like any other fact about a device. A
+neighbour on the first release ignores it; any resulting conflict is resolved as usual
+(`node.failover.conflicts`).
+"""
+
+from collections.abc import Callable, Mapping
+
+import msgspec
+from msgspec import Struct
+
+from edge.placement import NodeView
+from edge.text_utils import one_line
+from netmesh.view import MeshView
+
+GOSSIP_KEY = "trouble"
+"""Cannot collide with a slot's key, which contains a slash."""
+BODY_MAX = 128  # bytes in a gossip entry
+
+
+def encode(fault: str) -> bytes:
+    """Encode a fault message as a gossip body, truncated to fit."""
+    return one_line(fault).encode()[:BODY_MAX]
+
+
+def decode(body: bytes) -> str:
+    """Return a neighbour's fault message, safe to display; "" for none."""
+    return one_line(body.decode(errors="ignore"))
+
+
+def with_faults(
+    nodes: Mapping[str, NodeView], view: MeshView, own: Mapping[str, str]
+) -> Mapping[str, NodeView]:
+    """Return the site's devices with their faults; ``own`` is this device's."""
+    gossiped = {
+        device: decode(entries.get(GOSSIP_KEY, b""))
+        for device, entries in view.gossip.items()
+    }
+    faults = {device: each for device, each in {**gossiped, **own}.items() if each}
+    if not faults:
+        return nodes
+    return {
+        device: msgspec.structs.replace(node, trouble=faults.get(device, ""))
+        for device, node in nodes.items()
+    }
+
+
+class FaultAnnouncer(Struct):
+    """Gossips this device's Podman fault whenever it changes."""
+
+    announce: Callable[[str, bytes], None]
+    withdraw: Callable[[str], None]
+    _announced: str = ""
+
+    def update(self, fault: str) -> None:
+        """Announce a changed fault; "" withdraws it."""
+        if fault == self._announced:
+            return
+        self._announced = fault
+        if fault:
+            self.announce(GOSSIP_KEY, encode(fault))
+        else:
+            self.withdraw(GOSSIP_KEY)

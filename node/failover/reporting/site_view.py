@@ -1,0 +1,189 @@
+"""Describes this device's site, for its report to the hub and for its local status.
+
+If a neighbour is cut off from the hub, its heartbeats are forwarded in other devices'
+reports. Every device picks the same two connected devices for that, since more reports
+would add nothing.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct, field
+
+from edge.model import Detour, Neighbour
+from edge.names import Slot
+from edge.sealing import to_text
+from netmesh.view import NEVER, MeshView, Peer
+from node.failover import claims
+from node.failover.models import FailoverOutcome
+from node.failover.owners import SlotOwner
+from node.lease.protocol import Lease
+
+REASON_MAX = 200  # characters of a neighbour's reason in a report
+NEIGHBOURS_MAX = 100
+"""Neighbours per report (`edge.documents.Report`).
+
+Beyond that, healthy ones that reach the hub themselves are omitted first.
+"""
+
+
+def report_neighbours(view: MeshView) -> tuple[Neighbour, ...]:
+    """Return the state of the neighbours, for this device's report."""
+    peers = sorted(view.peers.values(), key=_is_healthy)[:NEIGHBOURS_MAX]
+    return tuple(
+        Neighbour(
+            device=each.device,
+            name=each.name,
+            state=each.state,
+            reason=each.reason[:REASON_MAX] if each.state != "alive" else "",
+            has_hub=each.has_hub,
+            beat=to_text(each.heartbeat) if each.heartbeat and not each.has_hub else "",
+            path=_detour(each),
+        )
+        for each in sorted(peers, key=lambda each: each.device)
+    )
+
+
+def _detour(peer: Peer) -> Detour:
+    """Return the indirect route to a neighbour, or "" if it is reached directly."""
+    is_reachable = peer.state in {"alive", "suspect"}
+    return peer.path if is_reachable and peer.path != "direct" else ""
+
+
+def _is_healthy(peer: Peer) -> bool:
+    return peer.state == "alive" and peer.has_hub
+
+
+def peer_rows(view: MeshView, now: float) -> list[dict[str, Any]]:
+    """Return a status row for each peer, with times in seconds before ``now``."""
+    return [_peer(each, now) for _, each in sorted(view.peers.items())]
+
+
+def slot_rows(
+    owners: Mapping[Slot, SlotOwner],
+    outcome: FailoverOutcome,
+    names: Mapping[str, str],
+    view: MeshView,
+    now: float,
+) -> list[dict[str, Any]]:
+    """Return a status row for each movable slot; ``names`` maps ids to names.
+
+    The term shown is the one that the owner claims. The recorded term may be higher,
+    after a claim that lost, because the next takeover must exceed that too.
+    """
+    return [
+        {
+            "slot": slot,
+            "holder": names.get(owner.device, owner.device),
+            "mine": slot in outcome.owned,
+            "term": _claimed_term(view, slot, owner.device) or owner.term,
+            "waits": outcome.waits.get(slot, ""),
+            "homeless": outcome.unschedulable.get(slot, ""),
+            "lease_left": _lease_remaining(outcome.leases.get(slot), now),
+        }
+        for slot, owner in sorted(owners.items())
+    ]
+
+
+def _peer(peer: Peer, now: float) -> dict[str, Any]:
+    last_seen = None if peer.heard_at == NEVER else round(now - peer.heard_at, 1)
+    since = None if peer.since == NEVER else round(now - peer.since, 1)
+    return {
+        "name": peer.name,
+        "device": peer.device,
+        "state": peer.state,
+        "for": since,
+        "heard": last_seen,
+        "path": peer.path,
+        "address": peer.address[0] if peer.address else "",
+        "has_hub": peer.has_hub,
+        "reason": peer.reason,
+    }
+
+
+def _claimed_term(view: MeshView, slot: Slot, device: str) -> int:
+    """Return the term in which a neighbour claims a slot, or 0."""
+    claim = claims.decode(device, slot, view.gossip.get(device, {}).get(slot, b""))
+    return claim.term if claim else 0
+
+
+def _lease_remaining(lease: Lease | None, now: float) -> float | None:
+    return None if lease is None else round(lease.until - now, 1)
+
+
+FORWARDERS_PER_SITE = 2
+FORWARD_INTERVAL = 15.0
+"""Seconds between reports sent only to forward heartbeats.
+
+A heartbeat is made every 10 s, and the hub trusts one for 45 s.
+"""
+STABLE_INTERVALS = 4
+"""Intervals for which an indirect route must stay the same before it is reported."""
+
+
+class HeartbeatForwarder(Struct, kw_only=True):
+    """Decides when to report the heartbeats of neighbours that cannot reach the hub."""
+
+    me: str
+    interval: float = FORWARD_INTERVAL
+    _forwarded: Mapping[str, bytes] = field(default_factory=dict)
+    _forwarded_at: float = float("-inf")
+
+    def is_due(self, view: MeshView, now: float) -> bool:
+        """Return whether to report now, and if so record it as done."""
+        beats = {
+            device: each.heartbeat
+            for device, each in view.peers.items()
+            if each.heartbeat and not each.has_hub
+        }
+        is_early = now < self._forwarded_at + self.interval
+        if beats == self._forwarded or is_early or not self._is_forwarder(view):
+            return False
+        self._forwarded, self._forwarded_at = beats, now
+        return bool(beats)
+
+    def _is_forwarder(self, view: MeshView) -> bool:
+        connected = [
+            d for d, e in view.peers.items() if e.has_hub and e.state == "alive"
+        ]
+        return self.me in sorted([*connected, self.me])[:FORWARDERS_PER_SITE]
+
+
+class RouteReporter(Struct, kw_only=True):
+    """Decides when to report peers that are reachable only through other devices.
+
+    On a lossy network those routes change constantly, so only stable ones are reported.
+    If a report happened to include a suspicion, its end is reported too.
+    """
+
+    interval: float = FORWARD_INTERVAL
+    _reported: Mapping[str, str] = field(default_factory=dict)
+    _current: Mapping[str, str] = field(default_factory=dict)
+    _since: float = float("-inf")
+    _suspected: frozenset[str] = frozenset()
+    _cleared: float = float("-inf")
+
+    def record_reported(
+        self, neighbours: tuple[Neighbour, ...]
+    ) -> tuple[Neighbour, ...]:
+        """Remember which neighbours a report lists as suspect; return them all."""
+        self._suspected = frozenset(
+            e.device for e in neighbours if e.state == "suspect"
+        )
+        return neighbours
+
+    def is_due(self, view: MeshView, now: float) -> bool:
+        """Return whether to report now, and if so record it as done."""
+        alive = {device for device, each in view.peers.items() if each.state == "alive"}
+        if self._suspected & alive and now >= self._cleared + self.interval:
+            self._suspected, self._cleared = frozenset(), now
+            return True
+        paths = {device: _detour(each) for device, each in view.peers.items()}
+        current = {device: path for device, path in paths.items() if path}
+        if current != self._current:
+            self._current, self._since = current, now
+        is_stable = now >= self._since + STABLE_INTERVALS * self.interval
+        if current == self._reported or not is_stable:
+            return False
+        self._reported = current
+        return True

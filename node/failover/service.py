@@ -1,0 +1,236 @@
+"""Wires the mesh, the lease guard and failover into the device's daemon.
+
+The mesh runs in its own thread; its callbacks are handed over to the event loop here.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any
+
+from edge import topics
+from edge.errors import ConfigError
+from edge.names import FleetName, NodeName, Slot
+from netmesh.cipher import PairCipher
+from netmesh.mdns.peers import PeerDiscovery, SearchSchedule
+from netmesh.mesh import Mesh, MeshCallbacks, MessageBatch, boot_time
+from netmesh.view import Address
+from node.containers.podman_runtime import PodmanRuntime
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.failover.loop import FailoverLoop
+from node.failover.reporting.site_view import FORWARD_INTERVAL
+from node.failover.state_store import FailoverStore
+from node.lease.guard import LeaseGuard
+from node.settings import Settings
+from node.uplink import hub_discovery
+from node.uplink.hub_connection import HubConnection
+from node.uplink.neighbours.exchange import DocumentSync
+
+FORWARDS_PER_REPORT = 40
+"""On a metered uplink, heartbeat-forwarding reports allowed per regular report."""
+PROXIED_KEY = "passed-on"
+"""Gossip key of devices that reach the broker by proxy, and so cannot be proxies."""
+OUTBOX_MAX = 64
+"""Datagrams that may queue for the broker: about what one device sends in 5 s."""
+
+
+@dataclass(slots=True, kw_only=True)
+class FailoverService:
+    """Owns the mesh, the failover loop and the document exchange with neighbours."""
+
+    agent: Agent
+    runtime: PodmanRuntime
+    settings: Settings
+    wakeups: Wakeup
+    report_due: asyncio.Event
+    status_due: asyncio.Event
+    accept_documents: Callable[[bytes], None]
+    """Accepts a bundle of documents from any source."""
+    mesh: Mesh = field(init=False)
+    """Created at once, because the broker link uses it; it listens after `open`."""
+    failover_loop: FailoverLoop = field(init=False)
+    exchange: DocumentSync = field(init=False)
+    """Shares the hub's documents with neighbours while the hub is unreachable."""
+    _loop: asyncio.AbstractEventLoop = field(init=False)
+    _is_proxied: bool = False
+    _changed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the mesh's view of the site changes."""
+    _outbox: asyncio.Queue[tuple[str, bytes]] = field(
+        default_factory=lambda: asyncio.Queue(OUTBOX_MAX)
+    )
+
+    def __post_init__(self) -> None:
+        """Create the mesh, with no neighbours and no link to hub or broker."""
+        self.mesh = self._create_mesh()
+        self.set_uplink_state(is_connected=False, is_passed_on=False)
+
+    def open(self) -> None:
+        """Start listening, and make the first failover decision before anything runs.
+
+        Raises `ConfigError` if the mesh's port is in use.
+        """
+        self._loop = asyncio.get_running_loop()
+        try:
+            self.mesh.start()
+        except OSError as error:
+            port = self.settings.mesh_port
+            problem = f"cannot listen for neighbours on UDP port {port}: {error}"
+            raise ConfigError(f"{problem}; set mesh_port on all devices") from error
+        run = self.settings.run
+        self.failover_loop = FailoverLoop(
+            agent=self.agent,
+            mesh=self.mesh,
+            leases=LeaseGuard(run, is_unit=self.settings.guard == "unit"),
+            store=FailoverStore(self.agent.device.store.folder, run),
+            port=self.settings.mesh_port,
+            clock=boot_time,
+            on_desired_change=self.wakeups.request_plan,
+            request_report=self.report_due.set,
+            on_owner_change=self.status_due.set,
+            wakeup=self.wakeups.site,
+            on_takeover_likely=self.runtime.wake,
+            forward_interval=max(
+                FORWARD_INTERVAL,
+                self.settings.uplink_profile.report_every / FORWARDS_PER_REPORT,
+            ),
+        )
+        self.exchange = DocumentSync(
+            agent=self.agent,
+            mesh=self.mesh,
+            rng=Random(),  # noqa: S311 - only picks a peer
+            clock=boot_time,
+            call_later=self._loop.call_later,
+            on_bundle=self.accept_documents,
+        )
+        self.failover_loop.step()
+        self.report_due.set()
+
+    def close(self) -> None:
+        """Stop the mesh thread; local replicas keep running and keep their owner."""
+        if not self.failover_loop.is_leaving:
+            self.mesh.restart()
+        self.mesh.stop()
+
+    async def run(self, link: HubConnection) -> None:
+        """Run failover, discovery and forwarding via the broker until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.failover_loop.run())
+            group.create_task(self._drain_outbox(link))
+            group.create_task(self._peer_discovery().run())
+
+    def leave(self) -> None:
+        """Start handing over the movable replicas."""
+        self.agent.emit_event(
+            "leaving", self.agent.device.name, "handing over its replicas"
+        )
+        self.failover_loop.leave()
+        self.report_due.set()
+
+    def status(self) -> dict[str, Any]:
+        """Return the site information that ``edge-node status`` shows."""
+        return self.failover_loop.status()
+
+    def slot_owner(self, slot: str) -> str:
+        """Return the id of the device that owns a slot, or "" if none does."""
+        owner = self.failover_loop.failover.ownership.owners.get(Slot(slot))
+        planned, _ = self.failover_loop.site_config.planned.get(Slot(slot), ("", 0))
+        return owner.device if owner else planned
+
+    def proxy_addresses(self) -> tuple[Address, ...]:
+        """Return the hub proxy addresses of neighbours that reach the broker."""
+        view = self.mesh.view
+        addresses = (
+            (each.address[0], each.address[1] + 1)
+            for device, each in view.peers.items()
+            if each.has_hub and each.state == "alive" and each.address
+            if PROXIED_KEY not in view.gossip.get(device, {})
+        )
+        return tuple(addresses) or hub_discovery.saved_proxy(
+            self.agent.device.store.folder
+        )
+
+    def record_note(self, slot: Slot, note: str) -> None:
+        """Ask the voters to record the state of a ``strict`` job."""
+        self.failover_loop.record_note(slot, note)
+
+    async def admit(self, slot: Slot, container: str, note: str) -> None:
+        """Admit a container start; raise `RuntimeFailure` if it may not start."""
+        await self.failover_loop.admit(
+            slot, container, self.runtime.id_and_pid_file, note
+        )
+
+    def _create_mesh(self) -> Mesh:
+        identity = self.agent.device.identity
+        callbacks = MeshCallbacks(
+            on_change=lambda: self._call_in_loop(self._on_view_change),
+            on_messages=lambda messages: self._call_in_loop(self._dispatch, messages),
+            send_by_broker=lambda peer, data: self._call_in_loop(
+                self._publish, peer, data
+            ),
+            on_error=lambda text: self._call_in_loop(
+                self.agent.emit_event, "failed", "mesh", text
+            ),
+        )
+        return Mesh(
+            device=identity.device,
+            cipher=PairCipher(identity.mesh, identity.sign),
+            callbacks=callbacks,
+            address=("", self.settings.mesh_port),
+        )
+
+    def _peer_discovery(self) -> PeerDiscovery:
+        return PeerDiscovery(
+            fleet=self.agent.ledger.fleet,
+            device=self.agent.device.identity.device,
+            port=self.settings.mesh_port,
+            view=lambda: self.mesh.view,
+            changed=self._changed,
+            hint=self.mesh.suggest_address,
+            schedule=SearchSchedule(rng=Random()),  # noqa: S311 - spreads load
+        )
+
+    def _call_in_loop(
+        self, callback: Callable[..., object], *arguments: object
+    ) -> None:
+        with suppress(RuntimeError):  # the loop is closed: shutting down
+            self._loop.call_soon_threadsafe(callback, *arguments)
+
+    def _on_view_change(self) -> None:
+        """Wake everything that depends on the state of the neighbours."""
+        self.failover_loop.wakeup.set()
+        self.wakeups.traffic.set()
+        self._changed.set()
+
+    def _dispatch(self, messages: MessageBatch) -> None:
+        """Route neighbours' messages to the document exchange or to failover."""
+        if rest := tuple(
+            each for each in messages if not self.exchange.handle_message(*each)
+        ):
+            self.failover_loop.receive(rest)
+
+    def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:
+        """Record whether the broker, and so the hub, is reachable, and how."""
+        self.mesh.set_links(hub=is_connected, broker=is_connected)
+        if is_passed_on != self._is_proxied:
+            self._is_proxied = is_passed_on
+            if is_passed_on:
+                self.mesh.announce(PROXIED_KEY, b"1")
+            else:
+                self.mesh.withdraw(PROXIED_KEY)
+
+    def _publish(self, device: str, datagram: bytes) -> None:
+        """Queue a datagram to send via the broker; drop it if the queue is full."""
+        ledger = self.agent.ledger
+        member = ledger.members.get(device)
+        if member is None or self._outbox.full():
+            return
+        to, me = NodeName(member.member.name), NodeName(self.agent.device.name)
+        topic = topics.mesh(FleetName(ledger.fleet), to, me)
+        self._outbox.put_nowait((topic, datagram))
+
+    async def _drain_outbox(self, link: HubConnection) -> None:
+        while True:
+            await link.publish_mesh(*await self._outbox.get())

@@ -1,0 +1,560 @@
+"""The failover state machine: every device of a site computes the same slot owners.
+
+It does no I/O. `step` takes a `FailoverInput` and returns a `FailoverOutcome`. The
+caller must write `saved` to disk before acting on the outcome. `receive` handles lease
+messages.
+
+A step processes the hub's documents, the neighbours' claims, orphaned slots and leases,
+in that order.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from edge.names import Slot
+from edge.placement import Load
+from netmesh.view import NEVER, Peer
+from node.failover import claims, conflicts, takeover_order
+from node.failover.claims import Claim, ClaimState
+from node.failover.conflicts import (
+    ClaimsBySlot,
+    ConflictResolver,
+    display_name,
+    is_drained,
+)
+from node.failover.models import (
+    FailoverEvent,
+    FailoverInput,
+    FailoverOutcome,
+    LocalReplicaState,
+)
+from node.failover.owners import OwnershipTable, SavedState, SlotOwner
+from node.failover.reporting import events
+from node.failover.takeover_order import TakeoverRanking
+from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
+from node.lease.protocol import LeaseMessage, Voter
+
+STARTUP_WAIT = 3.0
+"""Seconds after start-up for which an ``available`` replica waits for the neighbours'
+claims, since one of them may be running it by now."""
+GOSSIP_WAIT = 0.4
+"""Seconds that a neighbour must be reachable before a missing claim means anything.
+
+Gossip follows the first contact within a round trip or two.
+"""
+UNKNOWN_PEER_TIMEOUT = 10.0
+"""Seconds, from start-up or its first listing in the plan, until a peer that was never
+seen counts as down. A whole site boots within that after a power cut."""
+UNCLAIMED_TIMEOUT = 15.0
+"""Seconds that a live owner may leave its slot unclaimed before it is taken over.
+
+That happens if two devices yielded to each other, or an assignment never arrived.
+"""
+RECLAIM_DELAY = 3.0
+"""Seconds for which another device must claim this device's ``strict`` slot.
+
+When a peer returns, its old claims are still around for a moment.
+"""
+LEASE_BACKOFF = 0.7
+"""Seconds of back-off per voter rank after a failed lease round."""
+
+
+@dataclass(slots=True, kw_only=True)
+class FailoverMachine:
+    """One device's failover state; ``started_at`` is when its daemon started."""
+
+    me: str
+    started_at: float
+    voter: Voter
+    ownership: OwnershipTable = field(default_factory=OwnershipTable)
+    leasing: LeaseManager = field(init=False)
+    _orphans: dict[Slot, float] = field(default_factory=dict)
+    """When each slot was first seen without an owner."""
+    _unschedulable: dict[Slot, str] = field(default_factory=dict)
+    _reclaimed_since: dict[Slot, float] = field(default_factory=dict)
+    """Since when another device has claimed a ``strict`` slot that this one took."""
+    _unclaimed_since: dict[Slot, float] = field(default_factory=dict)
+    """Since when each slot's owner has been alive without claiming it."""
+    _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
+    """The input of the last standby computation, and its result."""
+    _is_isolated: bool = False
+    _is_synced: bool = False
+
+    def __post_init__(self) -> None:
+        self.leasing = LeaseManager(me=self.me, voter=self.voter)
+
+    @property
+    def saved(self) -> SavedState:
+        """Return the state that must survive a power cut."""
+        return SavedState(
+            owners={**self.ownership.owners},
+            promised=dict(self.voter.terms),
+            notes={
+                slot: (each.term, each.serial, each.text)
+                for slot, each in self.voter.notes.items()
+            },
+            longest=self.voter.longest_lease,
+        )
+
+    def receive(
+        self, device: str, message: LeaseMessage, now: float
+    ) -> list[AddressedLeaseMessage]:
+        """Handle a lease message; write `saved` before sending the reply."""
+        return self.leasing.receive(device, message, now)
+
+    def give_up(self, slot: Slot) -> None:
+        """Release a slot that an operator's order took from this device."""
+        owner = self.ownership.owners.get(slot)
+        if owner is not None and owner.device == self.me:
+            self.ownership.owners[slot] = SlotOwner(device="", term=owner.term)
+
+    def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
+        """Decide this device's slots and claims; ``now`` uses the view's clock."""
+        events: list[FailoverEvent] = []
+        self._apply_hub_documents(inputs, now)
+        claimed = conflicts.collect_claims(inputs)
+        conflicts.record_revisions(self.ownership, claimed)
+        events += self._apply_claims(inputs, claimed, now)
+        rankings = self._rankings(inputs, claimed, now)
+        events += self._take_over(inputs, rankings, now)
+        mail, waits = self._step_leases(inputs, now)
+        waits = self._startup_waits(inputs, now) | waits
+        leases = self.leasing.held(now)
+        places, standby = self._places(inputs), self._standby(inputs)
+        return FailoverOutcome(
+            owned=places,
+            versions=self.ownership.last_revisions(
+                (*places, *standby), inputs.versions
+            ),
+            ended={
+                s: self.ownership.ended[s] for s in places if s in self.ownership.ended
+            },
+            waits=waits,
+            lapsed=self._lapsed(inputs, now),
+            standby=standby,
+            unschedulable=dict(self._unschedulable),
+            claims=self._claims(inputs, waits),
+            messages=tuple(mail),
+            leases=leases,
+            notes=self.leasing.notes(now),
+            events=tuple(events),
+            wake_at=self._wake_at(inputs, now),
+        )
+
+    def _apply_hub_documents(self, inputs: FailoverInput, now: float) -> None:
+        """Apply the voters, assignments and site plan from operators and the hub."""
+        strict = [
+            each.workload.lease
+            for each in inputs.movable.values()
+            if each.workload.failover == "strict"
+        ]
+        self.voter.longest_lease = max([self.voter.longest_lease, *strict])
+        self.leasing.set_voters(inputs.voters, now)
+        self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
+        slots = {*inputs.movable, *inputs.assigned}
+        self.ownership.keep_only(slots)
+        for slot, term in sorted(inputs.assigned.items()):
+            if self.ownership.update_owner(slot, self.me, term):
+                self.ownership.since[slot] = now
+        for slot, (device, term) in sorted(inputs.planned.items()):
+            # A plan alone cannot take a local slot away; that needs a claim or a cause.
+            is_ours = self.ownership.holder(slot) == self.me
+            if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
+                if is_ours and device != self.me and self._is_running(inputs, slot):
+                    continue
+                if (
+                    self.ownership.update_owner(slot, device, term)
+                    and device == self.me
+                ):
+                    self.ownership.since[slot] = now
+        for slot, owner in self.ownership.owners.items():
+            if owner.device == self.me:
+                # Owned since before this start, so any peer may have taken it
+                # meanwhile.
+                self.ownership.since.setdefault(slot, NEVER)
+
+    def _apply_claims(
+        self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
+    ) -> list[FailoverEvent]:
+        """Apply the neighbours' claims and the voters' denials of ``strict`` slots."""
+        events: list[FailoverEvent] = []
+        for slot, owner in sorted(self.ownership.owners.items()):
+            denial = (
+                self.leasing.conflicting_holder(slot)
+                if owner.device == self.me
+                else None
+            )
+            if not denial or self.leasing.held(now).get(slot):
+                continue  # a quorum backs this device, whatever one voter says
+            device, term = denial
+            if not self.ownership.is_plausible_term(slot, term):
+                continue
+            # Two devices that took it in the same term must not both yield.
+            is_higher = (term, device) > (owner.term, self.me) and device != self.me
+            is_successor = is_higher and self._has_claim(inputs, slot, device)
+            if is_successor or self._is_reclaimed(inputs, slot, device, now):
+                self.ownership.update_owner(slot, device, max(term, owner.term + 1))
+                text = f"{self._name(inputs, device)} holds the lease"
+                events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
+            elif term > owner.term or (term == owner.term and device != self.me):
+                # Voters remember a former owner, and grant only a higher term.
+                self.ownership.raise_term(slot, term + 1)
+        return (
+            events
+            + ConflictResolver(
+                me=self.me,
+                ownership=self.ownership,
+                snapshot=inputs,
+                claimed=claimed,
+                now=now,
+                leased=frozenset(self.leasing.held(now)),
+            ).resolve()
+        )
+
+    def _is_reclaimed(
+        self, inputs: FailoverInput, slot: Slot, device: str, now: float
+    ) -> bool:
+        """Return whether another device has kept claiming a ``strict`` slot.
+
+        It was unreachable for less than its lease, is not drained, and the hub did not
+        assign the slot to this device.
+        """
+        if not self._claims_ownership(inputs, slot, device):
+            self._reclaimed_since.pop(slot, None)
+            return False
+        since = self._reclaimed_since.setdefault(slot, now)
+        return now - since >= RECLAIM_DELAY
+
+    @staticmethod
+    def _claim_of(inputs: FailoverInput, slot: Slot, device: str) -> Claim | None:
+        """Return a live device's claim to a slot, if any."""
+        peer = inputs.view.peers.get(device)
+        if peer is None or peer.state != "alive":
+            return None
+        body = inputs.view.gossip.get(device, {}).get(slot, b"")
+        return claims.decode(device, slot, body)
+
+    def _has_claim(self, inputs: FailoverInput, slot: Slot, device: str) -> bool:
+        return self._claim_of(inputs, slot, device) is not None
+
+    def _claims_ownership(self, inputs: FailoverInput, slot: Slot, device: str) -> bool:
+        if is_drained(inputs, device):
+            return False
+        claim = self._claim_of(inputs, slot, device)
+        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.term(slot)
+        return claim is not None and claim.is_holding and not is_assigned_here
+
+    def _rankings(
+        self, inputs: FailoverInput, claimed: ClaimsBySlot, now: float
+    ) -> dict[Slot, TakeoverRanking]:
+        """Return the takeover order for each slot that has no owner.
+
+        Slots are ranked one after another, so that two of them do not end up on the
+        same port of one device.
+        """
+        holders = {slot: each.device for slot, each in self.ownership.owners.items()}
+        orphans = [
+            slot
+            for slot in sorted(inputs.movable)
+            if self._is_orphan(inputs, slot, now)
+            # A device cut off from the owner may have continued in a lower term.
+            and not conflicts.is_claimed_by_other(inputs, claimed, slot, holders[slot])
+        ]
+        if not orphans:
+            return {}
+        loads = takeover_order.loads_by_device(
+            {slot: each for slot, each in holders.items() if slot not in orphans},
+            inputs.movable,
+        )
+        candidates = self._candidates(inputs)
+        rankings: dict[Slot, TakeoverRanking] = {}
+        # Jobs that follow a service come after it.
+        for slot in sorted(
+            orphans, key=lambda each: bool(inputs.movable[each].follows)
+        ):
+            movable = inputs.movable[slot]
+            ranking = takeover_order.rank_candidates(
+                movable, candidates, inputs.nodes, loads, holders
+            )
+            rankings[slot] = ranking
+            if ranking.order:
+                first = ranking.order[0]
+                holders[slot] = first
+                takeover_order.add_to_load(loads.setdefault(first, Load()), movable)
+        return rankings
+
+    def _take_over(
+        self,
+        inputs: FailoverInput,
+        rankings: Mapping[Slot, TakeoverRanking],
+        now: float,
+    ) -> list[FailoverEvent]:
+        """Take over the orphaned slots for which it is this device's turn."""
+        self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
+        brake = takeover_order.isolation_state(inputs.view)
+        events = self._isolation_events(inputs, brake, bool(rankings))
+        self._unschedulable = {}
+        for slot, ranking in sorted(rankings.items()):
+            if not ranking.order:
+                self._unschedulable[slot] = _unschedulable_reason(ranking)
+                events += self._unschedulable_events(inputs, slot, now)
+            elif brake != "held" and now >= self._turn_at(slot, ranking, brake):
+                events.append(self._take(inputs, slot, now))
+        return events
+
+    def _turn_at(
+        self, slot: Slot, ranking: TakeoverRanking, brake: takeover_order.IsolationState
+    ) -> float:
+        """Return when this device may take a slot; infinite if it is not eligible."""
+        if self.me not in ranking.order:
+            return float("inf")
+        delay = takeover_order.HALF_SITE_DELAY if brake == "half" else 0.0
+        rank = ranking.order.index(self.me)
+        return self._orphans[slot] + delay + rank * takeover_order.RANK_DELAY
+
+    def _take(self, inputs: FailoverInput, slot: Slot, now: float) -> FailoverEvent:
+        before = self.ownership.holder(slot)
+        term = self.ownership.take_over(slot, self.me, now)
+        self._orphans.pop(slot, None)
+        return events.takeover_event(inputs, slot, before, term, now)
+
+    def _step_leases(
+        self, inputs: FailoverInput, now: float
+    ) -> tuple[list[AddressedLeaseMessage], dict[Slot, str]]:
+        """Acquire and renew the leases of this device's ``strict`` slots."""
+        wanted: dict[Slot, DesiredLease] = {}
+        for slot in self._owned_slots(inputs):
+            workload = inputs.movable[slot].workload
+            if workload.failover != "strict" or self._is_handed_over(inputs, slot):
+                continue
+            backoff = LEASE_BACKOFF * self._rank_among_voters()
+            term = self.ownership.term(slot)
+            wanted[slot] = DesiredLease(
+                term=term, lease=workload.lease, backoff=backoff
+            )
+        running = frozenset(
+            slot for slot in inputs.local if self._is_running(inputs, slot)
+        )
+        mail = self.leasing.step(wanted, running, now)
+        held = self.leasing.held(now)
+        strict = [
+            slot
+            for slot in self._owned_slots(inputs)
+            if inputs.movable[slot].workload.failover == "strict"
+        ]
+        waits = {
+            slot: self.leasing.wait_reason(slot, now)
+            for slot in strict
+            if slot not in held
+        }
+        return mail, waits
+
+    def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
+        """Return whether this leaving device may release a ``strict`` slot now."""
+        if not inputs.is_leaving:
+            return False
+        for device, entries in inputs.view.gossip.items():
+            peer = inputs.view.peers.get(device)
+            body = entries.get(slot, b"")
+            claim = claims.decode(device, slot, body)
+            is_successor = claim is not None and claim.term > self.ownership.term(slot)
+            if peer is not None and peer.state == "alive" and is_successor:
+                return True
+        return False
+
+    def _rank_among_voters(self) -> int:
+        order = sorted(self.voter.voters)
+        return order.index(self.me) if self.me in order else len(order)
+
+    def _lapsed(self, inputs: FailoverInput, now: float) -> frozenset[Slot]:
+        held = self.leasing.held(now)
+        return frozenset(
+            slot
+            for slot in self._owned_slots(inputs)
+            if inputs.movable[slot].workload.failover == "strict"
+            and (slot not in held or self._is_handed_over(inputs, slot))
+            and self._is_running(inputs, slot)
+        )
+
+    def _startup_waits(self, inputs: FailoverInput, now: float) -> dict[Slot, str]:
+        """Return the slots that must wait for the neighbours' claims after start-up."""
+        self._is_synced = self._is_synced or self._has_synced(inputs, now)
+        if self._is_synced:
+            return {}
+        return {
+            slot: "checking with the neighbours first"
+            for slot in self._owned_slots(inputs)
+            if not self._is_running(inputs, slot)
+        }
+
+    def _has_synced(self, inputs: FailoverInput, now: float) -> bool:
+        if now >= self.started_at + STARTUP_WAIT:
+            return True
+        if inputs.nodes.keys() - inputs.view.peers.keys() - {self.me}:
+            return False  # the mesh thread has not received the roster yet
+        return all(
+            each.state in {"alive", "leaving"} and now - each.since >= GOSSIP_WAIT
+            for each in inputs.view.peers.values()
+        )
+
+    def _is_orphan(self, inputs: FailoverInput, slot: Slot, now: float) -> bool:
+        owner = self.ownership.owners.get(slot)
+        if owner is None or owner.device in {"", self.me}:
+            return False
+        if inputs.has_plan and slot not in inputs.planned:
+            return False  # not a slot of this site, so the hub assigns it
+        peer = inputs.view.peers.get(owner.device)
+        if peer is None:
+            # It was revoked or left the site, unless the mesh has not added it yet or
+            # its documents are still arriving (a restored disk lacks them).
+            return (
+                owner.device not in inputs.nodes and owner.device not in inputs.listed
+            )
+        if peer.state == "unknown":
+            return now >= self._unknown_deadline(peer)
+        if self._is_unclaimed(inputs, slot, owner.device, now):
+            return True
+        is_gone = peer.state in {"dead", "leaving"}
+        return is_gone or conflicts.is_drained(inputs, owner.device)
+
+    def _is_unclaimed(
+        self, inputs: FailoverInput, slot: Slot, device: str, now: float
+    ) -> bool:
+        """Return whether a live owner has left its slot unclaimed for too long."""
+        is_alive = inputs.view.peers[device].state == "alive"
+        if not is_alive or self._has_claim(inputs, slot, device):
+            self._unclaimed_since.pop(slot, None)
+            return False
+        return now - self._unclaimed_since.setdefault(slot, now) >= UNCLAIMED_TIMEOUT
+
+    def _unknown_deadline(self, peer: Peer) -> float:
+        """Return when a device that was never seen counts as down."""
+        return max(self.started_at, peer.since) + UNKNOWN_PEER_TIMEOUT
+
+    def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
+        alive = {
+            each.device for each in inputs.view.peers.values() if each.state == "alive"
+        }
+        return frozenset(
+            alive
+            | ({self.me} if inputs.can_take_over and not inputs.is_leaving else set())
+        )
+
+    def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
+        return [
+            slot
+            for slot, owner in sorted(self.ownership.owners.items())
+            if owner.device == self.me and slot in inputs.movable
+        ]
+
+    def _places(self, inputs: FailoverInput) -> dict[Slot, int]:
+        return {slot: self.ownership.term(slot) for slot in self._owned_slots(inputs)}
+
+    def _standby(self, inputs: FailoverInput) -> tuple[Slot, ...]:
+        """Return the slots for which this device is a standby, and pulls images."""
+        if not inputs.can_take_over:
+            return ()
+        holders = {slot: each.device for slot, each in self.ownership.owners.items()}
+        alive = self._candidates(inputs)
+        key = (holders, alive, inputs.movable, inputs.nodes)
+        if key != self._standby_cache[0]:
+            self._standby_cache = (key, self._standby_slots(inputs, holders, alive))
+        return self._standby_cache[1]
+
+    def _standby_slots(
+        self, inputs: FailoverInput, holders: Mapping[Slot, str], alive: frozenset[str]
+    ) -> tuple[Slot, ...]:
+        loads = takeover_order.loads_by_device(holders, inputs.movable)
+        slots: list[Slot] = []
+        for slot, device in sorted(holders.items()):
+            if device == self.me or slot not in inputs.movable:
+                continue
+            ranking = takeover_order.rank_candidates(
+                inputs.movable[slot], alive - {device}, inputs.nodes, loads, holders
+            )
+            if self.me in ranking.order[: takeover_order.STANDBY_COUNT]:
+                slots.append(slot)
+        return tuple(slots)
+
+    def _claims(
+        self, inputs: FailoverInput, waits: Mapping[Slot, str]
+    ) -> dict[Slot, Claim]:
+        own_claims: dict[Slot, Claim] = {}
+        for slot in self._owned_slots(inputs):
+            if inputs.is_stuck(self.me, slot):
+                continue  # unclaimed, so the neighbours take it over
+            local = inputs.local.get(slot, LocalReplicaState())
+            state: ClaimState = "running" if local.is_running else "starting"
+            if not local.is_running and slot in waits:
+                if inputs.movable[slot].workload.failover != "strict":
+                    continue  # ownership is not confirmed yet
+                if not local.is_prepared:
+                    continue
+                state = "prepared"
+            own_claims[slot] = Claim(
+                slot=slot,
+                device=self.me,
+                term=self.ownership.term(slot),
+                version=local.version or inputs.movable[slot].version,
+                state=state,
+                is_healthy=local.is_healthy,
+                running_for=local.running_for,
+                ended=local.ended,
+            )
+        return own_claims
+
+    def _wake_at(self, inputs: FailoverInput, now: float) -> float | None:
+        unknown = (p for p in inputs.view.peers.values() if p.state == "unknown")
+        deadlines = (self._unknown_deadline(each) for each in unknown)
+        times = [at for at in deadlines if at > now]
+        if not self._is_synced:
+            times.append(now + GOSSIP_WAIT / 2)
+        if self._orphans:
+            times.append(now + takeover_order.RANK_DELAY / 4)
+        return min(times, default=None)
+
+    def _isolation_events(
+        self,
+        inputs: FailoverInput,
+        brake: takeover_order.IsolationState,
+        has_orphans: bool,
+    ) -> list[FailoverEvent]:
+        is_isolated = brake == "held" and has_orphans
+        if is_isolated == self._is_isolated:
+            return []
+        self._is_isolated = is_isolated
+        reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
+        if not is_isolated:
+            return [
+                FailoverEvent(
+                    kind="brake", subject="site", text="takeovers are allowed again"
+                )
+            ]
+        text = f"takeovers suspended: only {reached} of {site} devices are reachable"
+        return [FailoverEvent(kind="brake", subject="site", text=text)]
+
+    def _unschedulable_events(
+        self, inputs: FailoverInput, slot: Slot, now: float
+    ) -> list[FailoverEvent]:
+        if self._orphans.get(slot) != now:
+            return []
+        holder = self._name(inputs, self.ownership.holder(slot))
+        text = (
+            f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
+        )
+        return [FailoverEvent(kind="homeless", subject=slot, text=text)]
+
+    @staticmethod
+    def _is_running(inputs: FailoverInput, slot: Slot) -> bool:
+        local = inputs.local.get(slot)
+        return local is not None and local.is_running
+
+    @staticmethod
+    def _name(inputs: FailoverInput, device: str) -> str:
+        return display_name(inputs.view.peers.get(device), device)
+
+
+def _unschedulable_reason(ranking: TakeoverRanking) -> str:
+    if not ranking.reasons:
+        return "no device of this site is reachable"
+    return "; ".join(f"{name}: {why}" for name, why in sorted(ranking.reasons.items()))

@@ -1,0 +1,90 @@
+"""Persists failover state: terms across reboots, and promises across daemon restarts.
+
+Owners and terms are on disk. Promises are on a tmpfs, so after a reboot they are gone
+and the voter abstains.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from edge import files
+from edge.errors import StoreError
+from node.device import checksum
+from node.failover import owners
+from node.failover.owners import SavedState
+from node.lease.protocol import LeasePromise
+
+STATE_FILE = "failover.json"
+PROMISES_FILE = "promises.json"
+PROMISES_MAX = 1024 * 1024  # bytes
+
+
+class FailoverStore:
+    """Reads and writes the two failover state files, skipping unchanged writes."""
+
+    def __init__(self, disk: Path, run: Path) -> None:
+        """Store terms in the folder ``disk``, and promises in the folder ``run``."""
+        self._disk = disk
+        self._run = run
+        self._saved = b""
+        self._promises: Mapping[str, LeasePromise] = {}
+
+    def read(self) -> SavedState:
+        """Return the saved state, or an empty one if there is none yet.
+
+        Raises `StoreError` or `WireError` if the file is damaged.
+        """
+        content = self._load()
+        return owners.decode(content) if content else SavedState()
+
+    def write(self, saved: SavedState) -> None:
+        """Save the state durably; raise `StoreError` if the write fails."""
+        content = owners.encode(saved)
+        if content != self._saved:
+            self._store(content)
+            self._saved = content
+
+    def read_promises(self) -> Mapping[str, LeasePromise] | None:
+        """Return all promises made since boot, or None if they are unknown."""
+        try:
+            content = (self._run / PROMISES_FILE).read_bytes()[:PROMISES_MAX]
+            entries = msgspec.json.decode(
+                content, type=dict[str, tuple[str, int, float, int]]
+            )
+        except (OSError, msgspec.MsgspecError):
+            return None
+        return {
+            slot: LeasePromise(device=device, term=term, until=until, round=number)
+            for slot, (device, term, until, number) in entries.items()
+        }
+
+    def write_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+        """Save the promises; raise `StoreError` if the write fails.
+
+        No file is written until there is a promise; a start that finds no file
+        abstains.
+        """
+        if promises == self._promises:
+            return
+        try:
+            self._store_promises(promises)
+        except StoreError as error:
+            raise StoreError(f"cannot save the lease promises: {error}") from error
+        self._promises = dict(promises)
+
+    def _load(self) -> bytes | None:
+        return checksum.read(self._disk / STATE_FILE, at_most=owners.STATE_FILE_MAX)
+
+    def _store(self, content: bytes) -> None:
+        checksum.write(self._disk / STATE_FILE, content)
+
+    def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
+        content = msgspec.json.encode(
+            {
+                slot: (each.device, each.term, each.until, each.round)
+                for slot, each in promises.items()
+            }
+        )
+        files.write_volatile(f"{self._run}/{PROMISES_FILE}", content)

@@ -1,0 +1,123 @@
+"""Mesh I/O for update permits (`node.rollout.update_permits`): inputs, gossip and messages.
+
+Neighbours count a replica as down as soon as its permit is granted, before it stops.
+"""
+
+from collections.abc import Mapping
+from typing import Protocol
+
+from msgspec import Struct
+
+from edge.names import Slot
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.desired.site_config import SiteConfig
+from node.rollout import budget_messages
+from node.rollout.disruption_budget import PeerMessage
+from node.rollout.update_permits import (
+    WAITING_FOR_PERMIT,
+    LocalReplica,
+    PermitInput,
+    UpdatePermits,
+)
+
+PREPARING_REASON = "waiting for its image and secrets"
+
+
+class MeshSender(Protocol):
+    """The part of `netmesh.mesh` that sends gossip and direct messages."""
+
+    def announce(self, key: str, body: bytes) -> None:
+        """Gossip an entry to all peers, including those that join later."""
+
+    def withdraw(self, key: str) -> None:
+        """Remove a gossip entry."""
+
+    def send_message(self, device: str, body: bytes) -> None:
+        """Send one message to a peer, best effort."""
+
+
+class PermitSiteInput(Struct, frozen=True, kw_only=True):
+    """The state of the site at one step of the permit exchange."""
+
+    view: MeshView
+    site_config: SiteConfig
+    owners: Mapping[Slot, str]
+
+
+class PermitStepResult(Struct, frozen=True, kw_only=True):
+    """The result of one step of the permit exchange."""
+
+    permits: frozenset[tuple[str, int]]
+    """The slots whose replica may stop now, each with the revision that replaces it."""
+    waits_changed: bool = False
+    """Whether the reasons for waiting have changed."""
+    wake_at: float | None = None
+
+
+class PermitExchange(Struct, kw_only=True):
+    """Asks neighbours for permits to stop replicas, once replacements are ready."""
+
+    agent: Agent
+    mesh: MeshSender
+    switches: UpdatePermits
+
+    @property
+    def waits(self) -> dict[Slot, str]:
+        """Return what each replica that is due for an update is waiting for."""
+        agent = self.agent
+        return {
+            Slot(slot): self._wait_reason(Slot(slot), each.version)
+            for slot, each in agent.disruptive_updates.items()
+            if slot in agent.assigned and agent.assigned[slot].version != each.version
+        }
+
+    def _wait_reason(self, slot: Slot, version: int) -> str:
+        if not self.agent.is_update_ready(slot, version):
+            return PREPARING_REASON
+        return self.switches.outcome.waits.get(slot, WAITING_FOR_PERMIT)
+
+    def step(
+        self, inputs: PermitSiteInput, messages: list[PeerMessage], now: float
+    ) -> PermitStepResult:
+        """Request this device's permits, and answer the neighbours' requests."""
+        before, previous_waits = self.switches.outcome, self.waits
+        ready = {
+            Slot(slot): each.version
+            for slot, each in self.agent.disruptive_updates.items()
+            if self.agent.is_update_ready(slot, each.version)
+        }
+        self.switches.set_pending(ready)
+        outcome = self.switches.step(self._permit_input(inputs), messages, now)
+        for key in sorted(before.intents.keys() - outcome.intents.keys()):
+            self.mesh.withdraw(key)
+        for key, body in sorted(outcome.intents.items()):
+            if before.intents.get(key) != body:
+                self.mesh.announce(key, body)
+        for device, message in outcome.messages:
+            self.mesh.send_message(device, budget_messages.encode_message(message))
+        return PermitStepResult(
+            permits=frozenset(outcome.granted.items()),
+            waits_changed=self.waits != previous_waits,
+            wake_at=outcome.wake_at,
+        )
+
+    def _permit_input(self, inputs: PermitSiteInput) -> PermitInput:
+        deployments = self.agent.ledger.deployments
+        places = self.agent.assigned
+        return PermitInput(
+            replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
+            roster=inputs.site_config.roster,
+            view=inputs.view,
+            owners=inputs.owners,
+            rollouts={name: each.rollout for name, each in deployments.items()},
+        )
+
+    def _replica_info(self, slot: str, inputs: PermitSiteInput) -> LocalReplica:
+        place = self.agent.assigned[slot]
+        return LocalReplica(
+            deployment=place.deployment,
+            version=place.version,
+            healthy_revision=self.agent.observed.healthy_revision(slot),
+            can_move=inputs.site_config.movable_slot(slot) is not None,
+        )

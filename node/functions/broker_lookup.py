@@ -1,0 +1,38 @@
+"""Resolves a function's MQTT broker to a replica on this device or a neighbour."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from edge.runs.mqtt_trigger import MessageSource
+from edge.services.policy import ServiceRecord
+from node.network.nft_table import PROBE_MARK, NftTable
+
+
+class BrokerAddress(NamedTuple):
+    """A broker's address, and the firewall mark that a connection to it needs."""
+
+    host: str
+    port: int
+    mark: int = 0
+
+
+def find_broker(
+    source: MessageSource, reached: Iterable[ServiceRecord], table: NftTable
+) -> BrokerAddress | str:
+    """Return the broker's address, or a message that says why it is unavailable.
+
+    ``reached`` is what the function may call; ``table`` is the current nftables state.
+    """
+    service = next((e.service for e in reached if e.name == source.host), None)
+    if service is None:
+        if source.is_address:
+            return BrokerAddress(source.host, source.port)
+        return f"may not call {source.host}: add `serves` there, or `calls` here"
+    if source.port not in {each.port for each in service.serves}:
+        return f"{service.name} does not serve port {source.port}"
+    key = f"{service.address} . tcp . {source.port} . "
+    for entry, value in table.get("replicas", {}).items():
+        if entry.startswith(key):
+            address, _, port = value.partition(" . ")
+            return BrokerAddress(address, int(port), PROBE_MARK)
+    return f"waiting for {service.name}"

@@ -1,0 +1,164 @@
+"""The HTTP trigger: each POST to a function's port starts a run.
+
+It uses the standard library's threaded server, which is loaded only on devices that
+have such a function.
+"""
+
+import socket
+import struct
+import threading
+from array import array
+from collections.abc import Callable
+from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
+from typing import NamedTuple
+
+from edge.model import MESSAGE_MAX
+
+CALLERS_MAX = 32
+"""Concurrent requests; further ones get a 503 with Retry-After."""
+READ_TIMEOUT = 30.0
+"""Seconds of silence after which a connection is closed."""
+SHUTDOWN_POLL_INTERVAL = 86_400.0
+"""Seconds; the library's default of 0.5 s would keep an idle device awake."""
+DIGITS_MAX = 12
+"""The longest Content-Length value that is parsed."""
+RETRY_AFTER = "1"
+ASYNC_QUERY = "later"
+ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
+
+
+class FunctionResponse(NamedTuple):
+    """The HTTP status and body returned to a function's caller."""
+
+    status: int
+    content: bytes = b""
+
+
+InvokeFunction = Callable[[bytes, bool], FunctionResponse]
+"""Called with the request body, and whether to respond before the run finishes."""
+
+
+class HttpTrigger:
+    """An HTTP listener on one port, for one function."""
+
+    def __init__(
+        self, port: int, serve: InvokeFunction, *, address: str = "", mark: int = 0
+    ) -> None:
+        """Start listening; raises `OSError` if the port is in use.
+
+        With ``mark``, only packets that the firewall marked are accepted, so the port
+        is closed while the rules are missing.
+        """
+        self._server = _Server(address, port, mark)
+        self._server.serve = serve
+        threading.Thread(
+            target=self._server.serve_forever,
+            args=(SHUTDOWN_POLL_INTERVAL,),
+            name="function",
+            daemon=True,
+        ).start()
+
+    @property
+    def port(self) -> int:
+        """Return the bound port, which the kernel chose if 0 was requested."""
+        return int(self._server.server_address[1])
+
+    def close(self) -> None:
+        """Stop listening."""
+        self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread
+        self._server.shutdown()
+        self._server.server_close()
+
+
+class _Server(ThreadingHTTPServer):
+    """Without an address it listens on IPv4 and IPv6 alike."""
+
+    daemon_threads = True
+    serve: InvokeFunction
+
+    def __init__(self, address: str, port: int, mark: int) -> None:
+        if ":" in address or (not address and socket.has_dualstack_ipv6()):
+            self.address_family = socket.AF_INET6
+        self._mark = mark
+        super().__init__((address, port), _Handler)
+
+    def get_request(self) -> tuple[socket.socket, object]:
+        """Accept a connection, and remove its filter so rule changes do not cut it."""
+        connection, caller = super().get_request()
+        if self._mark:
+            connection.setsockopt(socket.SOL_SOCKET, DETACH_FILTER, 0)
+        return connection, caller
+
+    def server_bind(self) -> None:
+        """Bind, accepting both IPv4 and IPv6."""
+        self.room = threading.Semaphore(CALLERS_MAX)
+        if self.address_family == socket.AF_INET6:
+            self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        if self._mark:
+            _require_mark(self.socket, self._mark)
+        # The library would block on a DNS lookup of this host's name.
+        TCPServer.server_bind(self)
+        self.server_name, self.server_port = "", self.server_address[1]
+
+
+def _require_mark(listening: socket.socket, mark: int) -> None:
+    """Make the kernel drop all packets for a socket that lack the mark."""
+    steps = (  # classic BPF: opcode, jump if true, jump if false, operand
+        (0x20, 0, 0, 0xFFFF_F014),  # load the packet's mark
+        (0x15, 0, 1, mark),  # is it this one?
+        (0x06, 0, 0, 0xFFFF_FFFF),  # keep all of it
+        (0x06, 0, 0, 0),  # keep nothing
+    )
+    code = array("B", b"".join(struct.pack("HBBI", *each) for each in steps))
+    program = struct.pack("HP", len(steps), code.buffer_info()[0])
+    listening.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, program)
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """One connection."""
+
+    server: _Server
+    timeout = READ_TIMEOUT
+    protocol_version = "HTTP/1.1"
+
+    def handle(self) -> None:
+        """Serve requests until the client disconnects, which it may do at any time."""
+        with suppress(OSError):
+            super().handle()
+
+    def do_POST(self) -> None:
+        """Run the function and send its response."""
+        length = self.headers.get("Content-Length", "")
+        if not (length.isascii() and length.isdecimal()):
+            self._answer(FunctionResponse(HTTPStatus.LENGTH_REQUIRED))
+        elif len(length) > DIGITS_MAX or int(length) > MESSAGE_MAX:
+            self._answer(FunctionResponse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
+        elif not self.server.room.acquire(blocking=False):
+            self._answer(FunctionResponse(HTTPStatus.SERVICE_UNAVAILABLE))
+        else:
+            try:
+                self._answer(self._run(int(length)))
+            finally:
+                self.server.room.release()
+
+    def log_message(self, *_: object) -> None:
+        """Log nothing; each run has its own event."""
+
+    def _run(self, length: int) -> FunctionResponse:
+        payload = self.rfile.read(length)
+        if len(payload) < length:
+            return FunctionResponse(HTTPStatus.BAD_REQUEST)
+        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_QUERY)
+
+    def _answer(self, reply: FunctionResponse) -> None:
+        self.send_response(reply.status)
+        self.send_header("Content-Length", str(len(reply.content)))
+        if reply.status == HTTPStatus.SERVICE_UNAVAILABLE:
+            self.send_header("Retry-After", RETRY_AFTER)
+        if reply.status >= HTTPStatus.BAD_REQUEST:
+            self.close_connection = True
+        self.end_headers()
+        self.wfile.write(reply.content)

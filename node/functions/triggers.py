@@ -1,0 +1,210 @@
+"""Runs the trigger of each function on this device: MQTT subscription or HTTP.
+
+A trigger puts messages into the function's inbox, and `node.runs` starts the runs.
+"""
+
+import asyncio
+from http import HTTPStatus
+
+from msgspec import Struct, field
+
+from edge.errors import StoreError
+from edge.model import Port, Run, Workload
+from edge.names import Slot
+from edge.placement import ports
+from edge.runs import mqtt_trigger
+from edge.services import policy
+from node.containers.config import run_files
+from node.containers.replica import Replica
+from node.desired.agent import Agent
+from node.functions import broker_lookup
+from node.functions.mqtt_trigger import MqttTrigger
+from node.network import permissions
+from node.network.manager import NetworkManager
+from node.network.nft_table import ANY_IPV4, FUNCTION_MARK, FunctionPort
+from node.runs.scheduler import JobScheduler
+
+RESULT_POLL_INTERVAL = 0.05
+"""Seconds between checks while an HTTP caller waits for its run to finish."""
+BIND_RETRY_INTERVAL = 5.0
+"""Seconds between attempts to bind a port that is in use."""
+
+TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...]]
+"""A function's message source; its trigger is restarted only if this changes."""
+
+
+class FunctionTriggers(Struct, kw_only=True):
+    """The triggers of all functions on this device."""
+
+    agent: Agent
+    runs: JobScheduler
+    traffic: NetworkManager
+    changed: asyncio.Event
+    """Set after each reconcile pass."""
+    _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(
+        default_factory=dict
+    )
+    _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
+
+    async def run(self) -> None:
+        """Start and stop triggers as functions change, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self.changed.clear()
+                wanted = {
+                    each.slot: each
+                    for each in self.agent.replicas()
+                    if each.workload.run and each.workload.run.is_function
+                }
+                for slot, (before, task) in list(self._tasks.items()):
+                    if slot not in wanted or self._config(wanted[slot]) != before:
+                        task.cancel()
+                        if before[1]:  # its ports may be wanted again at once
+                            await asyncio.wait([task])
+                        del self._tasks[slot]
+                        self.runs.troubles.pop(slot, None)
+                for slot in wanted.keys() - self._tasks.keys():
+                    task = group.create_task(self._run_trigger(wanted[slot]))
+                    self._tasks[slot] = (self._config(wanted[slot]), task)
+                await self.changed.wait()
+
+    def _config(self, function: Replica) -> TriggerConfig:
+        return *_trigger_settings(function.workload), self._broker_permissions(function)
+
+    def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
+        """Return the permissions that an open subscription may depend on.
+
+        When one changes, the subscription is closed and checked again.
+        """
+        run = function.workload.run
+        if not (run and run.topic):
+            return ()
+        source = mqtt_trigger.parse_source(run.topic)
+        reached = policy.reachable_services(
+            self.agent.ledger.deployments, function.deployment, function.workload.name
+        )
+        may_call = any(source.host in {each.name, each.address} for each in reached)
+        if may_call or not source.is_address:
+            return (may_call,)
+        return may_call, permissions.egress_policy(self.agent, function).has_host_access
+
+    async def _run_trigger(self, function: Replica) -> None:
+        run = function.workload.run
+        if run and run.topic:
+            await self._listen(function, run.topic)
+        else:
+            await self._serve_http(function)
+
+    async def _listen(self, function: Replica, topic: str) -> None:
+        source, ledger = mqtt_trigger.parse_source(topic), self.agent.ledger
+        deployment, workload = function.deployment, function.workload.name
+        await MqttTrigger(
+            client_id=f"{function.slot} on {self.agent.device.name}",
+            topic=source.topic,
+            inbox=self.runs.inbox(function.slot),
+            locate_broker=lambda: broker_lookup.find_broker(
+                source,
+                policy.reachable_services(ledger.deployments, deployment, workload),
+                self.traffic.container_info("").table,
+            ),
+            route=lambda address, port: permissions.egress_policy(
+                self.agent, function
+            ).route(address, port),
+            on_message=self.runs.wake_reconciler,
+            on_problem=lambda trouble: self._set_problem(function.slot, trouble),
+        ).run()
+
+    async def _serve_http(self, function: Replica) -> None:
+        """Keep the function's HTTP ports open until this task is cancelled.
+
+        Calls by service name go to a port that the kernel chose; LAN ports are the
+        manifest's.
+        """
+        # Imported late, so only devices with an HTTP function load the server.
+        from node.functions.http_trigger import FunctionResponse, HttpTrigger  # noqa: PLC0415
+
+        loop = asyncio.get_running_loop()
+
+        def serve(payload: bytes, is_later: bool) -> FunctionResponse:
+            answer = self._answer(function, payload, is_later=is_later)
+            return FunctionResponse(
+                *asyncio.run_coroutine_threadsafe(answer, loop).result()
+            )
+
+        async def listen(address: str, port: int, mark: int = 0) -> HttpTrigger:
+            while True:
+                try:
+                    listeners.append(
+                        HttpTrigger(port, serve, address=address, mark=mark)
+                    )
+                except OSError as error:
+                    which = f"port {port}" if port else "a port"
+                    self._set_problem(slot, f"cannot open {which}: {error.strerror}")
+                    await asyncio.sleep(BIND_RETRY_INTERVAL)
+                else:
+                    return listeners[-1]
+
+        slot, workload, listeners = (
+            function.slot,
+            function.workload,
+            list[HttpTrigger](),
+        )
+        try:
+            if ports.function_port(workload):
+                listener = await listen(ANY_IPV4, 0, FUNCTION_MARK)
+                own = (function.deployment, workload.name)
+                self._listeners[slot] = FunctionPort(
+                    slot=slot, workload_key=own, port=listener.port
+                )
+                self._update_routes()
+            for each in ports.function_ports(workload):
+                await listen(each.address, each.host)
+            self._set_problem(slot, "")
+            await asyncio.Event().wait()
+        finally:
+            self._listeners.pop(slot, None)
+            self._update_routes()
+            for listener in listeners:
+                await asyncio.to_thread(listener.close)
+
+    def _update_routes(self) -> None:
+        self.traffic.set_function_ports(tuple(self._listeners.values()))
+
+    async def _answer(
+        self, function: Replica, payload: bytes, *, is_later: bool
+    ) -> tuple[int, bytes]:
+        """Run the function for a message; return the HTTP status and response body."""
+        slot, job = function.slot, f"{function.deployment}/{function.workload.name}"
+        try:
+            number = self.runs.inbox(slot).put("", payload)
+        except StoreError:
+            return HTTPStatus.SERVICE_UNAVAILABLE, b""
+        self.runs.wake_reconciler()
+        name = f"{job}@m{number}"
+        if is_later:
+            return HTTPStatus.ACCEPTED, f"{name}\n".encode()
+        run = None
+        while run is None or run.is_open:
+            await asyncio.sleep(RESULT_POLL_INTERVAL)
+            run = self.runs.find_run(slot, name)
+        if run.state != "done":
+            text = f"{name} {run.state}: {run.reason}\n"
+            return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
+        folder = self.runs.outputs_folder
+        content = run_files.read_response(
+            folder, function.deployment, name, function.workload.name
+        )
+        return HTTPStatus.OK, content
+
+    def _set_problem(self, slot: Slot, trouble: str) -> None:
+        """Show in the function's status why it cannot receive messages."""
+        if self.runs.troubles.get(slot, "") != trouble:
+            self.runs.troubles[slot] = trouble
+            self.runs.wake_reconciler()
+
+
+def _trigger_settings(function: Workload) -> tuple[Run | None, tuple[Port, ...]]:
+    run = function.run
+    if run and run.http:  # keep the listener open across revisions
+        run = Run(http=run.http, http_private=run.http_private)
+    return run, ports.function_ports(function)

@@ -1,0 +1,175 @@
+"""Image garbage collection: removes unused images that this daemon pulled.
+
+Each image is recorded on disk before its pull, and only recorded images are removed. If
+that record is damaged or full, images simply stay. `node.images.retention` decides
+which image may go. Removal is never forced, so Podman keeps images that are in use or
+have other names.
+"""
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct, field
+from msgspec.structs import replace
+
+from edge.errors import StoreError
+from edge.names import Digest, Short
+from node.containers.actions import Pull
+from node.containers.replica import Replica
+from node.containers.runtime import Runtime
+from node.desired.agent import Agent
+from node.device import checksum
+from node.device.disk_space import FreeSpace
+from node.images import retention
+from node.images.registry_proxy import partial
+from node.images.retention import ImageRemoval, RetentionInput
+
+FILE = "images.json"
+IMAGES_MAX = 256
+"""Images recorded per device; further ones are pulled but never removed."""
+NAME_MAX = 256  # characters
+NAMES_MAX = 8  # names under which one image was fetched
+FILE_MAX = 1024 * 1024  # bytes; a full one has about 600 KiB
+ImageNames = Annotated[tuple[Short, ...], Meta(max_length=NAMES_MAX)]
+
+
+class PulledImages:
+    """The on-disk record of the images that this daemon pulled."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._path = folder / FILE
+        self._images: dict[str, tuple[str, ...]] = {}
+
+    def load(self) -> None:
+        """Load the record; if it is damaged, stay empty and raise `StoreError`."""
+        content = checksum.read(self._path, at_most=FILE_MAX)
+        try:
+            stored = msgspec.json.decode(
+                content or b"{}", type=dict[Digest, ImageNames]
+            )
+        except (msgspec.MsgspecError, UnicodeError) as error:
+            raise StoreError(f"cannot use {self._path}: {error}") from error
+        self._images = dict(stored)
+
+    @property
+    def images(self) -> Mapping[str, tuple[str, ...]]:
+        """Return image ID → the repositories it was fetched from."""
+        return self._images
+
+    def add(self, image: str, name: str) -> None:
+        """Record an image before its pull; raise `StoreError` if the write fails.
+
+        ``name`` is a repository, with or without the local tag.
+        """
+        known = self._images.get(image, ())
+        is_full = image not in self._images and len(self._images) >= IMAGES_MAX
+        if is_full or name in known or len(known) >= NAMES_MAX or len(name) > NAME_MAX:
+            return
+        self._save({**self._images, image: (*known, name)})
+
+    def drop(self, image: str) -> None:
+        """Forget a removed or shared image; raises `StoreError`."""
+        if image in self._images:
+            self._save({i: n for i, n in self._images.items() if i != image})
+
+    def _save(self, images: dict[str, tuple[str, ...]]) -> None:
+        checksum.write(self._path, msgspec.json.encode(images, order="deterministic"))
+        self._images = images
+
+
+GC_KEY_PREFIX = "collect "
+"""Prefix of the in-flight key for an image's removal."""
+
+
+class ImageCollector(Struct, kw_only=True):
+    """The garbage collector for the images that this daemon pulled."""
+
+    agent: Agent
+    runtime: Runtime
+    pulled: PulledImages
+    architecture: str
+    sizes: Mapping[str, int] = field(default_factory=dict)
+    """Image ID → bytes needed, for pulls that did not fit on the disk."""
+    _idle: Mapping[str, float] = field(default_factory=dict)
+
+    def load(self) -> None:
+        """Load the record of pulled images; unrecorded images are never removed."""
+        try:
+            self.pulled.load()
+        except StoreError as error:
+            self.agent.emit_event(
+                "damaged",
+                FILE,
+                f"{error}; images pulled earlier will not be garbage-collected",
+            )
+
+    async def record_pull(self, pull: Pull) -> None:
+        """Record an image that is about to be pulled, unless it is already present."""
+        image = pull.platform.image_id
+        if await self.runtime.has_image(image):
+            return
+        try:
+            self.pulled.add(image, pull.image.reference)
+            self.pulled.add(image, retention.local_name(pull.image, pull.platform))
+        except StoreError as error:  # the pull matters more than its later cleanup
+            self.agent.emit_event("failed", FILE, str(error))
+
+    async def cancel_pull(self, pull: Pull) -> None:
+        """Forget an image whose pull failed, so another user's copy is not removed."""
+        if not await self.runtime.has_image(pull.platform.image_id):
+            self._drop(pull.platform.image_id)
+
+    def next_removal(
+        self,
+        replicas: Iterable[Replica],
+        used: Iterable[str],
+        space: FreeSpace,
+        now: float,
+    ) -> ImageRemoval:
+        """Return the next image to remove; ``replicas`` includes the standbys.
+
+        Partial downloads that are no longer needed are deleted immediately.
+        """
+        agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
+        usage = RetentionInput(
+            replicas=replicas,
+            places=(*agent.assigned.values(), *agent.rollback_targets()),
+            deployments=agent.ledger.deployments,
+            revisions=agent.revisions,
+            proved=agent.rollouts.bake.state.proved,
+            resolve_id=agent.image_ids.resolve,
+        )
+        images = retention.replica_image_ids(replicas, self.architecture)
+        short = max((self.sizes.get(each, 0) for each in images), default=0)
+        need = replace(
+            retention.retained_images(usage, self.architecture, used), disk=short
+        )
+        partial.prune(self.pulled.folder, retention.resumable_images(need, used, space))
+        removal = retention.choose_removal(
+            self.pulled.images, need, self._idle, space, now
+        )
+        self._idle = removal.idle
+        return removal
+
+    async def remove(self, removal: ImageRemoval, now: float) -> None:
+        """Remove an image; one with other names is kept and forgotten.
+
+        Raises what `Runtime` raises; the removal is then retried much later.
+        """
+        self._idle = {**self._idle, removal.image: now}
+        names = self.pulled.images.get(removal.image, ())
+        is_gone = await self.runtime.remove_image(removal.image, names)
+        result = (
+            "removed" if is_gone else "kept: it has names that Tutti did not give it"
+        )
+        self.agent.emit_event("image", removal.image, f"{result}; {removal.reason}")
+        self._drop(removal.image)
+
+    def _drop(self, image: str) -> None:
+        try:
+            self.pulled.drop(image)
+        except StoreError as error:
+            self.agent.emit_event("failed", FILE, str(error))

@@ -1,0 +1,71 @@
+"""Parses image manifests, and estimates the disk space that a pull needs.
+
+Podman keeps every downloaded layer until the last one is unpacked. A layer's unpacked
+size is in its gzip footer (RFC 1952, ISIZE); without that, a typical ratio is used.
+"""
+
+import hashlib
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from edge.errors import WireError
+
+MAX_UNPACK_RATIO = 8
+"""Unpacked size per compressed byte, for the most compressible layers."""
+TYPICAL_UNPACK_RATIO = 2
+"""The same for a typical layer; `node.device.disk_space` adds the download too."""
+FOOTER_BYTES = 4  # the unpacked size modulo 2**32
+MIN_UNPACK_RATIO = 0.99  # incompressible data grows slightly when compressed
+
+
+class ImageLayer(msgspec.Struct, frozen=True):
+    """A compressed layer or config blob in an image manifest."""
+
+    digest: str
+    size: int
+
+
+class ImageManifest(msgspec.Struct, frozen=True):
+    """The fields that we read of one architecture's image manifest."""
+
+    config: ImageLayer
+    layers: tuple[ImageLayer, ...] = ()
+
+
+def parse_manifest(body: bytes, digest: str) -> ImageManifest:
+    """Parse a manifest; raise `WireError` unless it has the signed digest."""
+    actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
+    if actual != digest:
+        problem = f"cannot use the registry's answer: got {actual} instead of {digest}"
+        raise WireError(problem)
+    try:
+        return msgspec.json.decode(body, type=ImageManifest)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise WireError(f"cannot read the manifest {digest}: {error}") from error
+
+
+def unpacked_size(tail: bytes, size: int) -> int:
+    """Return a layer's unpacked size, given its last four bytes and its ``size``.
+
+    The footer covers only the last gzip member and wraps at 4 GiB. If its value is
+    implausible, a typical ratio is used.
+    """
+    stated = int.from_bytes(tail, "little") if len(tail) == FOOTER_BYTES else 0
+    return stated if stated >= MIN_UNPACK_RATIO * size else _common(size)
+
+
+def disk_needed(layers: Iterable[ImageLayer], unpacked: Mapping[str, int]) -> int:
+    """Return the peak disk use in bytes of downloading and unpacking layers."""
+    return sum(
+        each.size + unpacked.get(each.digest, _common(each.size)) for each in layers
+    )
+
+
+def worst_case_disk(layers: Iterable[ImageLayer]) -> int:
+    """Return the peak disk use if all layers are highly compressed."""
+    return sum((1 + MAX_UNPACK_RATIO) * each.size for each in layers)
+
+
+def _common(size: int) -> int:
+    return TYPICAL_UNPACK_RATIO * size

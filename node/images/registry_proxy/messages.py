@@ -1,0 +1,104 @@
+"""The messages between the daemon and its registry proxy, one JSON line each."""
+
+import msgspec
+
+from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
+from edge.registry.access import ANONYMOUS, RegistryAccess
+
+UNAUTHORISED = 401
+
+
+class ServeImage(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
+    """Asks the proxy to serve an image to Podman."""
+
+    id: str
+    """The image's path at the proxy; its random part acts as an access token."""
+    registry: str
+    """The registry's host, as in image references."""
+    repository: str
+    manifest: str
+    access: RegistryAccess = ANONYMOUS
+    store: str = ""
+    """Podman's storage folder, checked for existing layers and for free space."""
+    reserve: int = 0
+    """Bytes to keep free on that disk."""
+    partial: str = ""
+    """The folder for partial downloads of slow layers; "" to keep none."""
+    is_confined: bool = False
+    """Whether only scoped operators without ``--host`` deployed the image."""
+
+
+class CloseImage(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
+    """Asks the proxy to stop serving an image."""
+
+    id: str
+
+
+class ImageReady(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
+    """Reports that Podman can now pull the image from the proxy."""
+
+    id: str
+    source: str
+    """The reference to pull, without a digest."""
+    needed: int
+    """Bytes of disk needed to download and unpack it."""
+    image_id: str = ""
+    """The image ID from its manifest."""
+
+
+class PullError(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):
+    """Reports why an image cannot be pulled now."""
+
+    id: str
+    problem: str
+    retry_after: float = 0.0
+    """The delay in seconds that the registry requested, if any."""
+    is_locked_out: bool = False
+    """Whether access failed; Podman may have a login, CA or route that we lack."""
+
+
+class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
+    """Reports the progress of a slow pull."""
+
+    id: str
+    words: str
+
+
+ProxyRequest = ServeImage | CloseImage
+ProxyReply = ImageReady | PullError
+ProxyMessage = ProxyReply | PullProgress
+
+
+def encode(message: ProxyRequest | ProxyMessage) -> bytes:
+    """Encode a message as one line."""
+    return msgspec.json.encode(message) + b"\n"
+
+
+def decode_request(line: bytes) -> ProxyRequest:
+    """Decode a line from the daemon."""
+    message: ProxyRequest = msgspec.json.decode(line, type=ProxyRequest)
+    return message
+
+
+def decode_message(line: bytes) -> ProxyMessage:
+    """Decode a line from the proxy."""
+    message: ProxyMessage = msgspec.json.decode(line, type=ProxyMessage)
+    return message
+
+
+def pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError:
+    """Convert an exception to the message that reports it to the daemon."""
+    problem, retry_after, is_locked_out = f"{error}{advice}", 0.0, True
+    match error:
+        case RequestError():
+            is_locked_out = error.status == UNAUTHORISED
+        case Unreachable():
+            pass
+        case TemporaryError():
+            retry_after, is_locked_out = error.retry_after, False
+    return PullError(
+        id=request_id,
+        problem=problem,
+        retry_after=retry_after,
+        is_locked_out=is_locked_out,
+    )

@@ -1,0 +1,126 @@
+"""Partial downloads of slow layers, kept so that a pull resumes after a restart.
+
+Each chunk is a file that starts with its own digest, so no fsync is needed: a chunk
+torn by a power cut is detected and downloaded again. Fast downloads are not saved, and
+losing these files is harmless.
+"""
+
+import hashlib
+import os
+import re
+import shutil
+from collections.abc import Container
+from contextlib import suppress
+from pathlib import Path
+
+FOLDER = "layers"
+"""In the state folder; it has one subfolder for each incomplete image."""
+CHUNK_BYTES = 256 * 1024
+"""About a minute's download on the slowest uplink."""
+SHA256_BYTES = 32  # bytes of a SHA-256
+DIGEST = re.compile("sha256:[0-9a-f]{64}")
+"""Validates a layer digest, which is untrusted and becomes a file name."""
+ChunkIndex = dict[int, int]
+"""A chunk's offset in its layer → its length."""
+
+
+class PartialDownload:
+    """The saved chunks of one image; each layer is used by one thread."""
+
+    def __init__(self, folder: Path | None) -> None:
+        """Index the saved chunks; without a folder, nothing is saved."""
+        self._folder = folder
+        self._known = _index(folder) if folder else {}
+        self._buffers: dict[str, tuple[int, bytearray]] = {}
+
+    def has(self, digest: str) -> bool:
+        """Return whether any chunk of a layer is saved."""
+        return bool(self._known.get(digest))
+
+    def covers(self, digest: str, at: int) -> bool:
+        """Return whether the byte at offset ``at`` is saved."""
+        return self._begin(digest, at) is not None
+
+    def read(self, digest: str, at: int) -> bytes:
+        """Return the rest of the chunk at offset ``at``, or b"" if there is none."""
+        begin = self._begin(digest, at)
+        if begin is None or self._folder is None:
+            return b""
+        try:
+            content = _path(self._folder, digest, begin).read_bytes()
+        except OSError:
+            content = b""
+        chunk = content[SHA256_BYTES:]
+        if hashlib.sha256(chunk).digest() != content[:SHA256_BYTES]:
+            del self._known[digest][begin]
+            return b""
+        return chunk[at - begin :]
+
+    def add(self, digest: str, at: int, part: bytes) -> None:
+        """Buffer data received at offset ``at``, and save each full chunk."""
+        begin, chunk = self._buffers.get(digest, (at, bytearray()))
+        if at != begin + len(chunk):
+            begin, chunk = at, bytearray()
+        chunk += part
+        if len(chunk) >= CHUNK_BYTES:
+            self._write(digest, begin, chunk)
+            begin, chunk = at + len(part), bytearray()
+        self._buffers[digest] = (begin, chunk)
+
+    def drop(self, digest: str = "") -> None:
+        """Delete the chunks of one layer, or of all layers."""
+        for each in (digest,) if digest else tuple(self._known):
+            for begin in self._known.pop(each, {}):
+                if self._folder is not None:
+                    with suppress(OSError):
+                        _path(self._folder, each, begin).unlink()
+
+    def _begin(self, digest: str, at: int) -> int | None:
+        """Return the offset of the chunk that contains a byte, or None."""
+        offsets = (
+            begin
+            for begin, size in self._known.get(digest, {}).items()
+            if begin <= at < begin + size
+        )
+        return next(offsets, None)
+
+    def _write(self, digest: str, begin: int, chunk: bytearray) -> None:
+        if self._folder is None or not DIGEST.fullmatch(digest):
+            return
+        path = _path(self._folder, digest, begin)
+        try:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            path.write_bytes(hashlib.sha256(chunk).digest() + chunk)
+        except OSError:  # a full disk: the pull matters more than this cache
+            with suppress(OSError):
+                path.unlink()
+            return
+        self._known.setdefault(digest, {})[begin] = len(chunk)
+
+
+def prune(folder: Path, needed: Container[str]) -> None:
+    """Delete the partial downloads of all images whose ID is not in ``needed``."""
+    with suppress(OSError):
+        for path in (folder / FOLDER).iterdir():
+            if f"sha256:{path.name}" not in needed:
+                shutil.rmtree(path, ignore_errors=True)
+
+
+def download_folder(folder: Path, image: str) -> Path:
+    """Return the folder for the partial download of an image ID."""
+    return folder / FOLDER / image.removeprefix("sha256:")
+
+
+def _path(folder: Path, digest: str, begin: int) -> Path:
+    return folder / f"{digest.removeprefix('sha256:')}-{begin}"
+
+
+def _index(folder: Path) -> dict[str, ChunkIndex]:
+    chunks: dict[str, ChunkIndex] = {}
+    with suppress(OSError):
+        for entry in os.scandir(folder):
+            digest, _, begin = entry.name.rpartition("-")
+            if begin.isdecimal():
+                size = max(0, entry.stat().st_size - SHA256_BYTES)
+                chunks.setdefault(f"sha256:{digest}", {})[int(begin)] = size
+    return chunks

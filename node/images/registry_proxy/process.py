@@ -1,0 +1,141 @@
+"""Starts the registry proxy for the first pull, and stops it after the last."""
+
+import asyncio
+import sys
+from collections.abc import Callable, Sequence
+from typing import cast
+
+from node.images.registry_proxy import messages
+from node.images.registry_proxy.messages import (
+    CloseImage,
+    ProxyReply,
+    PullError,
+    PullProgress,
+    ServeImage,
+)
+
+COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
+INPUT, OUTPUT = 0, 1
+
+
+class RegistryProxyProcess:
+    """One proxy subprocess shared by all pulls; it runs only while there are any."""
+
+    def __init__(
+        self, on_step: Callable[[], None], command: Sequence[str] = COMMAND
+    ) -> None:
+        """``on_step`` is called whenever a slow pull reports progress."""
+        self._on_step = on_step
+        self._command = command
+        self._starting = asyncio.Lock()
+        self._run: _Subprocess | None = None
+        self._open: set[str] = set()
+
+    async def serve(self, request: ServeImage) -> ProxyReply:
+        """Ask the proxy to serve an image until `close`, and return its reply."""
+        self._open.add(request.id)
+        async with self._starting:
+            if self._run is None or self._run.over.is_set():
+                self._run = await _start(self._on_step, self._command)
+        return await self._run.ask(request)
+
+    def pull_error(self, request_id: str) -> PullError | None:
+        """Return the first error that the proxy reported for a request, if any."""
+        return self._run.troubles.get(request_id) if self._run else None
+
+    def progress(self, request_id: str) -> str:
+        """Return a slow pull's progress message, or ""."""
+        return self._run.steps.get(request_id, "") if self._run else ""
+
+    async def close(self, request_id: str) -> None:
+        """Stop serving an image; the process exits after the last one."""
+        self._open.discard(request_id)
+        run = self._run
+        if run is None or run.over.is_set():
+            return
+        run.forget(request_id)
+        if not self._open:
+            self._run = None
+            run.end()
+            await run.over.wait()
+
+
+class _Subprocess(asyncio.SubprocessProtocol):
+    """The pipes and state of one proxy process."""
+
+    def __init__(self, on_step: Callable[[], None]) -> None:
+        self._on_step = on_step
+        self.steps: dict[str, str] = {}
+        self.over = asyncio.Event()
+        self.troubles: dict[str, PullError] = {}
+        self._open: set[str] = set()
+        self._waiting: dict[str, asyncio.Future[ProxyReply]] = {}
+        self._rest = b""
+        self._transport: asyncio.SubprocessTransport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.SubprocessTransport, transport)
+
+    def pipe_data_received(self, _fd: int, data: bytes) -> None:
+        *lines, self._rest = (self._rest + data).split(b"\n")
+        for line in lines:
+            message = messages.decode_message(line)
+            if isinstance(message, PullProgress):
+                self.steps[message.id] = message.words
+                self._on_step()
+            else:
+                self._on_reply(message)
+
+    def process_exited(self) -> None:
+        self.over.set()
+        assert self._transport is not None  # noqa: S101 - it was made before
+        code = self._transport.get_returncode()
+        self._transport.close()
+        problem = f"cannot pull images: the local registry proxy exited ({code})"
+        for request_id in self._open:
+            self._on_reply(PullError(id=request_id, problem=problem))
+
+    async def ask(self, request: ServeImage) -> ProxyReply:
+        """Send a request and return the proxy's reply."""
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[ProxyReply] = loop.create_future()
+        self._waiting[request.id] = answer
+        self._open.add(request.id)
+        self._send(request)
+        try:
+            return await answer
+        finally:
+            self._waiting.pop(request.id, None)
+
+    def forget(self, request_id: str) -> None:
+        """Close a request."""
+        self._open.discard(request_id)
+        self.troubles.pop(request_id, None)
+        self.steps.pop(request_id, None)
+        self._send(CloseImage(id=request_id))
+
+    def _send(self, message: ServeImage | CloseImage) -> None:
+        self._input().write(messages.encode(message))
+
+    def end(self) -> None:
+        """Close the process's input, which makes it exit."""
+        self._input().close()
+
+    def _input(self) -> asyncio.WriteTransport:
+        assert self._transport is not None  # noqa: S101 - it was made before
+        return cast(asyncio.WriteTransport, self._transport.get_pipe_transport(INPUT))
+
+    def _on_reply(self, message: ProxyReply) -> None:
+        if isinstance(message, PullError):
+            self.troubles.setdefault(message.id, message)
+        waiting = self._waiting.get(message.id)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(message)
+
+
+async def _start(on_step: Callable[[], None], command: Sequence[str]) -> _Subprocess:
+    loop = asyncio.get_running_loop()
+    _, run = await loop.subprocess_exec(
+        lambda: _Subprocess(on_step), *command, stderr=None
+    )
+    return run

@@ -1,0 +1,185 @@
+"""The registry proxy: a subprocess that serves images to Podman on loopback.
+
+It contacts the real registry with the fleet's login, CA and HTTP proxy, and resumes
+interrupted downloads. Each image is served below a random path. To save memory, the
+daemon starts it for the first pull and closes its standard input after the last.
+"""
+
+import os
+import socket
+import ssl
+import sys
+import time
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Lock, Thread
+
+from edge.errors import EdgeError, TrustError
+from edge.registry import error_responses
+from edge.registry.client import RegistryClient
+from edge.services.zones import RedirectGuard
+from node.images.registry_proxy import messages
+from node.images.registry_proxy.messages import (
+    CloseImage,
+    ImageReady,
+    ProxyMessage,
+    PullProgress,
+    ServeImage,
+)
+from node.images.registry_proxy.source import ImageSource
+
+TLS_FIRST_BYTE = b"\x16"
+OK, PARTIAL, NOT_FOUND = 200, 206, 404
+PATH_PARTS = 6  # /v2/NAMESPACE/RANDOM/KIND/DIGEST
+HOST = "127.0.0.1"
+
+
+class RegistryProxyServer(ThreadingHTTPServer):
+    """The HTTP server, and the images that it currently serves."""
+
+    daemon_threads = True
+
+    def __init__(self) -> None:
+        """Listen on a free loopback port."""
+        super().__init__((HOST, 0), _Handler)
+        self.sources: dict[str, ImageSource] = {}
+        self._output_lock = Lock()
+
+    def handle_line(self, line: bytes) -> None:
+        """Handle one request from the daemon."""
+        request = messages.decode_request(line)
+        if isinstance(request, CloseImage):
+            if source := self.sources.pop(request.id, None):
+                source.close()
+        else:
+            Thread(target=self._open, args=(request,), daemon=True).start()
+
+    def send(self, message: ProxyMessage) -> None:
+        """Send a message to the daemon."""
+        with (
+            self._output_lock,
+            suppress(BrokenPipeError),
+        ):  # the daemon is gone, so we exit soon
+            sys.stdout.buffer.write(messages.encode(message))
+            sys.stdout.buffer.flush()
+
+    def _open(self, request: ServeImage) -> None:
+        source = ImageSource(
+            request,
+            lambda origin: RegistryClient(
+                origin.registry,
+                origin.access,
+                check_peer=RedirectGuard().check if request.is_confined else None,
+            ),
+            time.monotonic,
+            time.sleep,
+            lambda text: self.send(PullProgress(id=request.id, words=text)),
+        )
+        try:
+            needed = source.open()
+        except EdgeError as error:
+            source.close()
+            self.send(messages.pull_error(request.id, error, _advice(request, error)))
+            return
+        self.sources[request.id] = source
+        name = f"{HOST}:{self.server_port}/{request.id}"
+        offer = ImageReady(
+            id=request.id, source=name, needed=needed, image_id=source.image_id
+        )
+        self.send(offer)
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """Handles Podman's requests, following the OCI distribution specification."""
+
+    server: RegistryProxyServer
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True  # head and body go out in two writes
+
+    def handle(self) -> None:
+        """Serve a connection; close it at once if Podman tries TLS first."""
+        with suppress(OSError):  # Podman has what it wanted, or gave up
+            if self.connection.recv(1, socket.MSG_PEEK) != TLS_FIRST_BYTE:
+                super().handle()
+
+    def do_GET(self) -> None:
+        """Answer with a manifest or a blob."""
+        parts = self.path.split("/")
+        source = self.server.sources.get("/".join(parts[2:4]))
+        if self.path == "/v2/":
+            self._answer(b"{}", "application/json")
+        elif source is None or len(parts) != PATH_PARTS:
+            self.send_error(NOT_FOUND)
+        elif parts[4] == "manifests" and parts[5] == source.request.manifest:
+            self._answer(source.body, source.media_type)
+        else:
+            self._send_blob(source, parts[5])
+
+    do_HEAD = do_GET  # noqa: N815 - the library's name
+
+    def log_message(self, *_: object) -> None:
+        """Log nothing; the daemon reports what matters."""
+
+    def _answer(self, body: bytes, kind: str) -> None:
+        self._begin(OK, len(body), kind)
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    def _send_blob(self, source: ImageSource, digest: str) -> None:
+        size, at = source.size(digest), self._offset()
+        if size is None or at > size:
+            self.send_error(NOT_FOUND)
+            return
+        self._begin(PARTIAL if at else OK, size - at, "application/octet-stream", at)
+        if self.command != "GET":
+            return
+        self.close_connection = True  # unless all of it goes out
+        try:
+            for part in source.read(digest, at):
+                self.wfile.write(part)
+                if text := source.progress.add(len(part), time.monotonic()):
+                    self.server.send(PullProgress(id=source.request.id, words=text))
+                if source.request.id not in self.server.sources:
+                    return  # the pull was cancelled
+        except EdgeError as error:
+            self.server.sources.pop(source.request.id, None)
+            self.server.send(messages.pull_error(source.request.id, error))
+        else:
+            self.close_connection = False
+
+    def _begin(self, status: int, length: int, kind: str, at: int = 0) -> None:
+        self.send_response(status)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", str(length))
+        if status == PARTIAL:
+            whole = at + length
+            self.send_header("Content-Range", f"bytes {at}-{whole - 1}/{whole}")
+        self.end_headers()
+
+    def _offset(self) -> int:
+        """Return the start of the Range header, which newer Podman sends to resume."""
+        start = self.headers.get("Range", "").removeprefix("bytes=").removesuffix("-")
+        return int(start) if start.isdecimal() else 0
+
+
+def _advice(request: ServeImage, error: EdgeError) -> str:
+    """Return a hint with the command that fixes a registry's TLS error."""
+    command = error_responses.login_command(request.registry).removesuffix("`")
+    if isinstance(error, TrustError):
+        return f"; if it uses a private CA, run {command} --ca FILE`"
+    if isinstance(error.__cause__, ssl.SSLError):
+        return f"; if plain HTTP is acceptable for it, run {command} --plain-http`"
+    return ""
+
+
+def main() -> None:
+    """Serve until the daemon closes our input."""
+    server = RegistryProxyServer()
+    Thread(target=server.serve_forever, daemon=True).start()
+    for line in sys.stdin.buffer:
+        server.handle_line(line)
+    os._exit(0)  # a normal exit can crash while threads are inside OpenSSL
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,292 @@
+"""Downloads one image from a registry, resuming after broken connections.
+
+Podman restarts a layer whenever its download breaks, so a large layer might never
+complete. Here the download resumes at the same byte, and Podman does not notice.
+"""
+
+import hashlib
+import os
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+from msgspec import Struct
+
+from edge.errors import (
+    EdgeError,
+    RuntimeFailure,
+    TemporaryError,
+    Unreachable,
+    WireError,
+)
+from edge.registry import mirrors
+from edge.registry.client import RegistryClient
+from edge.registry.mirrors import PullSource
+from node.images import podman_store
+from node.images.registry_proxy import manifest
+from node.images.registry_proxy.manifest import FOOTER_BYTES, ImageLayer
+from node.images.registry_proxy.messages import ServeImage
+from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
+
+CHUNK = 64 * 1024
+REPORT_PAUSE_AFTER = 15.0
+"""Retry pauses of at least this many seconds are shown to users."""
+SAVE_PARTIAL_AFTER = 15.0
+"""Seconds after which a layer's download is saved to disk; this limits flash wear."""
+MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
+PROGRESS_INTERVAL = 15.0
+"""Seconds between progress messages, which each cost a report to the hub."""
+PROGRESS_STEP = 0.1
+"""The fraction of the image that must arrive between progress messages."""
+SILENCE_MAX = 900.0
+"""Seconds; a restarting router or small registry is back by then."""
+MIRROR_SILENCE_MAX = 60.0
+"""The same for a mirror, which is shorter because other sources exist."""
+PAUSE_MAX = 30.0
+BACKOFF_RESET_BYTES = 64 * 1024
+"""Bytes after which the backoff resets; less would retry a broken registry forever."""
+
+
+class DownloadBackoff(Struct):
+    """The retry backoff and stall timeout of one download; times are monotonic."""
+
+    received_at: float
+    silence_max: float = SILENCE_MAX
+    _tries: int = 0
+    _received: int = 0
+
+    def record_bytes(self, size: int, now: float) -> None:
+        """Record received data, which restarts the stall timeout."""
+        self.received_at = now
+        self._received += size
+        if self._received >= BACKOFF_RESET_BYTES:
+            self._tries = 0
+
+    def next_delay(self, now: float, retry_after: float = 0.0) -> float | None:
+        """Return the seconds until the next try, or None to give up.
+
+        ``retry_after`` is the minimum delay that the registry requested.
+        """
+        pause = max(retry_after, min(PAUSE_MAX, 2.0**self._tries - 1))
+        self._tries, self._received = min(self._tries + 1, 10), 0
+        return pause if now + pause - self.received_at <= self.silence_max else None
+
+
+class ProgressReporter(Struct):
+    """Rate-limits the progress messages of a pull; times are monotonic."""
+
+    total: int
+    reported_at: float
+    _received: int = 0
+    _reported: int = 0
+
+    def report_next(self) -> None:
+        """Report the next progress immediately, to replace a "waiting" message."""
+        self._reported = -self.total
+        self.reported_at -= PROGRESS_INTERVAL
+
+    def add(self, size: int, now: float) -> str:
+        """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
+        self._received += size
+        is_time = now >= self.reported_at + PROGRESS_INTERVAL
+        if not is_time or self._received < self._reported + PROGRESS_STEP * self.total:
+            return ""
+        self._reported, self.reported_at = self._received, now
+        return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
+
+
+class ImageSource:
+    """One image at a registry or its mirrors; several threads may read its blobs."""
+
+    def __init__(
+        self,
+        request: ServeImage,
+        connect: Callable[[PullSource], RegistryClient],
+        clock: Callable[[], float],
+        sleep: Callable[[float], None],
+        on_progress: Callable[[str], None],
+    ) -> None:
+        """Connect to nothing yet; ``clock`` must be monotonic."""
+        self.request = request
+        self.body = b""
+        """The raw manifest."""
+        self.media_type = ""
+        self.image_id = ""
+        self.progress = ProgressReporter(0, clock())
+        self._clock, self._sleep, self._on_progress = clock, sleep, on_progress
+        origins = mirrors.pull_sources(
+            request.registry, request.repository, request.access
+        )
+        self._origins = tuple((connect(each), each.repository) for each in origins)
+        self._first = 0
+        """The index of the first origin that has the image."""
+        self._blobs: Mapping[str, ImageLayer] = {}
+        self._unpacked: dict[str, int] = {}
+        self._needed = 0
+        self._partial = PartialDownload(
+            Path(request.partial) if request.partial else None
+        )
+
+    def open(self) -> int:
+        """Read the manifest; return the bytes of disk that the image will take."""
+        parsed = self._find()
+        self.image_id = parsed.config.digest
+        self._blobs = {each.digest: each for each in (*parsed.layers, parsed.config)}
+        present = podman_store.layer_digests(Path(self.request.store))
+        missing = {
+            each.digest: each for each in parsed.layers if each.digest not in present
+        }
+        if manifest.worst_case_disk(missing.values()) > self._free():
+            for each in missing.values():
+                self._unpacked[each.digest] = self._footer(each)
+        self.progress.total = sum(each.size for each in missing.values())
+        self._needed = manifest.disk_needed(missing.values(), self._unpacked)
+        if not self._has_room_to_spare():
+            self._partial.drop()
+        return self._needed
+
+    def close(self) -> None:
+        """Close idle connections; running downloads continue."""
+        for client, _ in self._origins:
+            client.close()
+
+    def _find(self) -> manifest.ImageManifest:
+        """Return the signed manifest from the first origin that has it."""
+        wanted = self.request.manifest
+        while True:
+            client, repository = self._origins[self._first]
+            try:
+                response = client.manifest(repository, wanted)
+                parsed = manifest.parse_manifest(response.body, wanted)
+            except EdgeError:
+                if self._first + 1 == len(self._origins):
+                    raise
+                self._first += 1
+            else:
+                self.body, self.media_type = response.body, response.media_type
+                return parsed
+
+    def size(self, digest: str) -> int | None:
+        """Return the size of a blob, None if it is not of this image."""
+        blob = self._blobs.get(digest)
+        return blob.size if blob else None
+
+    def read(self, digest: str, at: int) -> Iterator[bytes]:
+        """Yield a blob from an offset to its end, resuming after broken connections.
+
+        Raises the registry's error if it refuses, `Unreachable` after a long stall, and
+        `RuntimeFailure` before the disk fills up.
+        """
+        blob = self._blobs[digest]
+        parts = self._parts(blob, at)
+        if at or not self._partial.has(digest):
+            yield from parts
+            return
+        whole = hashlib.sha256()  # verify saved chunks before Podman gets the last one
+        for part in parts:
+            whole.update(part)
+            at += len(part)
+            if at >= blob.size and f"sha256:{whole.hexdigest()}" != digest:
+                self._partial.drop(digest)
+                problem = f"cannot use layer {digest}: digest mismatch"
+                raise TemporaryError(f"{problem}; downloading it again")
+            yield part
+
+    def _parts(self, blob: ImageLayer, at: int) -> Iterator[bytes]:
+        """Yield a blob from the saved chunks where possible, else from a registry."""
+        origin, backoff = self._first, self._backoff(self._first)
+        is_old = self._partial.has(blob.digest)
+        keep_at = self._clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER)
+        while at < blob.size:
+            if saved := self._partial.read(blob.digest, at):
+                at += len(saved)
+                yield saved
+                continue
+            try:
+                for part in self._download(origin, blob, at):
+                    if self._clock() >= keep_at and self._has_room_to_spare():
+                        self._partial.add(blob.digest, at, part)
+                    at += len(part)
+                    yield part  # the consumer may be slower than the network
+                    backoff.record_bytes(len(part), self._clock())
+                    if self._partial.covers(blob.digest, at):
+                        break
+            except RuntimeFailure:
+                raise
+            except EdgeError as error:
+                if self._wait(backoff, error):
+                    continue
+                origin += 1  # fall back to the next mirror or the registry
+                if origin == len(self._origins):
+                    raise
+                backoff = self._backoff(origin)
+
+    def _backoff(self, origin: int) -> DownloadBackoff:
+        """Return the backoff for an origin; mirrors are given up sooner."""
+        is_last = origin + 1 == len(self._origins)
+        return DownloadBackoff(
+            self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX
+        )
+
+    def _wait(self, backoff: DownloadBackoff, error: EdgeError) -> bool:
+        """Wait before the next try; return whether there is one."""
+        if not isinstance(error, TemporaryError):
+            return False
+        retry_after = 0.0 if isinstance(error, Unreachable) else error.retry_after
+        pause = backoff.next_delay(self._clock(), retry_after)
+        if pause is None:
+            return False
+        if pause >= REPORT_PAUSE_AFTER:
+            self._on_progress(f"waiting for the registry: {error}")
+            self.progress.report_next()
+        self._sleep(pause)
+        return True
+
+    def _download(self, origin: int, blob: ImageLayer, at: int) -> Iterator[bytes]:
+        """Yield the data received over one connection."""
+        client, repository = self._origins[origin]
+        with client.blob(repository, blob.digest, at) as answer:
+            while at < blob.size:
+                self._check_room(blob, at)
+                part = answer.read(min(CHUNK, blob.size - at))
+                if not part:
+                    problem = f"cannot read a layer: it ends after {at} bytes"
+                    raise Unreachable(problem)
+                at += len(part)
+                yield part
+
+    def _check_room(self, blob: ImageLayer, at: int) -> None:
+        """Raise if the rest of the layer, once unpacked, would use the disk's reserve.
+
+        Other programs write to the same disk, so this is checked repeatedly.
+        """
+        free, reserve = self._free(), self.request.reserve
+        rest = blob.size - at + self._unpacked.get(blob.digest, 0)
+        if free < reserve + rest:
+            self._partial.drop()
+            free = self._free()
+        if free < reserve + rest:
+            problem = f"cannot finish the pull: it needs {rest // MIB} MiB of disk, "
+            space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
+            raise RuntimeFailure(problem + space)
+
+    def _has_room_to_spare(self) -> bool:
+        """Return whether a saved chunk fits in addition to the whole image."""
+        return self._free() >= self.request.reserve + self._needed + CHUNK_BYTES
+
+    def _free(self) -> float:
+        if not self.request.store:
+            return float("inf")
+        disk = os.statvfs(self.request.store)
+        return disk.f_bavail * disk.f_frsize
+
+    def _footer(self, layer: ImageLayer) -> int:
+        """Return a layer's unpacked size, by downloading its last four bytes."""
+        client, repository = self._origins[self._first]
+        tail, at = b"", max(0, layer.size - FOOTER_BYTES)
+        try:
+            with client.blob(repository, layer.digest, at) as answer:
+                while part := answer.read(FOOTER_BYTES - len(tail)):
+                    tail += part
+        except (TemporaryError, WireError):
+            tail = b""
+        return manifest.unpacked_size(tail, layer.size)

@@ -1,0 +1,167 @@
+"""Repairs images that are corrupt on disk, by removing and pulling them again.
+
+An image is checked only after several consecutive failures, at most once a day, and is
+removed only if it is provably corrupt (`node.images.damage`). First its registry must
+respond and the time must be saved, so a card that corrupts every write costs only one
+pull a day.
+"""
+
+import asyncio
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, field
+
+from edge.errors import EdgeError, StoreError
+from node.containers.actions import Pull, Remove, Stop
+from node.containers.runtime import Runtime
+from node.device import checksum
+from node.images.damage import ImageDamage
+from node.images.garbage_collection import PulledImages
+from node.images.puller import ImagePuller
+
+COMMAND = (sys.executable, "-Pm", "node.images.damage")
+FILE = "mended.json"
+FILE_MAX = 64 * 1024  # bytes; each image has a hundred
+FAILURES_BEFORE_CHECK = 3
+"""Consecutive failures before an image is checked; most failures have other causes."""
+DAY = 86400.0
+REGISTRY_RETRY_INTERVAL = 600.0
+"""Seconds until the next check if the registry did not respond."""
+SHA256 = "sha256:"
+CORRUPTION_SYMPTOMS = (
+    "exec format error",
+    "exit code 132",  # SIGILL
+    "exit code 135",  # SIGBUS
+    "exit code 139",  # SIGSEGV
+    "file too short",
+    "input/output error",
+    "invalid elf header",
+    "no such file",
+    "null bytes",
+)
+"""Errors and exit codes that are typical of truncated or garbled files."""
+
+
+def suggests_corruption(output: str) -> bool:
+    """Return whether a failure's reason or log suggests corrupt files.
+
+    Only then is a rollback delayed by the check, which takes seconds.
+    """
+    text = output.lower()
+    return any(each in text for each in CORRUPTION_SYMPTOMS)
+
+
+class ImageRepairer(Struct, kw_only=True):
+    """Checks the images of failing replicas, and removes corrupt ones."""
+
+    runtime: Runtime
+    puller: ImagePuller
+    pulled: PulledImages
+    folder: Path
+    emit_event: Callable[[str, str, str], None]
+    """Records an event: kind, subject, text."""
+    clock: Callable[[], float]
+    """Returns the wall clock time, which must never go back."""
+    command: Sequence[str] = COMMAND
+    _next_check: dict[str, float] = field(default_factory=dict)
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def is_due(self, image: str, failures: int, now: float) -> bool:
+        """Return whether to check an image after this many consecutive failures.
+
+        ``now`` is a monotonic time.
+        """
+        return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(
+            image, now
+        )
+
+    async def repair(self, pull: Pull, now: float) -> bool:
+        """Check an image; return whether it was corrupt and has been removed.
+
+        Checks run one at a time, because images may share a corrupt layer.
+        """
+        async with self._lock:
+            return await self._repair(pull, now)
+
+    async def _repair(self, pull: Pull, now: float) -> bool:
+        image = pull.platform.image_id
+        self._next_check[image] = now + DAY
+        try:
+            damage = await self._check(image)
+            if not damage.file:
+                return False
+            self.emit_event("damaged", image, f"{damage.file} is corrupt on disk")
+            self._check_ours(damage)
+            await self._check_registry(pull, now)
+            self._record_repair(image)
+            await self._remove(damage)
+        except (EdgeError, OSError) as error:
+            self.emit_event("failed", image, str(error))
+            return False
+        self.emit_event(
+            "image", image, "removed because it is corrupt; pulling it again"
+        )
+        return True
+
+    async def _check(self, image: str) -> ImageDamage:
+        store = str(await self.runtime.image_folder())
+        process = await asyncio.create_subprocess_exec(
+            *self.command,
+            store,
+            image.removeprefix(SHA256),
+            stdout=asyncio.subprocess.PIPE,
+        )
+        output, _ = await process.communicate()
+        return (
+            msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
+        )
+
+    def _check_ours(self, damage: ImageDamage) -> None:
+        """Raise if the corrupt layer is in an image that Tutti did not pull."""
+        theirs = [e for e in damage.images if SHA256 + e not in self.pulled.images]
+        if theirs:
+            command = f"`podman rmi --force {theirs[0][:12]}`"
+            problem = "cannot pull it again: an image that Tutti did not pull shares"
+            raise StoreError(f"{problem} the corrupt layer; run {command}")
+
+    def _record_repair(self, image: str) -> None:
+        """Save the time of this repair; raise if the last was less than a day ago."""
+        path, now = self.folder / FILE, self.clock()
+        try:
+            content = checksum.read(path, at_most=FILE_MAX) or b"{}"
+            known = msgspec.json.decode(content, type=dict[str, float])
+        except (StoreError, msgspec.MsgspecError):
+            known = {}
+        recent = {each: at for each, at in known.items() if now < at + DAY}
+        if image in recent:
+            problem = (
+                "cannot pull it again: it was already repaired less than a day ago"
+            )
+            raise StoreError(f"{problem}; replace the disk of this device")
+        checksum.write(path, msgspec.json.encode({**recent, image: now}))
+
+    async def _check_registry(self, pull: Pull, now: float) -> None:
+        """Raise if the registry cannot deliver the image right now."""
+        try:
+            await self.puller.check_pullable(pull)
+        except EdgeError:
+            self._next_check[pull.platform.image_id] = now + REGISTRY_RETRY_INTERVAL
+            raise
+
+    async def _remove(self, damage: ImageDamage) -> None:
+        """Remove all images with the corrupt layer, and their containers."""
+        images = {SHA256 + container for container in damage.images}
+        why = "its image is damaged"
+        for container in (await self.runtime.observe(())).containers:
+            if images.isdisjoint((container.image_id, container.disk_id)):
+                continue
+            if container.is_running:
+                stop = Stop(slot=container.slot, container=container.id, reason=why)
+                await self.runtime.perform(stop)
+            remove = Remove(slot=container.slot, container=container.id, reason=why)
+            await self.runtime.perform(remove)
+        for image in sorted(images):
+            await self.runtime.remove_image(image, self.pulled.images.get(image, ()))

@@ -1,0 +1,193 @@
+"""The retention policy of image garbage collection: which image may go, and when.
+
+- Only images that this daemon pulled are removed (`node.images.garbage_collection`).
+  Images that others pulled, tagged or run are never touched, and Podman enforces that.
+- Images are needed by running and standby replicas, by the newest revision of each
+  deployment here, and by any container on the device.
+- A rollback target is needed until the newest revision has passed its bake time in all
+  local slots. It is then kept for a day, as the rollout may still fail elsewhere.
+- Unneeded images are removed after an hour, one at a time, while the device is idle;
+  after a minute if the disk is nearly full. The timers restart with the daemon.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+
+from msgspec import Struct
+
+from edge.documents import Deployment
+from edge.model import Image, PlatformImage, ReplicaPlace
+from edge.placement import platforms
+from node.containers import container_spec
+from node.containers.replica import Replica
+from node.device import disk_space
+from node.device.disk_space import FreeSpace
+
+UNUSED_TTL = 3600.0
+"""Seconds that an unneeded image is kept; a moved slot often returns within that."""
+ROLLBACK_IMAGE_TTL = 24 * 3600.0
+"""Seconds that a rollback target's image is kept after the bake time has passed."""
+LOW_DISK_TTL = 60.0
+"""Replaces both when the disk is nearly full.
+
+It is not zero, because standby replicas are known only a while after startup.
+"""
+LOW_DISK_BYTES = (
+    disk_space.DISK_RESERVE + disk_space.UNPACK_FACTOR * disk_space.DEFAULT_IMAGE_BYTES
+)
+"""Free bytes below which a typical image could not be pulled safely."""
+TAG_MAX = 128  # characters, by the distribution specification
+SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
+
+
+class RetainedImages(Struct, frozen=True, kw_only=True):
+    """The image IDs that must stay, and those kept in case of a rollback."""
+
+    needed: frozenset[str] = frozenset()
+    spare: frozenset[str] = frozenset()
+    disk: int = 0
+    """Bytes needed by the largest pull that did not fit."""
+
+
+class RetentionInput(Struct, frozen=True, kw_only=True):
+    """The device's replicas, revisions and bake time results."""
+
+    replicas: Collection[Replica] = ()
+    """The running and standby replicas."""
+    places: Collection[ReplicaPlace] = ()
+    """This device's slots; a slot may also appear with its previous revision."""
+    deployments: Mapping[str, Deployment]
+    """The newest revision of each deployment."""
+    revisions: Mapping[tuple[str, int], Deployment]
+    """The stored revisions, by name and revision number."""
+    proved: Mapping[str, int]
+    """Slot → the last revision that passed its bake time."""
+    resolve_id: Callable[[str], str] = str
+    """Maps a signed image ID or manifest digest to the image ID."""
+
+
+class ImageRemoval(Struct, frozen=True, kw_only=True):
+    """The image to remove now ("" for none); pass ``idle`` to the next call."""
+
+    image: str = ""
+    reason: str = ""
+    idle: Mapping[str, float]
+    """Image ID → since when it has been unneeded."""
+    wake_at: float | None = None
+
+
+def replica_image_ids(replicas: Iterable[Replica], architecture: str) -> set[str]:
+    """Return the IDs of all images that the replicas use."""
+    return {
+        image
+        for each in replicas
+        for image in container_spec.image_ids(each, architecture)
+    }
+
+
+def retained_images(
+    inputs: RetentionInput, architecture: str, used: Iterable[str] = ()
+) -> RetainedImages:
+    """Return the images to keep; ``used`` are those of all existing containers."""
+    deployed = {each.deployment for each in inputs.places}
+    newest = [
+        inputs.deployments[name] for name in deployed if name in inputs.deployments
+    ]
+    revisions = [
+        inputs.revisions.get((each.deployment, each.version)) for each in inputs.places
+    ]
+    needed = {
+        *used,
+        *replica_image_ids(inputs.replicas, architecture),
+        *map(
+            inputs.resolve_id,
+            _images((*newest, *(each for each in revisions if each)), architecture),
+        ),
+    }
+    spare: set[str] = set()
+    for each in newest:
+        rollback = inputs.revisions.get((each.name, each.fallback))
+        if rollback is not None:
+            target = spare if _has_baked(each, inputs) else needed
+            target |= set(map(inputs.resolve_id, _images((rollback,), architecture)))
+    return RetainedImages(needed=frozenset(needed), spare=frozenset(spare - needed))
+
+
+def resumable_images(
+    retained: RetainedImages, used: Collection[str], space: FreeSpace
+) -> frozenset[str]:
+    """Return the images whose partial downloads may be kept.
+
+    ``used`` are the images of existing containers, which are already complete.
+    """
+    if _is_full(retained, space):
+        return frozenset()
+    return (retained.needed | retained.spare).difference(used)
+
+
+def choose_removal(
+    pulled: Iterable[str],
+    retained: RetainedImages,
+    idle: Mapping[str, float],
+    space: FreeSpace,
+    now: float,
+) -> ImageRemoval:
+    """Return the pulled image that has been due for removal the longest.
+
+    ``idle`` comes from the previous call, and ``now`` is a monotonic time.
+    """
+    since = {
+        each: idle.get(each, now) for each in pulled if each not in retained.needed
+    }
+    is_full = _is_full(retained, space)
+    due = sorted(
+        (at + _ttl(each, retained, is_full=is_full), each) for each, at in since.items()
+    )
+    if not due:
+        return ImageRemoval(idle=since)
+    at, image = due[0]
+    if now < at:
+        return ImageRemoval(idle=since, wake_at=at)
+    minutes = (now - since[image]) / 60
+    reason = f"not needed for {minutes:.0f} min"
+    if is_full:
+        reason += ", and the disk is nearly full"
+    return ImageRemoval(image=image, reason=reason, idle=since)
+
+
+def _is_full(retained: RetainedImages, space: FreeSpace) -> bool:
+    return space.disk_free < max(
+        LOW_DISK_BYTES, disk_space.DISK_RESERVE + retained.disk
+    )
+
+
+def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
+    if is_full:
+        return LOW_DISK_TTL
+    return ROLLBACK_IMAGE_TTL if image in retained.spare else UNUSED_TTL
+
+
+def _has_baked(newest: Deployment, inputs: RetentionInput) -> bool:
+    """Return whether the newest revision passed its bake time in all local slots."""
+    slots = {e.slot for e in inputs.places if e.deployment == newest.name}
+    return all(inputs.proved.get(slot) == newest.version for slot in slots)
+
+
+def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[str]:
+    for deployment in deployments:
+        for workload in deployment.workloads:
+            yield from platforms.images_to_pull(workload, architecture)
+
+
+def local_name(image: Image, platform: PlatformImage) -> str:
+    """Return the name an image gets here: ``registry/web:1.4-2cf24dba5fb0``.
+
+    Podman gives no digest for a name, and a plain tag might belong to another user of
+    the store. So the tag combines the signed tag with the start of the digest.
+    """
+    digest = platform.manifest.partition(":")[2][:SHORT_DIGEST_LENGTH]
+    tag = (
+        f"{image.tag[: TAG_MAX - SHORT_DIGEST_LENGTH - 1]}-{digest}"
+        if image.tag
+        else digest
+    )
+    return f"{image.reference}:{tag}"

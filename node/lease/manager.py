@@ -1,0 +1,216 @@
+"""Manages one device's leases: its own vote, and a holder for each ``strict`` slot.
+
+The device's own vote is asked directly, without a message. A slot's promises are
+released only after its container has stopped, or when a round fails for a slot that is
+not running.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct, field
+
+from edge.documents import Voters
+from edge.names import Slot
+from node.lease.protocol import (
+    Lease,
+    LeaseDenied,
+    LeaseGranted,
+    LeaseHolder,
+    LeaseMessage,
+    LeaseReleased,
+    LeaseRequest,
+    Voter,
+)
+
+AddressedLeaseMessage = tuple[str, LeaseMessage]
+
+
+class DesiredLease(Struct, frozen=True, kw_only=True):
+    """A ``strict`` slot that this device owns: its term and its lease duration."""
+
+    term: int
+    lease: float
+    backoff: float = 0.0
+
+
+class LeaseManager(Struct, kw_only=True):
+    """Runs the lease protocol for a device; the caller sends the returned messages."""
+
+    me: str
+    voter: Voter
+    holders: dict[Slot, LeaseHolder] = field(default_factory=dict)
+    _wanted: Mapping[Slot, DesiredLease] = field(default_factory=dict)
+    _changed_at: float = float("-inf")
+    """When this device learned of a new voter list, or read one at start-up."""
+
+    def set_voters(self, document: Voters | None, now: float) -> bool:
+        """Adopt a voter list if it is newer; return whether it was."""
+        if document is None or document.version <= self.voter.version:
+            return False
+        self.voter.set_voters(document.version, document.voters, now)
+        if document.version > 1:
+            self._changed_at = now
+        for holder in self.holders.values():
+            holder.restart()
+            if holder.held(now) is None:
+                holder.not_before = self._not_before(holder.lease)
+        return True
+
+    def restore(self, leases: Iterable[Lease], lengths: Mapping[Slot, float]) -> None:
+        """Restore the leases held before the daemon restarted; they are still valid."""
+        for lease in leases:
+            length = lengths.get(lease.slot)
+            if length is not None:
+                holder = LeaseHolder(
+                    me=self.me, slot=lease.slot, term=lease.term, lease=length
+                )
+                holder.until = lease.until
+                self.holders[lease.slot] = holder
+
+    def receive(
+        self, device: str, message: LeaseMessage, now: float
+    ) -> list[AddressedLeaseMessage]:
+        """Handle a peer's message; return the reply, if any."""
+        match message:
+            case LeaseRequest():
+                return [(device, self.voter.receive(message, device, now))]
+            case LeaseReleased():
+                self.voter.release(message, device)
+            case LeaseGranted() | LeaseDenied():
+                holder = self.holders.get(Slot(message.slot))
+                if holder is not None:
+                    holder.receive(message, device, self.voter.voters, now)
+        return []
+
+    def step(
+        self, wanted: Mapping[Slot, DesiredLease], running: frozenset[Slot], now: float
+    ) -> list[AddressedLeaseMessage]:
+        """Request the wanted leases, and release the others once they have stopped."""
+        self._wanted = wanted
+        messages: list[AddressedLeaseMessage] = []
+        for slot in sorted(self.holders.keys() - wanted.keys()):
+            if slot not in running:
+                messages += self._broadcast(self.holders.pop(slot).release(now))
+        return [*messages, *self.renew(now)]
+
+    def renew(self, now: float) -> list[AddressedLeaseMessage]:
+        """Send the requests that are due for the leases wanted at the last step."""
+        messages: list[AddressedLeaseMessage] = []
+        for slot, want in sorted(self._wanted.items()):
+            messages += self._advance(self._holder(slot, want), now)
+        return messages
+
+    def held(self, now: float) -> dict[Slot, Lease]:
+        """Return the leases under which replicas may run now."""
+        leases = ((slot, each.held(now)) for slot, each in sorted(self.holders.items()))
+        return {slot: lease for slot, lease in leases if lease is not None}
+
+    def notes(self, now: float) -> dict[Slot, str]:
+        """Return earlier holders' last notes for the held leases, where known.
+
+        The note is "" if there was none. This device's own runs are on its own disk.
+        """
+        holders = ((slot, self.holders[slot]) for slot in self.held(now))
+        return {
+            slot: each.previous_note
+            for slot, each in holders
+            if each.previous_note is not None
+        }
+
+    def record_note(self, slot: Slot, text: str) -> None:
+        """Ask a majority of the voters to record what is about to start."""
+        if (holder := self.holders.get(slot)) is not None:
+            holder.record_note(text)
+
+    def is_note_recorded(self, slot: Slot, text: str) -> bool:
+        """Return whether a majority of the voters has recorded the note."""
+        holder = self.holders.get(slot)
+        return holder is not None and holder.is_note_recorded(text)
+
+    def wait_reason(self, slot: Slot, now: float) -> str:
+        """Return why a slot has no lease, or "" while it has one."""
+        holder = self.holders.get(slot)
+        if holder is None:
+            return "waiting for the lease"
+        return holder.wait_reason(self.voter.voters, now)
+
+    @property
+    def is_contested(self) -> bool:
+        """Return whether a voter denied a request in the current or last round."""
+        rounds = (
+            each.open_round or each.failed_round for each in self.holders.values()
+        )
+        return any(each.denied for each in rounds if each)
+
+    def conflicting_holder(self, slot: Slot) -> tuple[str, int] | None:
+        """Return the holder and term that the voters' denials name for a slot.
+
+        This device is returned only if they name no other: then it forgot a term. An
+        abstaining voter is ignored, because it only knows the holder from before its
+        reboot.
+        """
+        holder = self.holders.get(slot)
+        current = holder.open_round or holder.failed_round if holder else None
+        denied = current.denied.values() if current else ()
+        candidates = [
+            (each.device != self.me, each.term, each.device)
+            for each in denied
+            if each.device and each.why in {"held", "older-term"}
+        ]
+        if not candidates:
+            return None
+        _, term, device = max(candidates)
+        return device, term
+
+    def deadline(self, now: float) -> float | None:
+        """Return when `step` must be called next."""
+        if not self.voter.voters:
+            return None
+        asking = self.holders.keys() & self._wanted.keys()
+        times = [self.holders[slot].deadline() for slot in asking]
+        times += [each.kill_at for each in self.held(now).values()]
+        return min(times, default=None)
+
+    def _holder(self, slot: Slot, want: DesiredLease) -> LeaseHolder:
+        holder = self.holders.get(slot)
+        if holder is None or holder.term != want.term:
+            before = holder
+            holder = LeaseHolder(
+                me=self.me, slot=slot, term=want.term, lease=want.lease
+            )
+            holder.not_before = self._not_before(want.lease)
+            if before is not None:
+                # A raised term continues the same ownership, so its promises still
+                # stand.
+                holder.until, holder.newest_note = before.until, before.newest_note
+                holder.not_before = before.not_before
+            self.holders[slot] = holder
+        holder.lease, holder.backoff = want.lease, want.backoff
+        return holder
+
+    def _not_before(self, lease: float) -> float:
+        """Return when a device without a lease may request one."""
+        return self._changed_at + max(self.voter.longest_lease, lease)
+
+    def _advance(self, holder: LeaseHolder, now: float) -> list[AddressedLeaseMessage]:
+        if not self.voter.voters:
+            return []
+        messages: list[AddressedLeaseMessage] = []
+        request = holder.next_request(self.voter.version, now)
+        if request is not None:
+            messages = self._send_request(holder, request, now)
+        release = holder.release_failed_round()
+        return messages + (self._broadcast(release) if release else [])
+
+    def _send_request(
+        self, holder: LeaseHolder, request: LeaseRequest, now: float
+    ) -> list[AddressedLeaseMessage]:
+        recipients = holder.recipients(self.voter.voters)
+        if self.me in self.voter.voters:
+            answer = self.voter.receive(request, self.me, now)
+            holder.receive(answer, self.me, self.voter.voters, now)
+        return [(device, request) for device in recipients]
+
+    def _broadcast(self, message: LeaseReleased) -> list[AddressedLeaseMessage]:
+        self.voter.release(message, self.me)
+        return [(each, message) for each in sorted(self.voter.voters - {self.me})]

@@ -1,0 +1,507 @@
+"""The quorum lease protocol that prevents split brain for ``strict`` replicas.
+
+A `Voter` promises a slot to one device at a time. A `LeaseHolder` collects promises and
+may run the replica while a majority of the site's voters backs it. Neither does I/O.
+
+- A lease counts from when its requests were *sent*, a promise from when the request
+  *arrived*. So the holder's time always ends first, whatever the network delay. Only
+  durations are compared, never clocks.
+- A voter promises nothing to another device while a promise stands, nothing at all for
+  one lease after losing its memory (a reboot), and never a lower term than before.
+- It refuses slots that the latest site plan does not list, since another site may have
+  them by now. The last promised holder may continue, so the hub takes nothing away.
+- A request based on an older voter list is refused. A voter that adopts a newer list
+  abstains for one lease, except towards current holders. A device without a lease waits
+  as long before asking, because a holder may still not know the first of two
+  consecutive changes. With one change at a time, any two simultaneous majorities
+  overlap.
+- A request may carry a note about what the holder is about to start. Voters keep the
+  newest note and return it with each promise. Any two majorities share a voter, so the
+  next holder learns what was started before it.
+
+Messages are MessagePack arrays, which the mesh encrypts per pair of devices.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec import Meta, Struct, field
+from msgspec.structs import replace
+
+from edge.names import Counter, Short, Slot
+
+KILL_MARGIN = 1.5
+"""Seconds between the guard's SIGKILL and the end of the lease.
+
+The guard may sleep for 0.5 s of that, and the rest is for the kernel.
+"""
+RENEW_FRACTION = 0.4
+"""Renew after this fraction of the time until the kill; the rest allows for retries."""
+RESEND_INTERVAL = 0.5
+"""Seconds until an unanswered request is sent again."""
+MINIMAL_QUORUM_SLACK = 3.0
+"""With at least this many seconds until the kill, a renewal first asks only as many
+voters as it needs, rotating through them."""
+DENIED_RETRY_DELAY = 1.0
+"""Seconds before a denied request is retried."""
+CLOCK_DRIFT_MARGIN = 0.02
+"""Seconds to wait after a promise ends before asking, because clocks drift."""
+LEASE_MIN, LEASE_MAX = 3.0, 3600.0
+MESSAGE_MAX = 768  # bytes
+NOTE_MAX = 256
+"""In characters; the longest job run name is shorter."""
+
+DenialReason = Literal[
+    "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
+]
+SlotText = Annotated[str, Meta(max_length=160)]
+
+
+class LeaseNote(msgspec.Struct, frozen=True, array_like=True, order=True):
+    """What a slot's holder last started, as recorded by voters; newer sorts higher."""
+
+    term: Counter = 0
+    serial: Counter = 0
+    text: Annotated[str, Meta(max_length=NOTE_MAX)] = ""
+
+
+NO_NOTE = LeaseNote()
+
+
+class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
+    """Asks a voter for a promise; ``round`` is echoed in the reply."""
+
+    slot: SlotText
+    term: Counter
+    lease: Annotated[float, Meta(ge=LEASE_MIN, le=LEASE_MAX)]
+    voters: Counter
+    """The version of the voter list that the requester uses."""
+    round: Counter
+    note: LeaseNote = NO_NOTE
+    """The note to record with the promise."""
+
+
+class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
+    """A promise for the requested duration, counted from the request's arrival."""
+
+    slot: SlotText
+    term: Counter
+    round: Counter
+    note: LeaseNote = NO_NOTE
+    """The newest note this voter has; voters on earlier releases have none."""
+
+
+class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
+    """A refused request; ``device`` and ``term`` identify the conflicting holder.
+
+    ``left`` is the seconds until it could be granted, or 0.0 if that is unknown.
+    """
+
+    slot: SlotText
+    term: Counter
+    round: Counter
+    why: Short
+    device: Short = ""
+    left: Annotated[float, Meta(ge=0, le=LEASE_MAX)] = 0.0
+
+
+class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
+    """Releases the promises of this round and earlier rounds.
+
+    The round number stops a delayed release from cancelling a newer promise.
+    """
+
+    slot: SlotText
+    term: Counter
+    round: Counter
+
+
+LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased
+
+
+def encode(message: LeaseMessage) -> bytes:
+    return msgspec.msgpack.encode(message)
+
+
+def decode(body: bytes) -> LeaseMessage | None:
+    """Decode a peer's lease message; return None if it is not one."""
+    if len(body) > MESSAGE_MAX:
+        return None
+    try:
+        message: LeaseMessage = msgspec.msgpack.decode(body, type=LeaseMessage)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return None
+    return message
+
+
+class LeasePromise(Struct, frozen=True, kw_only=True):
+    """A voter's promise that a slot is ``device``'s in a term, until a time."""
+
+    device: str
+    term: int
+    until: float
+    round: int = 0
+
+
+class Voter(Struct, kw_only=True):
+    """One device's vote in the quorum. Save its state before sending any reply.
+
+    ``terms`` survives reboots: the highest term promised for each slot, and to which
+    device. ``promises`` may be lost in a reboot, after which the voter must `abstain`.
+    """
+
+    me: str
+    version: int = 0
+    """The version of the voter list; 0 if there is none."""
+    voters: frozenset[str] = frozenset()
+    planned: frozenset[str] | None = None
+    """The slots in the latest site plan; None if there is no plan."""
+    longest_lease: float = 0.0
+    """The longest lease ever promised or known of, in seconds; survives reboots."""
+    terms: dict[str, tuple[int, str]] = field(default_factory=dict)
+    promises: dict[str, LeasePromise] = field(default_factory=dict)
+    notes: dict[str, LeaseNote] = field(default_factory=dict)
+    """The latest note recorded for each slot; survives reboots."""
+    abstains_since: float = float("-inf")
+    """When this voter lost its memory or adopted a new voter list."""
+
+    def abstain(self, now: float) -> None:
+        """Make no new promises for one lease, because earlier ones are unknown."""
+        self.abstains_since = max(self.abstains_since, now)
+
+    def set_voters(self, version: int, voters: Iterable[str], now: float) -> None:
+        """Adopt a newer version of the voter list."""
+        if version <= self.version:
+            return
+        if version > 1:
+            self.abstain(now)
+        self.version, self.voters = version, frozenset(voters)
+
+    def receive(
+        self, message: LeaseRequest, device: str, now: float
+    ) -> LeaseGranted | LeaseDenied:
+        """Grant or deny a request from ``device``."""
+        why, other = self._objection(message, device, now)
+        if why:
+            last = self.terms.get(message.slot, (0, ""))
+            term = other.term if other else last[0]
+            holder = other.device if other else last[1]
+            remaining = self._denial_duration(message, why, other, now)
+            return LeaseDenied(
+                message.slot, term, message.round, why, holder, remaining
+            )
+        self._promise(message, device, now)
+        note = max(message.note, self.notes.get(message.slot, NO_NOTE))
+        if note != NO_NOTE:
+            self.notes[message.slot] = note
+        return LeaseGranted(message.slot, message.term, message.round, note)
+
+    def _denial_duration(
+        self,
+        message: LeaseRequest,
+        why: DenialReason,
+        other: LeasePromise | None,
+        now: float,
+    ) -> float:
+        """Return how long a denial will last, as far as this voter knows."""
+        if other is not None:
+            return min(other.until - now, LEASE_MAX)
+        if why != "abstaining":
+            return 0.0
+        return min(
+            self.abstains_since + max(self.longest_lease, message.lease) - now,
+            LEASE_MAX,
+        )
+
+    def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
+        """Promise the slot; a delayed request never shortens a promise."""
+        held = self.promises.get(message.slot)
+        if held is None or held.device != device:
+            held = LeasePromise(device=device, term=0, until=now)
+        self.terms[message.slot] = (message.term, device)
+        self.longest_lease = max(self.longest_lease, message.lease)
+        self.promises[message.slot] = LeasePromise(
+            device=device,
+            term=message.term,
+            until=max(held.until, now + message.lease),
+            round=max(held.round, message.round) if held.until > now else message.round,
+        )
+
+    def release(self, message: LeaseReleased, device: str) -> None:
+        """Cancel a promise that its holder has released."""
+        held = self.promises.get(message.slot)
+        if held is None or held.device != device:
+            return
+        if held.round <= message.round and held.term <= message.term:
+            del self.promises[message.slot]
+
+    def forget(self, slots: Iterable[str]) -> None:
+        """Forget slots that no deployment has any more."""
+        for slot in set(slots):
+            self.promises.pop(slot, None)
+            self.terms.pop(slot, None)
+            self.notes.pop(slot, None)
+
+    def _objection(
+        self, message: LeaseRequest, device: str, now: float
+    ) -> tuple[DenialReason | None, LeasePromise | None]:
+        if self.me not in self.voters:
+            return "no-voter", None
+        if message.voters < self.version:
+            return "older-voters", None
+        held = self.promises.get(message.slot)
+        if held is not None and held.until <= now:
+            held = None
+        if held is not None and held.device != device:
+            return "held", held
+        why = self._check_term_and_plan(message, device)
+        if why is not None:
+            return why, None
+        # A damaged or restored disk may not know how long the leases are.
+        longest = max(self.longest_lease, message.lease)
+        if held is None and now < self.abstains_since + longest:
+            return "abstaining", None
+        return None, None
+
+    def _check_term_and_plan(
+        self, message: LeaseRequest, device: str
+    ) -> DenialReason | None:
+        """Return a denial reason based on the slot's past terms or the site plan."""
+        term, last = self.terms.get(message.slot, (0, ""))
+        if message.term < term or (message.term == term and last not in {"", device}):
+            return "older-term"
+        is_planned = self.planned is None or message.slot in self.planned
+        if not is_planned and (message.term, device) != (term, last):
+            return "not-planned"  # another site may have it by now
+        return None
+
+
+class Lease(Struct, frozen=True, kw_only=True):
+    """A slot that may run here until ``until`` by the holder's clock."""
+
+    slot: Slot
+    term: int
+    until: float
+
+    @property
+    def kill_at(self) -> float:
+        """Return when the guard kills the container unless the lease is renewed."""
+        return self.until - KILL_MARGIN
+
+
+class _Round(Struct, frozen=True, kw_only=True):
+    """One round of collecting promises; all of them count from ``sent_at``."""
+
+    number: int
+    sent_at: float
+    asked_at: float
+    granted: frozenset[str] = frozenset()
+    denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
+    notes: Mapping[str, LeaseNote] = field(default_factory=dict)
+    """The note returned by each voter that granted."""
+
+
+class LeaseHolder(Struct, kw_only=True):
+    """Acquires and renews the lease of one slot for this device."""
+
+    me: str
+    slot: Slot
+    term: int
+    lease: float
+    until: float = float("-inf")
+    """The end of the current lease; in the past if none is held."""
+    open_round: _Round | None = None
+    next_round_at: float = float("-inf")
+    """When the next round begins."""
+    not_before: float = float("-inf")
+    """When the first round may begin, after a change of the voter list."""
+    backoff: float = 0.0
+    """Extra seconds to wait after a denial, so that two requesters do not block each
+    other in lockstep."""
+    failed_round: _Round | None = None
+    """The previous round, if it failed; its denials name the conflicting holder."""
+    round_to_release: _Round | None = None
+    """A failed round whose promises should be released."""
+    note: LeaseNote = NO_NOTE
+    """The note that this holder wants recorded."""
+    newest_note: LeaseNote | None = None
+    """The newest note among a majority; None before the first lease."""
+    _rounds: int = 0
+
+    def record_note(self, text: str) -> None:
+        """Ask a majority to record a note; `is_note_recorded` reports the result."""
+        last = max(self.newest_note or NO_NOTE, self.note)
+        serial = last.serial + 1 if last.term == self.term else 1
+        self.note = LeaseNote(self.term, serial, text)
+        self.restart()
+
+    def is_note_recorded(self, text: str) -> bool:
+        """Return whether a majority has recorded this note and no newer one."""
+        return self.newest_note == self.note and self.note.text == text
+
+    @property
+    def previous_note(self) -> str | None:
+        """Return the last note from an earlier term; None if not known yet."""
+        if self.newest_note is None:
+            return None
+        return "" if self.newest_note.term == self.term else self.newest_note.text
+
+    @property
+    def _renewal_after(self) -> float:
+        return (self.lease - KILL_MARGIN) * RENEW_FRACTION
+
+    def held(self, now: float) -> Lease | None:
+        """Return the lease until the guard's kill time, otherwise None."""
+        lease = Lease(slot=self.slot, term=self.term, until=self.until)
+        return lease if now < lease.kill_at else None
+
+    def next_request(self, version: int, now: float) -> LeaseRequest | None:
+        """Return the request to send to the voters now, or None if none is due.
+
+        A renewal may be sent early: the caller is awake anyway, and a site whose
+        devices renew together wakes less often.
+        """
+        current = self.open_round
+        if current is None:
+            if now < self.not_before:
+                return None
+            is_renewal = self.failed_round is None and self.held(now) is not None
+            early = self._renewal_after / 2 if is_renewal else 0.0
+            if now < self.next_round_at - early:
+                return None
+            current, self.failed_round = _new_round(now), None
+            self._rounds += 1
+        elif now < current.asked_at + RESEND_INTERVAL:
+            return None
+        elif now >= current.sent_at + self.lease / 2:
+            current = _new_round(now)  # the old round's lease would be too short
+        else:
+            current = replace(current, asked_at=now)
+        self.open_round = current
+        lease, number = self.lease, current.number
+        return LeaseRequest(self.slot, self.term, lease, version, number, self.note)
+
+    def recipients(self, voters: frozenset[str]) -> list[str]:
+        """Return the voters to send the request to, excluding this device.
+
+        Voters that already granted in the open round are skipped.
+        """
+        current = self.open_round
+        if current is None:
+            return []
+        others = sorted(voters - current.granted - {self.me})
+        is_first = current.asked_at == current.sent_at
+        if (
+            not is_first
+            or self.until - KILL_MARGIN - current.sent_at < MINIMAL_QUORUM_SLACK
+        ):
+            return others
+        needed = _quorum(voters) - len(voters & {self.me})
+        first = self._rounds * needed % len(others) if others else 0
+        return [*others[first:], *others[:first]][:needed]
+
+    def receive(
+        self,
+        message: LeaseGranted | LeaseDenied,
+        voter: str,
+        voters: frozenset[str],
+        now: float,
+    ) -> None:
+        """Count a voter's reply; late replies to earlier rounds are ignored."""
+        current = self.open_round
+        if current is None or message.round != current.number or voter not in voters:
+            return
+        if isinstance(message, LeaseDenied):
+            self.open_round = replace(
+                current, denied={**current.denied, voter: message}
+            )
+        elif message.term == self.term:
+            self.open_round = replace(
+                current,
+                granted=current.granted | {voter},
+                notes={**current.notes, voter: message.note},
+            )
+        self._finish_round(voters, now)
+
+    def restart(self) -> None:
+        """Start a new round, because the voters or the note changed."""
+        self.open_round, self.next_round_at = None, float("-inf")
+
+    def release_failed_round(self) -> LeaseReleased | None:
+        """Return the release message for a failed round, once."""
+        failed, self.round_to_release = self.round_to_release, None
+        return LeaseReleased(self.slot, self.term, failed.number) if failed else None
+
+    def release(self, now: float) -> LeaseReleased:
+        """Give up the lease; call this only after the replica has stopped."""
+        self.until, self.open_round = float("-inf"), None
+        return LeaseReleased(self.slot, self.term, _round_number(now))
+
+    def deadline(self) -> float:
+        """Return when `next_request` must be called at the latest."""
+        if self.open_round is None:
+            return max(self.next_round_at, self.not_before)
+        return self.open_round.asked_at + RESEND_INTERVAL
+
+    def wait_reason(self, voters: frozenset[str], now: float) -> str:
+        """Return why there is no lease, or "" while there is one."""
+        if self.held(now) is not None:
+            return ""
+        if not voters:
+            return "no voters are named for this site: `edgectl site voters`"
+        current = self.open_round
+        granted = len(current.granted) if current else 0
+        text = f"waiting for the lease: {granted} of {_quorum(voters)} grants"
+        denied = current.denied.values() if current else ()
+        denials = sorted({each.why for each in denied})
+        return f"{text} ({', '.join(denials)})" if denials else text
+
+    def _finish_round(self, voters: frozenset[str], now: float) -> None:
+        current = self.open_round
+        if current is None:
+            return
+        if len(current.granted & voters) >= _quorum(voters):
+            self.until = max(self.until, current.sent_at + self.lease)
+            self._collect_notes(current, voters)
+            self.open_round = None
+            self.next_round_at = now + self._renewal_after
+        elif len(voters - current.denied.keys()) < _quorum(voters):
+            self.open_round, self.failed_round = None, current
+            self.next_round_at = now + self._retry_delay(current, voters) + self.backoff
+            if self.held(now) is None:
+                self.round_to_release = current
+
+    def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
+        """Take in the voters' notes; our own counts only once a majority has it."""
+        notes = [note for voter, note in current.notes.items() if voter in voters]
+        newest = max(notes, default=NO_NOTE)
+        is_ours = newest == self.note
+        if not is_ours or notes.count(newest) >= _quorum(voters):
+            self.newest_note = newest
+
+    @staticmethod
+    def _retry_delay(failed: _Round, voters: frozenset[str]) -> float:
+        """Return the delay until enough voters can grant, capped at the retry delay.
+
+        Without this, a takeover would wait out a pause that began long before the old
+        lease ended. A lying voter can only change when the request is sent.
+        """
+        needed = _quorum(voters) - len(failed.granted & voters)
+        waits = sorted(each.left for each in failed.denied.values() if each.left > 0)
+        if len(waits) < needed:
+            return DENIED_RETRY_DELAY
+        return min(waits[needed - 1] + CLOCK_DRIFT_MARGIN, DENIED_RETRY_DELAY)
+
+
+def _new_round(now: float) -> _Round:
+    return _Round(number=_round_number(now), sent_at=now, asked_at=now)
+
+
+def _round_number(now: float) -> int:
+    """Return a round number that keeps rising across daemon restarts."""
+    return int(now * 1000)
+
+
+def _quorum(voters: frozenset[str]) -> int:
+    return len(voters) // 2 + 1

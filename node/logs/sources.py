@@ -1,0 +1,163 @@
+"""Finds the logs on this device: those of its containers, and its event log.
+
+It uses the daemon's last container list and reads the files directly, so logs stay
+readable while Podman hangs or is busy.
+"""
+
+from collections.abc import Callable, Iterable
+from itertools import takewhile
+from pathlib import Path
+from typing import Protocol
+
+from msgspec import Struct
+
+from node.containers import log_config
+from node.containers.log_config import LogLocations
+from node.containers.replica import Container
+from node.device.journal import Event, Journal
+from node.logs import records
+from node.logs.log_file import RotatingLogReader
+from node.logs.messages import DEVICE_SOURCE
+from node.logs.records import NANOS_PER_SECOND
+
+PODMAN_LOG_PATH = "userdata/ctr.log"
+"""A container's log within Podman's own folder for that container."""
+ID_DIGITS = 12
+
+
+class EventLogReader:
+    """Reads the device's event journal as if it were a container log."""
+
+    def __init__(self, journal: Journal) -> None:
+        """Start at the oldest stored event."""
+        self.has_gap = False
+        self._journal = journal
+        self._position = 0
+        self._end: int | None = None
+
+    @property
+    def cursor(self) -> str:
+        """Return the sequence number of the last event read."""
+        return str(self._position)
+
+    def check_rotation(self) -> None:
+        """Do nothing: the journal does not rotate under a reader."""
+
+    def close(self) -> None:
+        """Do nothing: no files are open."""
+
+    def resume(self, mark: str) -> None:
+        """Continue after a cursor."""
+        self._position = int(mark) if mark.isdecimal() else 0
+
+    def skip_to_last(self, lines: int) -> None:
+        """Seek to the last ``lines`` events."""
+        self._position = max(self._position, self._journal.last_seq - lines)
+
+    def skip_before(self, at: int) -> None:
+        """Seek to the first event at ``at`` or later."""
+        old = takewhile(
+            lambda each: each.at * NANOS_PER_SECOND < at, self._journal.events
+        )
+        self._position = max([self._position, *(each.seq for each in old)])
+
+    def stop_at_current_end(self) -> None:
+        """Stop reading at the newest current event."""
+        self._end = self._journal.last_seq
+
+    def read(self) -> bytes:
+        """Return the next events as log records, or b"" if there are none yet."""
+        if self._position >= self._journal.last_seq:
+            return b""
+        newer = [e for e in self._journal.events if self._is_next(e)]
+        self._position = max([self._position, *(each.seq for each in newer)])
+        return b"".join(
+            records.format_record(each.at, _format_event(each)) for each in newer
+        )
+
+    def _is_next(self, event: Event) -> bool:
+        return event.seq > self._position and (
+            self._end is None or event.seq <= self._end
+        )
+
+
+def _format_event(event: Event) -> str:
+    """Format an event as a single line, even if its text has line breaks."""
+    words = " ".join(filter(None, (event.kind, event.subject, event.text)))
+    return words.replace("\n", " ")
+
+
+class LogReader(Protocol):
+    """A seekable reader of a container's log or of the device's event log."""
+
+    has_gap: bool
+
+    @property
+    def cursor(self) -> str:
+        """Return the cursor of the read position."""
+
+    def check_rotation(self) -> None:
+        """Open rotated files before they are deleted."""
+
+    def close(self) -> None:
+        """Close all files."""
+
+    def resume(self, mark: str) -> None:
+        """Continue after a cursor."""
+
+    def skip_to_last(self, lines: int) -> None:
+        """Seek to the last ``lines`` lines."""
+
+    def skip_before(self, at: int) -> None:
+        """Seek to the first line at ``at`` (nanoseconds) or later."""
+
+    def stop_at_current_end(self) -> None:
+        """Stop reading at the current end of the log."""
+
+    def read(self) -> bytes:
+        """Return the next records, or b"" if there are none yet."""
+
+
+class LogSource(Struct, frozen=True, kw_only=True):
+    """An available log, and the function that opens it."""
+
+    name: str
+    slot: str
+    open: Callable[[], LogReader]
+
+
+class LogCatalog(Struct, frozen=True, kw_only=True):
+    """Locates the logs of this device."""
+
+    containers: Callable[[], Iterable[Container]]
+    """Returns the last observed containers."""
+    journal: Journal
+    store: Path
+    """The folder in which Podman keeps containers."""
+    folders: LogLocations
+
+    def find(self, slot: str = "") -> tuple[LogSource, ...]:
+        """Return the logs of one replica's containers, or all logs."""
+        if slot:
+            matching = [each for each in self.containers() if each.slot == slot]
+            return tuple(filter(None, map(self._source, matching)))
+        own = LogSource(
+            name=DEVICE_SOURCE, slot="", open=lambda: EventLogReader(self.journal)
+        )
+        return (own, *filter(None, map(self._source, self.containers())))
+
+    def _source(self, container: Container) -> LogSource | None:
+        # A container recreated under the same name appends to the same file.
+        for folder in map(Path, self.folders):
+            for path in folder.glob(log_config.glob_pattern(container.name)):
+                return _file_source(container, container.name, path)
+        # An earlier release left the log where Podman keeps the container.
+        for path in self.store.glob(f"*-containers/{container.id}/{PODMAN_LOG_PATH}"):
+            return _file_source(container, container.id[:ID_DIGITS], path)
+        return None
+
+
+def _file_source(container: Container, name: str, path: Path) -> LogSource:
+    return LogSource(
+        name=name, slot=container.slot, open=lambda: RotatingLogReader(path)
+    )

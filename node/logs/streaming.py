@@ -1,0 +1,143 @@
+"""Streams the logs that an operator requested, reading the sources round-robin.
+
+A source that never stops writing cannot starve the others. Files with unsent lines stay
+open while the link to the operator is congested (`node.logs.log_file`).
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+
+from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
+from node.logs import messages
+from node.logs.messages import LogCaughtUp, LogChunk
+from node.logs.records import NANOS_PER_SECOND
+from node.logs.sources import LogCatalog, LogReader, LogSource
+
+POLL_INTERVAL = 0.1
+"""Seconds between checks for new lines in follow mode."""
+Clock = Callable[[], float]
+Send = Callable[[bytes], Awaitable[None]]
+
+
+async def serve(
+    request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: Send
+) -> None:
+    """Send the requested logs; in follow mode, until cancelled."""
+    session = LogSession(request, catalog, clock())
+    try:
+        async with asyncio.TaskGroup() as group:
+            watching = group.create_task(_watch(session))
+            await _stream(session, clock, send)
+            watching.cancel()
+    finally:
+        session.close()
+
+
+async def _stream(session: "LogSession", clock: Clock, send: Send) -> None:
+    has_caught_up = False
+    while True:
+        has_read = False
+        for chunk in session.next_chunks():
+            await send(messages.encode(chunk))
+            await asyncio.sleep(0)  # a chatty log must not block the daemon
+            has_read = True
+        if has_read:
+            continue
+        if not has_caught_up:
+            await send(messages.encode(LogCaughtUp(now=clock())))
+            has_caught_up = True
+        if not session.is_following:
+            return
+        await asyncio.sleep(POLL_INTERVAL)
+
+
+async def _watch(session: "LogSession") -> None:
+    while session.is_following:
+        await asyncio.sleep(POLL_INTERVAL)
+        session.refresh()
+
+
+class LogSession:
+    """The logs of one request, with the read position of each."""
+
+    def __init__(
+        self, request: DeviceLogsRequest, catalog: LogCatalog, now: float
+    ) -> None:
+        """Open the logs at the requested start position."""
+        self._request = request
+        self._slot = request.slot if isinstance(request, ReplicaLogsRequest) else ""
+        self._catalog = catalog
+        self._logs: dict[str, tuple[LogSource, LogReader]] = {}
+        self._present: frozenset[str] = frozenset()
+        """The sources that existed at the last refresh."""
+        self._closed_cursors: dict[str, str] = {}
+        """Vanished source → its cursor, in case it comes back."""
+        self._unannounced: set[str] = set()
+        """Sources for which no chunk has been sent yet."""
+        for source, log in self._open_new():
+            self._seek_to_start(source, log, now)
+
+    @property
+    def is_following(self) -> bool:
+        """Return whether new lines are streamed as they are written."""
+        return self._request.follow
+
+    def refresh(self) -> None:
+        """Open rotated files and the logs of newly started containers."""
+        self._open_new()
+        for _, log in self._logs.values():
+            log.check_rotation()
+
+    def next_chunks(self) -> Iterator[LogChunk]:
+        """Yield the next chunk of each source that has one."""
+        for source, log in list(self._logs.values()):
+            content = log.read()
+            if not content and source.name not in self._present:
+                self._close_finished(source, log)
+            if content or log.has_gap or source.name in self._unannounced:
+                self._unannounced.discard(source.name)
+                yield LogChunk(
+                    source=source.name,
+                    slot=source.slot,
+                    mark=log.cursor,
+                    packed=messages.compress(content),
+                    has_gap=log.has_gap,
+                )
+                log.has_gap = False
+
+    def close(self) -> None:
+        """Close all files."""
+        for _, log in self._logs.values():
+            log.close()
+        self._logs.clear()
+
+    def _open_new(self) -> list[tuple[LogSource, LogReader]]:
+        """Open and return the sources that are new."""
+        sources = self._catalog.find(self._slot)
+        newer = [(e, e.open()) for e in sources if e.name not in self._logs]
+        self._present = frozenset(each.name for each in sources)
+        for source, log in newer:
+            if mark := self._closed_cursors.pop(source.name, ""):
+                log.resume(mark)
+        self._logs |= {source.name: (source, log) for source, log in newer}
+        self._unannounced.update(source.name for source, _ in newer)
+        return newer
+
+    def _close_finished(self, source: LogSource, log: LogReader) -> None:
+        """Close a fully read log whose container is gone."""
+        self._closed_cursors[source.name] = log.cursor
+        log.close()
+        del self._logs[source.name]
+
+    def _seek_to_start(self, source: LogSource, log: LogReader, now: float) -> None:
+        """Seek to the requested start; on resume, a new source is read in full."""
+        if self._request.after:
+            if mark := self._request.after.get(source.name):
+                log.resume(mark)
+        else:
+            if self._request.lines is not None:
+                log.skip_to_last(self._request.lines)
+            if self._request.since is not None:
+                log.skip_before(int((now - self._request.since) * NANOS_PER_SECOND))
+        if not self._request.follow:
+            log.stop_at_current_end()

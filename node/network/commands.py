@@ -1,0 +1,35 @@
+"""Run the networking commands nft, conntrack, wg and ip."""
+
+import shutil
+import subprocess
+
+from edge.errors import RuntimeFailure
+
+SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
+COMMAND_TIMEOUT = 30.0  # seconds; enough for a slow, busy board
+MAX_ERROR_CHARS = 300
+
+
+def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess[bytes]:
+    """Run a command; raise `RuntimeFailure` if it cannot start or times out."""
+    path = shutil.which(program, path=SEARCH_PATH)
+    if path is None:
+        raise RuntimeFailure(f"{program} is not installed")
+    try:
+        return subprocess.run(
+            [path, *args],
+            input=text.encode(),
+            capture_output=True,
+            check=False,
+            timeout=COMMAND_TIMEOUT,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise RuntimeFailure(f"cannot run {program}: {error}") from error
+
+
+def run_checked(program: str, *args: str, text: str = "") -> None:
+    """Run a command; raise `RuntimeFailure` with its error output if it fails."""
+    result = run(program, *args, text=text)
+    if result.returncode:
+        stderr = result.stderr.decode(errors="replace").strip()[:MAX_ERROR_CHARS]
+        raise RuntimeFailure(f"{program} {args[0]} failed: {stderr}")

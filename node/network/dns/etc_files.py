@@ -1,0 +1,90 @@
+"""Render a container's /etc/hosts and /etc/resolv.conf.
+
+Both look as Podman writes them for its own networks, plus the services that the
+container may call.
+"""
+
+import ipaddress
+from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
+
+from edge.services.policy import ServiceRecord
+
+HOST_ALIASES = ("host.containers.internal", "host.docker.internal")
+"""Names by which a container reaches the device it runs on."""
+FALLBACK_SERVERS = ("8.8.8.8", "8.8.4.4")
+"""DNS servers used, as by Podman, if the device has only loopback servers."""
+
+
+def render_hosts(
+    device_hosts: str,
+    own: tuple[str, str],
+    gateway: str,
+    services: Iterable[ServiceRecord],
+    extra_hosts: Mapping[str, str] = MappingProxyType({}),
+) -> str:
+    """Render /etc/hosts: the device's entries, this container, and its services.
+
+    ``own`` is the container's address and name; the address is "" on the host network.
+    ``extra_hosts`` maps names to addresses, from the manifest, and overrides services
+    of the same name.
+    """
+    lines = [
+        f"{gateway}\t{' '.join(HOST_ALIASES)}",
+        *(["\t".join(own)] if own[0] else []),
+    ]
+    lines += [f"{address}\t{name}" for name, address in sorted(extra_hosts.items())]
+    lines += [f"{e.address}\t{e.name}" for e in services if e.name not in extra_hosts]
+    taken = {word for line in lines for word in line.split()[1:]}
+    return "\n".join([*_without_names(device_hosts, taken), *lines]) + "\n"
+
+
+def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:
+    """Yield the lines of a hosts file without the names in ``taken``."""
+    has_localhost = False
+    for line in hosts.splitlines():
+        address, *names = line.partition("#")[0].split() or [""]
+        remaining = [name for name in names if name not in taken]
+        if remaining and _is_address(address):
+            has_localhost |= "localhost" in remaining
+            yield f"{address}\t{' '.join(remaining)}"
+    if not has_localhost:
+        yield "127.0.0.1\tlocalhost"
+
+
+def render_resolv_conf(*texts: str, first: str = "") -> str:
+    """Render /etc/resolv.conf from the first text with a reachable DNS server.
+
+    A container cannot reach the device's loopback addresses. ``first`` is a server to
+    query before the others.
+    """
+    preferred = [f"nameserver {first}"] if first else []
+    for text in texts:
+        lines = [line for line in text.splitlines() if not _is_unreachable(line)]
+        if any(line.split()[:1] == ["nameserver"] for line in lines):
+            return "\n".join([*preferred, *lines]) + "\n"
+    options = [
+        line for line in (texts or ("",))[0].splitlines() if not _is_server(line)
+    ]
+    fallback = (f"nameserver {each}" for each in FALLBACK_SERVERS)
+    return "\n".join([*options, *preferred, *fallback]) + "\n"
+
+
+def _is_server(line: str) -> bool:
+    return line.split()[:1] == ["nameserver"]
+
+
+def _is_unreachable(line: str) -> bool:
+    fields = line.split()
+    if not _is_server(line) or len(fields) == 1:
+        return False
+    address = fields[1].partition("%")[0]
+    return not _is_address(address) or ipaddress.ip_address(address).is_loopback
+
+
+def _is_address(word: str) -> bool:
+    try:
+        ipaddress.ip_address(word)
+    except ValueError:
+        return False
+    return True

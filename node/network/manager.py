@@ -1,0 +1,414 @@
+"""The network manager: keeps nftables, DNS and hosts files in step with containers.
+
+Each container on Tutti's network is added to the table before it starts (`admit`), and
+its ports are forwarded from then on. Later changes of health or manifest are applied in
+the pass that notices them. A flushed table is written again.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
+from edge.install import oci_hook
+from edge.names import Slot, WorkloadName
+from edge.placement import ports
+from edge.services import policy
+from node.containers.actions import Stop
+from node.containers.network import veth, veth_manager
+from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
+from node.containers.network.veth import ContainerEndpoint
+from node.containers.podman_runtime import PodmanRuntime
+from node.containers.replica import BLUE_KEY_SUFFIX
+from node.desired.agent import Agent
+from node.device import facts
+from node.network import conntrack, link_monitor, nft_table
+from node.network.backends import select_backends
+from node.network.dns import etc_files
+from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_args, lan_args
+from node.network.firewall import Firewall
+from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
+from node.network.overlay import Overlay
+
+RETRY_DELAY = 5.0
+"""Seconds before nftables is tried again after a failure."""
+PORT_FREE_TIMEOUT, PORT_POLL_INTERVAL = 2.0, 0.1
+"""Seconds to wait for a port to become free, and between checks."""
+DRAIN_DELAY = 0.2
+"""Seconds between announcing that a container will stop and signalling it."""
+VETH_RECHECK_DELAY = 1.0
+"""Seconds before a container with a missing veth pair is checked again."""
+REFRESH_INTERVAL = 60.0
+"""Seconds between checks of the device's own hosts and resolv.conf files."""
+WARNING_PREFIX_CHARS = 40
+"""Warnings that share this many first characters count as the same; numbers follow."""
+DEVICE_HOSTS = Path("/etc/hosts")
+RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+PROC_NET = Path("/proc/net")
+LOOPBACK = "127.0.0.1"
+
+ContainerServices = Mapping[str, ServiceNames]
+"""Container name → the services that it may call."""
+
+
+class ContainerNetworkInfo(Struct, frozen=True, kw_only=True):
+    """The data needed to diagnose a container's connections."""
+
+    endpoint: ContainerEndpoint | None
+    """None for a container on Podman's network."""
+    table: NftTable
+    devices: Mapping[str, str]
+    """Device names by subnet prefix, such as ``240.0.5``."""
+
+
+class NetworkManager:
+    """Applies load balancing, network policy and DNS for this device's containers."""
+
+    def __init__(
+        self, agent: Agent, runtime: PodmanRuntime, wake: asyncio.Event
+    ) -> None:
+        """``wake`` is set each time the containers have been inspected."""
+        self._agent = agent
+        self._runtime = runtime
+        self._veths = runtime.veths
+        self._wake = wake
+        self._firewall = Firewall()
+        self._is_loaded = False
+        """Whether the table is still as it was last written."""
+        self._starting: dict[str, ContainerEndpoint] = {}
+        """Containers that are starting, by the key of the action in progress."""
+        self._draining: frozenset[str] = frozenset()
+        """Names of containers that are being stopped."""
+        self._missing_veth: frozenset[str] = frozenset()
+        """Names of running containers that had no veth pair at the last check."""
+        self._function_ports: tuple[FunctionPort, ...] = ()
+        self._warning = ""
+        self._lock = asyncio.Lock()
+        self._overlay: Overlay | None = None
+        self._written: ContainerServices = {}
+        self._resolver = DnsmasqPool()
+        self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
+        """Ledger revision, and the services that each workload may call under it."""
+
+    async def open(self, hooks: Path) -> None:
+        """Create the table before any container starts; ``hooks`` is Podman's folder.
+
+        A table left by the previous daemon is kept until the containers are known, so
+        they keep serving. Without a table, containers use Podman's own network.
+        """
+        hook_file = hooks / oci_hook.FILE_NAME
+        try:
+            if not hook_file.exists():
+                raise ConfigError(f"{hook_file} is missing")
+            await asyncio.to_thread(self._firewall.open)
+        except EdgeError as error:
+            problem = f"containers cannot call each other by name: {error}"
+            text = f"{problem}; run `edge-node install` again"
+            self._agent.emit_event("weak", "network", text)
+            return
+        self._veths.is_ready = True
+        self._watch_nftables()
+        link_monitor.watch_deletions(self._wake.set)
+
+    def set_overlay(self, site: Overlay) -> None:
+        """Start exchanging replica addresses with the other devices."""
+        self._overlay = site
+
+    async def tunnel_status(self) -> list[dict[str, object]]:
+        """Return the status of each tunnel, for display."""
+        if self._overlay is None:
+            return []
+        return await asyncio.to_thread(self._overlay.tunnel_status)
+
+    def container_info(self, container: str) -> ContainerNetworkInfo:
+        endpoint = next((e for e in self._veths.endpoints if e.name == container), None)
+        devices = self._overlay.device_subnets() if self._overlay else {}
+        return ContainerNetworkInfo(
+            endpoint=endpoint, table=self._firewall.applied, devices=devices
+        )
+
+    async def admit(self, slot: Slot, container: str) -> None:
+        """Route traffic to a container that is about to start.
+
+        Raises `RuntimeFailure` if that fails; the container must not start then.
+        """
+        names = {each.id: each.name for each in self._agent.observed.containers}
+        name = names.get(container, container)
+        endpoint = next((e for e in self._veths.endpoints if e.name == name), None)
+        if endpoint is None:  # on Podman's network or the host network
+            return
+        if endpoint.ports:
+            await _wait_for_ports(endpoint)
+        self._starting[slot] = endpoint
+        self._draining -= {endpoint.name}
+        await self._refresh(is_fresh=True)
+
+    async def drain(self, container: str) -> None:
+        """Stop sending new connections to a container that is about to stop.
+
+        Waits briefly, so that the announcement reaches the other devices.
+        """
+        names = {each.id: each.name for each in self._agent.observed.containers}
+        name = names.get(container, container)
+        endpoint = next((e for e in self._veths.endpoints if e.name == name), None)
+        if endpoint is None or not self._has_remote_callers(endpoint):
+            return
+        self._draining |= {name}
+        with suppress(EdgeError):  # the container is stopped anyway
+            await self._refresh(is_fresh=False)
+            await asyncio.sleep(DRAIN_DELAY)
+
+    def cancel_drain(self, container: str) -> None:
+        """Send connections to a drained container again, if it is still running."""
+        names = {each.id: each.name for each in self._agent.observed.containers}
+        self._draining -= {names.get(container, container)}
+        self._wake.set()
+
+    def set_function_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
+        """Route calls to local functions to these listeners."""
+        self._function_ports = listeners
+        # The first table has to wait until the containers are known.
+        if self._is_loaded or self._lock.locked():
+            self._wake.set()
+
+    def _has_remote_callers(self, endpoint: ContainerEndpoint) -> bool:
+        deployment = self._agent.ledger.deployments.get(endpoint.deployment)
+        workloads = deployment.workloads if deployment else ()
+        return any(
+            each.name == endpoint.workload and policy.is_reached_via_peers(each)
+            for each in workloads
+        )
+
+    async def run(self) -> None:
+        """Apply changes as they happen, until cancelled."""
+        while self._veths.is_ready:
+            timeout, is_fresh = REFRESH_INTERVAL, False
+            try:
+                async with asyncio.timeout(timeout):
+                    await self._wake.wait()
+            except TimeoutError:
+                is_fresh = True
+            self._wake.clear()
+            try:
+                await self._refresh(is_fresh=is_fresh)
+                await self._repair_veths()
+                self._warn_once(conntrack.table_full_warning())
+            except (EdgeError, OSError) as error:
+                self._agent.emit_event("failed", "network", str(error))
+                await asyncio.sleep(RETRY_DELAY)
+                self._wake.set()
+
+    def _warn_once(self, warning: str) -> None:
+        if (
+            warning
+            and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]
+        ):
+            self._agent.emit_event("weak", "network", warning)
+        self._warning = warning
+
+    def _watch_nftables(self) -> None:
+        if self._firewall.monitor is not None:
+            loop = asyncio.get_running_loop()
+            loop.add_reader(self._firewall.monitor, self._on_nftables_change)
+
+    def _on_nftables_change(self) -> None:
+        """Schedule a full rewrite if another program flushed the tables."""
+        if self._lock.locked():  # mostly our own changes: read them afterwards
+            asyncio.get_running_loop().remove_reader(self._firewall.monitor or -1)
+        elif self._firewall.was_deleted():
+            text = "another program flushed nftables; restoring the rules"
+            self._agent.emit_event("damaged", "network", text)
+            self._is_loaded = False
+            self._wake.set()
+
+    async def _refresh(self, *, is_fresh: bool) -> None:
+        """Apply changes to nftables and to the containers' hosts files.
+
+        ``is_fresh`` rewrites those files in any case, as the device's own may have
+        changed.
+        """
+        try:
+            async with self._lock:
+                await self._write(is_fresh=is_fresh)
+        except EdgeError:
+            self._is_loaded = False  # perhaps the table is gone
+            raise
+        finally:
+            self._watch_nftables()
+
+    async def _write(self, *, is_fresh: bool) -> None:
+        endpoints, allowed = self._veths.endpoints, self._allowed_services()
+        services = {e.name: allowed[e.deployment, e.workload] for e in endpoints}
+        state = self._snapshot(endpoints, allowed)
+        if self._overlay is not None:
+            state = await self._overlay.refresh(state)
+        state = self._add_dns_ports(state, services)
+        desired = nft_table.build_table(state)
+        if not self._is_loaded:
+            await asyncio.to_thread(self._firewall.load, desired)
+            self._is_loaded = True
+        alive = self._live_addresses(state)
+        if not self._firewall.is_up_to_date(desired, alive):
+            await asyncio.to_thread(self._firewall.update, desired)
+            await asyncio.to_thread(self._firewall.drop_stale_connections, alive)
+        if is_fresh or services != self._written:
+            await asyncio.to_thread(self._write_etc_files, endpoints, services, state)
+            self._written = services
+
+    async def _repair_veths(self) -> None:
+        """Restart containers whose veth pair was deleted; a start recreates it.
+
+        A container that has just exited has none either, so each is checked twice.
+        """
+        endpoints = {each.name: each for each in self._veths.endpoints if each.address}
+        here = self._agent.observed
+        changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in here.busy}
+        running = (
+            e for e in here.containers if e.is_running and e.slot not in changing
+        )
+        missing = {
+            each.name: each
+            for each in running
+            if each.name in endpoints
+            and not veth_manager.interface_exists(endpoints[each.name])
+        }
+        for name in missing.keys() & self._missing_veth:
+            lost = missing.pop(name)
+            reason = "its veth pair was deleted"
+            text = f"restarting {lost.slot}: {reason}"
+            self._agent.emit_event("damaged", "network", text)
+            stop = Stop(slot=lost.slot, container=lost.id, reason=reason)
+            await self._runtime.perform(stop)
+        self._missing_veth = frozenset(missing)
+        if missing:
+            asyncio.get_running_loop().call_later(VETH_RECHECK_DELAY, self._wake.set)
+
+    def _snapshot(
+        self, endpoints: tuple[ContainerEndpoint, ...], allowed: AllowedServices
+    ) -> NetworkState:
+        agent, here = self._agent, self._agent.observed
+        busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in here.busy}
+        self._starting = {k: v for k, v in self._starting.items() if k in busy}
+        running = [each.name for each in here.containers if each.is_running]
+        running.sort(reverse=True)
+        by_name = {each.name: each for each in endpoints}
+        started = (by_name[name] for name in running if name in by_name)
+        newer = {each.slot: each for each in agent.replicas()}
+        # After the traffic switch, the old (blue) replica is kept only for rollback.
+        retained = agent.rollouts.bake.state.elders
+        old = {
+            e.slot: e for e in agent.blue_replicas() if not retained[e.slot].is_expiring
+        }
+        healthy = select_backends(here.containers, here.statuses, newer, old)
+        self._draining &= {each.name for each in here.containers if each.is_running}
+        return NetworkState(
+            endpoints=endpoints,
+            published=(*self._starting.values(), *started),
+            healthy=healthy - self._draining,
+            allowed=allowed,
+            function_ports=self._function_ports,
+        )
+
+    def _live_addresses(self, state: NetworkState) -> frozenset[str]:
+        """Return the addresses of all existing containers, local and remote."""
+        local = (each.address for each in state.published)
+        remote = ((each.address, *each.draining) for each in state.remotes)
+        own = (LOOPBACK, nft_table.device_address(state))
+        return frozenset((*own, *local, *(each for group in remote for each in group)))
+
+    def _add_dns_ports(
+        self, state: NetworkState, services: ContainerServices
+    ) -> NetworkState:
+        """Start DNS servers for containers and LAN; add their ports to ``state``."""
+        configs = {
+            each.name: container_args(services[each.name])
+            for each in state.published
+            if each.address and services.get(each.name)
+        }
+        lan = lan_args(state.lan_records) if state.lan_records else ()
+        ports = self._resolver.serve({*configs.values(), *([lan] if lan else [])})
+        dns_ports = {
+            name: ports[args] for name, args in configs.items() if args in ports
+        }
+        return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan, 0))
+
+    def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
+        """Return the services each local workload may call (cached)."""
+        ledger = self._agent.ledger
+        callers = {(each.deployment, each.workload) for each in self._veths.endpoints}
+        # A function has no container between runs: the daemon listens for it.
+        callers |= {
+            (each.deployment, WorkloadName(each.workload.name))
+            for each in self._agent.replicas()
+            if each.workload.run and each.workload.run.topic
+        }
+        if self._allowed_cache[0] != ledger.revision:
+            self._allowed_cache = (ledger.revision, {})
+        cache = self._allowed_cache[1]
+        for key in callers - cache.keys():
+            cache[key] = policy.reachable_services(ledger.deployments, *key)
+        return {key: cache[key] for key in callers}
+
+    def _write_etc_files(
+        self,
+        endpoints: tuple[ContainerEndpoint, ...],
+        services: ContainerServices,
+        state: NetworkState,
+    ) -> None:
+        device, servers = (
+            _read_or_empty(DEVICE_HOSTS),
+            [*map(_read_or_empty, RESOLV_CONF_FILES)],
+        )
+        documents = self._agent.ledger.deployments
+        for endpoint in endpoints:
+            first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""
+            resolv_conf = etc_files.render_resolv_conf(*servers, first=first)
+            own = (endpoint.address, endpoint.host_name)
+            gateway = veth.GATEWAY_ADDRESS if endpoint.address else LOOPBACK
+            extra_hosts = policy.extra_hosts(
+                documents, endpoint.deployment, endpoint.workload
+            )
+            hosts = etc_files.render_hosts(
+                device, own, gateway, services[endpoint.name], extra_hosts
+            )
+            self._veths.write_files(
+                endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf}
+            )
+
+
+async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
+    """Raise `RuntimeFailure` if another program keeps using one of the host ports.
+
+    A container on Podman's network, as earlier releases created them, holds its ports
+    for a moment after it exits.
+    """
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + PORT_FREE_TIMEOUT
+    while taken := await asyncio.to_thread(_port_in_use, endpoint):
+        if clock() > deadline:
+            problem = f"cannot start {endpoint.slot}: port {taken}"
+            raise RuntimeFailure(
+                f"{problem} is in use by another program on this device"
+            )
+        await asyncio.sleep(PORT_POLL_INTERVAL)
+
+
+def _port_in_use(endpoint: ContainerEndpoint) -> str:
+    """Return one of the container's host ports that is in use, or ""."""
+    conflicts = (
+        ports.format_port(each)
+        for each in facts.ports_in_use(PROC_NET, ())
+        if any(ports.conflicts(each, own) for own in endpoint.ports)
+    )
+    return next(conflicts, "")
+
+
+def _read_or_empty(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return ""

@@ -1,0 +1,335 @@
+"""Compute the nftables sets and maps for load balancing, ingress and network policy.
+
+`build_table` returns the complete contents. `diff_script` returns one nft transaction
+with only the differences. nft cannot overwrite an element, so a changed one is deleted
+and added again.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from msgspec import Struct, field
+
+from edge.model import Port, Serve
+from edge.services.policy import Service, ServiceRecord
+from node.containers.network import veth
+from node.containers.network.veth import ContainerEndpoint
+from node.network import peers
+from node.network.peers import LanRecords, RemoteReplica
+
+TABLE_NAME = "inet tutti"
+LOOPBACK = "127.0.0.1"
+"""Listen address of the DNS servers, and of functions while the device has no subnet.
+"""
+BUCKET_COUNT, BUCKET_MARK = 20, 0x5475_0000
+"""Connections to a service rotate through buckets, which its replicas share."""
+PROBE_MARK, PROBE_OCTET = 0x5476_0000, 255
+"""Packet mark of the daemon's test connections for a container, and the last octet of
+the source address that peers see for them."""
+FUNCTION_MARK = 0x5477_0000
+"""Packet mark that allows a packet to reach a function."""
+ANY_ADDRESS = frozenset({"", "::"})
+ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
+
+SET_NAMES = (
+    *("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared", "shared_to"),
+    *("asks", "lan_asks", "elsewhere", "far", "welcome"),
+    *("may_call", "itself", "itself6"),
+    *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
+    *("functions", "devices_may_start"),
+)
+
+NftTable = Mapping[str, Mapping[str, str]]
+"""Set or map name → element → value ("" in a set)."""
+AllowedServices = Mapping[tuple[str, str], Collection[ServiceRecord]]
+"""Deployment and workload name → the services that the workload may call."""
+
+
+class FunctionPort(Struct, frozen=True, kw_only=True):
+    """The port on which the daemon accepts calls to a function."""
+
+    slot: str
+    workload_key: tuple[str, str]
+    """Deployment name and workload name."""
+    port: int
+
+
+class NetworkState(Struct, frozen=True, kw_only=True):
+    """A snapshot of all inputs to the nftables table."""
+
+    endpoints: Collection[ContainerEndpoint] = ()
+    """Local containers, running or not."""
+    published: Collection[ContainerEndpoint] = ()
+    """Containers whose ports are published, in order of precedence."""
+    healthy: Collection[str] = ()
+    """Names of the containers that may get new connections."""
+    allowed: AllowedServices = field(default_factory=dict)
+    """The services that each local workload may call."""
+    served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
+    """The ports that each local workload serves to permitted callers at this site."""
+    function_ports: Collection[FunctionPort] = ()
+    """Listeners of the local functions."""
+    http_ports: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    """Local or remote function → the port that leads to the daemon, not a container."""
+    open_to_devices: Collection[tuple[str, str]] = ()
+    """Workloads that may also be called from a device's host network."""
+    number: int = 0
+    """This device's subnet number at its site, or 0 for none."""
+    remotes: Collection[RemoteReplica] = ()
+    """Healthy containers on other devices."""
+    site_ports: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
+    """Site-wide ingress ports by workload, in order of precedence."""
+    remote_services: Collection[Service] = ()
+    """Services that run at other sites."""
+    remote_gateways: Collection[str] = ()
+    """Addresses of the devices at other sites that this device has a tunnel to."""
+    allowed_inbound: Collection[tuple[str, Service]] = ()
+    """Pairs of a remote gateway's address and a local service that it may call."""
+    lan_records: LanRecords = field(default_factory=dict)
+    """DNS records for the LAN."""
+    lan_dns_port: int = 0
+    """Port of the DNS server for the LAN, or 0 for none."""
+    dns_ports: Mapping[str, int] = field(default_factory=dict)
+    """Container name → port of the DNS server that serves its names."""
+
+
+def build_table(state: NetworkState) -> NftTable:
+    """Return the desired contents of every set and map."""
+    sets: dict[str, dict[str, str]] = {each: {} for each in SET_NAMES}
+    for name, element, value in _entries(state):
+        sets[name].setdefault(element, value)  # the first entry wins
+    return sets
+
+
+def _entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
+    """Yield (set name, element, value) for the whole table."""
+    remote = {key: _remote_backends(key, state) for key in state.site_ports}
+    for endpoint in state.published:
+        is_unhealthy = endpoint.name not in state.healthy
+        has_others = bool(remote.get((endpoint.deployment, endpoint.workload)))
+        if endpoint.address and not (is_unhealthy and has_others):
+            for port in endpoint.ports:
+                yield from _published(endpoint, port)
+    for endpoint in state.endpoints:
+        if endpoint.address:
+            yield from _container_entries(endpoint, state)
+    for listener in state.function_ports:
+        yield "functions", str(listener.port), ""
+        if listener.workload_key in state.open_to_devices:
+            yield "devices_may_start", str(listener.port), ""
+    yield from _site_entries(state)
+    yield from _load_balancing(state, remote)
+
+
+def _load_balancing(
+    state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the backends of services and of site-wide ingress ports."""
+    for service in (
+        *_services(state.allowed),
+        *(each for _, each in state.allowed_inbound),
+    ):
+        workload = (service.deployment, service.workload)
+        addresses = _backends(service, state)
+        for served in service.serves:
+            key = f"{service.address} . {served.protocol} . {served.port}"
+            backends = [f"{each} . {served.port}" for each in addresses]
+            if (served.port, served.protocol) == (
+                state.http_ports.get(workload),
+                "tcp",
+            ):
+                backends = _local_listeners(workload, state) or _remote_listeners(
+                    workload, state
+                )
+            yield from _buckets("replicas", key, backends)
+    for workload, addresses in remote.items():
+        for port in state.site_ports[workload]:
+            key = f"{port.protocol} . {port.host}"
+            backends = [f"{each} . {port.container}" for each in addresses]
+            if (port.container, port.protocol) == (
+                state.http_ports.get(workload),
+                "tcp",
+            ):
+                backends = _remote_listeners(workload, state)
+            if backends:
+                yield "shared", key, ""
+                yield from _buckets("shared_to", key, backends)
+
+
+def _site_entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
+    """Yield the entries for other sites, test connections and LAN DNS."""
+    if state.number:
+        prefix = peers.subnet_prefix(state.number)
+        yield "trying", f"{prefix}1", f"{prefix}{PROBE_OCTET}"
+    if state.lan_dns_port:
+        yield "lan_asks", "udp", str(state.lan_dns_port)
+    for service in state.remote_services:
+        for each in service.serves:
+            element = f"{service.address} . {each.protocol} . {each.port}"
+            yield "elsewhere", element, ""
+    for gateway in state.remote_gateways:
+        for protocol in ("tcp", "udp"):
+            yield "far", f"{gateway} . {protocol}", ""
+    for gateway, service in state.allowed_inbound:
+        for each in service.serves:
+            element = f"{gateway} . {service.address} . {each.protocol} . {each.port}"
+            yield "welcome", element, ""
+
+
+def _container_entries(
+    endpoint: ContainerEndpoint, state: NetworkState
+) -> Iterator[tuple[str, str, str]]:
+    """Yield a container's entries for NAT, DNS and network policy."""
+    address, ipv6 = endpoint.address, veth.ipv6_address(endpoint.address)
+    yield "itself", f"{address} . {address}", ""
+    yield "itself6", f"{ipv6} . {ipv6}", ""
+    if endpoint.name in state.dns_ports:
+        yield "asks", address, f"{LOOPBACK} . {state.dns_ports[endpoint.name]}"
+    for name in state.allowed.get((endpoint.deployment, endpoint.workload), ()):
+        for served in name.service.serves:
+            target = f"{name.address} . {served.protocol} . {served.port}"
+            yield "may_call", f"{address} . {target}", ""
+    if state.number:
+        overlay_address = (
+            f"{peers.subnet_prefix(state.number)}{veth.host_number(address)}"
+        )
+        yield "inbound", overlay_address, address
+        yield "outbound", address, overlay_address
+        yield from _inbound_entries(endpoint, state)
+
+
+def _inbound_entries(
+    endpoint: ContainerEndpoint, state: NetworkState
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the ports of a container that other devices may connect to."""
+    key = (endpoint.deployment, endpoint.workload)
+    for served in state.served.get(key, ()):
+        element = f"{endpoint.address} . {served.protocol} . {served.port}"
+        yield "may_enter", element, ""
+        if key in state.open_to_devices:
+            yield "devices_may_enter", element, ""
+
+
+def _backends(service: Service, state: NetworkState) -> list[str]:
+    """Return a service's local backend addresses, or else the remote ones."""
+    key = (service.deployment, service.workload)
+    local = (
+        each for each in state.endpoints if (each.deployment, each.workload) == key
+    )
+    healthy = [each.address for each in local if each.name in state.healthy]
+    return sorted(healthy) or _remote_backends(key, state)
+
+
+def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
+    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
+    return _rotate((each.address for each in replicas), state)
+
+
+def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
+    """Return the address and port of each local listener of a function."""
+    return sorted(
+        f"{device_address(state)} . {e.port}"
+        for e in state.function_ports
+        if e.workload_key == key
+    )
+
+
+def _remote_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
+    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
+    return _rotate((each.function_endpoint for each in replicas), state)
+
+
+def _rotate(backends: Iterable[str], state: NetworkState) -> list[str]:
+    """Rotate the backends per device, so all are used if they outnumber the buckets."""
+    ordered = sorted(filter(None, backends))
+    first = state.number * BUCKET_COUNT % len(ordered) if ordered else 0
+    return ordered[first:] + ordered[:first]
+
+
+def device_address(state: NetworkState) -> str:
+    """Return this device's overlay address, if any: tunnels cannot reach loopback."""
+    return f"{peers.subnet_prefix(state.number)}1" if state.number else LOOPBACK
+
+
+def diff_script(desired: NftTable, current: NftTable) -> str:
+    """Return the nft commands that turn ``current`` into ``desired``, or ""."""
+    deletions = _diff_commands("delete", current, desired, has_values=False)
+    return "".join(
+        [*deletions, *_diff_commands("add", desired, current, has_values=True)]
+    )
+
+
+def backend_addresses(table: NftTable) -> frozenset[str]:
+    """Return the addresses of all containers that connections are forwarded to."""
+    maps = ("replicas", "ports", "ports_at", "shared_to")
+    values = (value for name in maps for value in table.get(name, {}).values())
+    return frozenset(value.partition(" ")[0] for value in values)
+
+
+def protected_addresses(table: NftTable) -> tuple[str, ...]:
+    """Return the addresses that the table protects from direct connections.
+
+    These are the containers' own addresses and this device's overlay address.
+    """
+    pairs = (*table.get("itself", ()), *table.get("itself6", ()))
+    return (*(each.partition(" ")[0] for each in pairs), *table.get("trying", ()))
+
+
+def revoked_connections(
+    desired: NftTable, current: NftTable
+) -> Iterator[tuple[str, ...]]:
+    """Yield conntrack filters for the connections that are no longer allowed.
+
+    They must be deleted explicitly, because the rules check only new connections.
+    """
+    revoked = current.get("may_call", {}).keys() - desired.get("may_call", {}).keys()
+    for call in sorted(revoked):
+        source, target, protocol, port = call.split(" . ")
+        port_filter = ("--proto", protocol, "--orig-port-dst", port)
+        yield ("--orig-src", source, "--orig-dst", target, *port_filter)
+
+
+def _published(
+    endpoint: ContainerEndpoint, port: Port
+) -> Iterator[tuple[str, str, str]]:
+    key = f"{port.protocol} . {port.host}"
+    ipv4 = f"{endpoint.address} . {port.container}"
+    ipv6 = f"{veth.ipv6_address(endpoint.address)} . {port.container}"
+    if port.address in ANY_ADDRESS or port.address == ANY_IPV4:
+        yield "ports", key, ipv4
+        if port.address != ANY_IPV4:
+            yield "ports6", key, ipv6
+    elif ":" in port.address:
+        yield "ports6_at", f"{port.address} . {key}", ipv6
+    else:
+        yield "ports_at", f"{port.address} . {key}", ipv4
+
+
+def _services(allowed: AllowedServices) -> Iterable[Service]:
+    """Return each service that some local workload may call."""
+    services = (each.service for names in allowed.values() for each in names)
+    return {(each.deployment, each.workload): each for each in services}.values()
+
+
+def _buckets(
+    map_name: str, key: str, backends: list[str]
+) -> Iterator[tuple[str, str, str]]:
+    """Yield map entries that assign the buckets of ``key`` to backends in turn."""
+    for bucket in range(BUCKET_COUNT if backends else 0):
+        yield (
+            map_name,
+            f"{key} . {BUCKET_MARK + bucket}",
+            backends[bucket % len(backends)],
+        )
+
+
+def _diff_commands(
+    verb: str, source: NftTable, others: NftTable, *, has_values: bool
+) -> Iterator[str]:
+    for name, elements in source.items():
+        other = others.get(name, {})
+        differing = [(k, v) for k, v in elements.items() if other.get(k) != v]
+        if differing:
+            listed = ", ".join(
+                f"{k} : {v}" if v and has_values else k for k, v in differing
+            )
+            yield f"{verb} element {TABLE_NAME} {name} {{ {listed} }}\n"

@@ -1,0 +1,262 @@
+"""The site's overlay network: announce local replicas and open tunnels to peers."""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from edge.errors import EdgeError
+from edge.model import Port, Serve
+from edge.placement import ports
+from edge.services import policy
+from netmesh.view import MeshView
+from node.containers.network import veth
+from node.containers.network.veth import ContainerEndpoint
+from node.desired.agent import Agent
+from node.device import facts
+from node.network import gateways, peers
+from node.network.dns.lookup import CachedLookup
+from node.network.nft_table import NetworkState
+from node.network.wireguard import WireGuardInterface
+
+PROC_NET = Path("/proc/net")
+DNS_PORT = 53
+TUNNEL_PORT_OFFSET = 1
+"""Tunnels use the UDP port after the mesh port."""
+
+
+class GossipPublisher(Protocol):
+    """The part of `netmesh.mesh` that the overlay uses."""
+
+    @property
+    def view(self) -> MeshView:
+        """Return the current membership view of the site."""
+
+    def announce(self, key: str, body: bytes) -> None:
+        """Gossip a value to all devices, including those that join later."""
+
+    def withdraw(self, key: str) -> None:
+        """Withdraw an announcement."""
+
+
+class Overlay:
+    """Connects this device's containers to those on other devices and sites."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        mesh: GossipPublisher,
+        port: int,
+        slot_owner: Callable[[str], str],
+        wake: Callable[[], None],
+    ) -> None:
+        """``port`` is the mesh port; ``slot_owner`` maps a slot to its device.
+
+        ``wake`` is called to request another refresh.
+        """
+        self._agent = agent
+        self._mesh = mesh
+        self._slot_owner = slot_owner
+        identity = agent.device.identity
+        key = identity.wireguard
+        self._tunnel = WireGuardInterface(
+            identity.device, key, port + TUNNEL_PORT_OFFSET
+        )
+        self._announced: dict[str, bytes] = {}
+        self._problem = ""
+        self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
+        """Ledger revision and local workloads for which the fields below are valid."""
+        self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
+        self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
+        self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
+        self._http: Mapping[tuple[str, str], int] = {}
+        self._callable_functions: frozenset[tuple[str, str]] = frozenset()
+        """Local functions that have callers. Other functions need no tunnel."""
+        self._routes = gateways.GatewayRoutes()
+        self._relay = CachedLookup(wake)
+
+    async def refresh(self, state: NetworkState) -> NetworkState:
+        """Announce local replicas, update tunnels, and add peer data to ``state``."""
+        ledger, view = self._agent.ledger, self._mesh.view
+        numbers = peers.device_numbers(ledger.plan)
+        number = numbers.get(ledger.me, 0)
+        state = self._add_local_ports(state)
+        self._announce(state, is_known=bool(number))
+        routes = self._routes
+        is_called = state.served or state.function_ports or state.site_ports
+        has_calls = is_called or any(state.allowed.values())
+        is_alone = len(numbers) == 1 and not routes.peers
+        if not number or is_alone or not (has_calls or routes.remote_services):
+            return state
+        remote_peers = [
+            replace(e, address=self._relay.address(e.address)) for e in routes.peers
+        ]
+        links = (
+            *peers.tunnel_peers(ledger, numbers, view, routes.routed_services),
+            *remote_peers,
+        )
+        try:
+            await asyncio.to_thread(self._tunnel.connect, number, links)
+        except EdgeError as error:
+            self._warn_once(str(error))
+            return state
+        self._warn_once("")
+        remotes = peers.remote_replicas(numbers, view, self._slot_owner)
+        taken: Collection[Port] = ()
+        if state.site_ports:
+            taken = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
+        names = peers.lan_records(ledger, view)
+        return replace(
+            state,
+            number=number,
+            remotes=remotes,
+            site_ports=_free_ports(state.site_ports, taken),
+            lan_records={} if any(each.host == DNS_PORT for each in taken) else names,
+            remote_services=routes.remote_services,
+            remote_gateways=[
+                f"{peers.subnet_prefix(each.number)}1" for each in remote_peers
+            ],
+            allowed_inbound=routes.allowed_inbound,
+        )
+
+    def device_subnets(self) -> Mapping[str, str]:
+        """Return device names by subnet prefix, such as ``240.0.5``."""
+        ledger = self._agent.ledger
+        return {
+            peers.subnet_prefix(number).rstrip("."): ledger.members[device].member.name
+            for device, number in peers.device_numbers(ledger.plan).items()
+            if device in ledger.members
+        }
+
+    def tunnel_status(self) -> list[dict[str, object]]:
+        """Return the status of each tunnel, for display. It blocks: use a thread."""
+        members, now = self._agent.ledger.members, self._agent.device.clock()
+        return [
+            {
+                "node": members[each.device].member.name,
+                "endpoint": each.endpoint,
+                "heard_ago": max(0.0, round(now - each.last_handshake))
+                if each.last_handshake
+                else None,
+                "received": each.received,
+                "sent": each.sent,
+            }
+            for each in self._tunnel.peer_stats()
+            if each.device in members
+        ]
+
+    def _add_local_ports(self, state: NetworkState) -> NetworkState:
+        """Add the ports that local containers and functions serve to ``state``."""
+        ledger = self._agent.ledger
+        attached = ((each.deployment, each.workload) for each in state.endpoints)
+        local = frozenset[tuple[str, str]](
+            (*attached, *(e.workload_key for e in state.function_ports))
+        )
+        if self._cache_key != (ledger.revision, local):
+            self._cache_key = (ledger.revision, local)
+            self._update_cache(local)
+        return replace(
+            state,
+            served=self._served,
+            function_ports=[
+                each
+                for each in state.function_ports
+                if each.workload_key in self._callable_functions
+            ],
+            http_ports=self._http,
+            open_to_devices=self._open_to_devices,
+            site_ports=self._shared,
+        )
+
+    def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
+        """Derive the ports and routes of the local workloads from the ledger."""
+        deployments = self._agent.ledger.deployments
+        served = {
+            (each.deployment, each.workload): each.serves
+            for each in policy.list_services(deployments)
+            if (each.deployment, each.workload) in local
+        }
+        self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me)
+        self._http = peers.function_ports(deployments)
+        inbound = peers.inbound_ports(served, self._shared, local)
+        self._served = peers.without_function_ports(inbound, self._http)
+        self._callable_functions = frozenset(
+            each
+            for each in local & self._http.keys()
+            if each in self._shared or policy.allowed_callers(deployments, *each)
+        )
+        by_devices = self._shared.keys() | policy.fleet_wide_services(deployments)
+        self._open_to_devices = frozenset(
+            each
+            for each in inbound
+            if each in by_devices or self._is_called_by_devices(*each)
+        )
+        self._routes = gateways.routes(self._agent.ledger)
+
+    def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
+        deployments = self._agent.ledger.deployments
+        callers = policy.allowed_callers(deployments, deployment, workload)
+        return any(
+            (name, each.name) in callers and each.network == "host"
+            for name, document in deployments.items()
+            for each in document.workloads
+        )
+
+    def _announce(self, state: NetworkState, *, is_known: bool) -> None:
+        """Gossip changes to the set of local containers that accept connections.
+
+        Draining containers are included, so that peers keep their connections open.
+        """
+        announcements = _announcements(state, self._announced) if is_known else {}
+        for key in self._announced.keys() - announcements.keys():
+            self._mesh.withdraw(key)
+        for key, body in announcements.items():
+            if self._announced.get(key) != body:
+                self._mesh.announce(key, body)
+        self._announced = announcements
+
+    def _warn_once(self, problem: str) -> None:
+        if problem and problem != self._problem:
+            self._agent.emit_event("weak", "network", problem)
+        self._problem = problem
+
+
+def _announcements(
+    state: NetworkState, before: Mapping[str, bytes]
+) -> dict[str, bytes]:
+    """Return the gossip entry of each local replica that peers may call."""
+    running: dict[str, list[ContainerEndpoint]] = {}
+    for each in state.published:
+        if each.address and (each.deployment, each.workload) in state.served:
+            running.setdefault(f"{peers.ENDPOINT_PREFIX}{each.slot}", []).append(each)
+    bodies = {}
+    for key, copies in running.items():
+        first = next((e.address for e in copies if e.name in state.healthy), "")
+        announced = peers.strip_function_port(before.get(key, b""))
+        draining = {
+            each.address
+            for each in copies
+            if each.address != first and veth.host_number(each.address) in announced
+        }
+        if first or draining:
+            bodies[key] = peers.encode_endpoints(
+                first, sorted(draining)[: peers.MAX_ENDPOINTS - 1]
+            )
+    for listener in state.function_ports:
+        key = f"{peers.ENDPOINT_PREFIX}{listener.slot}"
+        bodies[key] = peers.encode_function_port(listener.port) + bodies.get(key, b"")
+    return bodies
+
+
+def _free_ports(
+    requested: Mapping[tuple[str, str], Collection[Port]], taken: Collection[Port]
+) -> Mapping[tuple[str, str], Collection[Port]]:
+    """Return the requested ports that no program on this device listens on."""
+    return {
+        key: [
+            port for port in group if not any(ports.conflicts(port, e) for e in taken)
+        ]
+        for key, group in requested.items()
+    }

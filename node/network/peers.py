@@ -1,0 +1,268 @@
+"""Service discovery across a site: tunnel peers and the replicas they run.
+
+Each device gossips the addresses of its containers (`encode_endpoints`), signed like
+all mesh messages. An announcement counts only if its sender owns the replica slot,
+according to the site plan or a later failover. A stolen device therefore cannot attract
+the traffic of a service.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
+
+from msgspec import Struct
+
+from edge.documents import Deployment, Plan, SiteSettings
+from edge.model import Port, Serve
+from edge.names import SLOT_PATTERN
+from edge.placement.ports import function_port
+from edge.services.policy import SERVICE_DOMAIN
+from edge.trust import Ledger, authority
+from netmesh.view import MeshView
+from node.containers.network import veth
+
+ENDPOINT_PREFIX = "="
+"""Prefix of the gossip key for a slot's endpoints. The bare slot is an ownership claim.
+"""
+WorkloadKey = tuple[str, str]
+"""Deployment name and workload name."""
+LanRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
+"""DNS name → addresses, and SRV labels of its ports such as ``_80._tcp``."""
+MAX_ENDPOINTS = 8
+"""Containers announced per replica. There are at most two unless a stop is slow."""
+DEVICE_OCTET = b"\1"
+"""Last address octet of the device itself. No container has it."""
+ONLINE_STATES = frozenset({"alive", "suspect"})
+
+
+class TunnelPeer(Struct, frozen=True, kw_only=True):
+    """A device at the other end of a tunnel."""
+
+    device: str
+    number: int
+    key: str
+    """WireGuard's public key, base64url."""
+    address: str = ""
+    """Its last known address, or "" if the peer has to initiate the tunnel."""
+    port: int = 0
+    """Port of the UDP relay between the two devices, or 0 without a relay."""
+    services: tuple[str, ...] = ()
+    """Addresses of the services that are routed through this peer."""
+
+
+class RemoteReplica(Struct, frozen=True, kw_only=True):
+    """A replica on another device that accepts connections or is draining them."""
+
+    deployment: str
+    workload: str
+    address: str = ""
+    """Empty if it accepts no new connections."""
+    draining: tuple[str, ...] = ()
+    """Addresses of containers that only finish existing connections."""
+    function_endpoint: str = ""
+    """Where its device accepts POSTs for the function, such as ``240.0.5.1 . 4711``."""
+
+
+def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
+    """Encode the container addresses of a local replica for gossip.
+
+    ``address`` accepts new connections ("" for none); ``draining`` only finish old
+    ones.
+    """
+    return bytes([veth.host_number(address), *sorted(map(veth.host_number, draining))])
+
+
+def encode_function_port(port: int) -> bytes:
+    """Encode the announcement prefix for the port of a function listener."""
+    return DEVICE_OCTET + port.to_bytes(2)
+
+
+def strip_function_port(body: bytes) -> bytes:
+    """Return the part of an announcement that lists containers."""
+    return (
+        body[len(encode_function_port(0)) :] if body.startswith(DEVICE_OCTET) else body
+    )
+
+
+def device_numbers(plan: Plan | None) -> dict[str, int]:
+    """Return each device's subnet number. A number assigned twice is ignored."""
+    members = plan.members if plan else ()
+    counts = Counter(each.number for each in members)
+    return {
+        each.device: each.number
+        for each in members
+        if each.number and counts[each.number] == 1
+    }
+
+
+def subnet_prefix(number: int) -> str:
+    """Return the prefix of a device's overlay addresses, such as ``240.0.5.``."""
+    return f"240.{number >> 8}.{number & 255}."
+
+
+def tunnel_peers(
+    ledger: Ledger,
+    numbers: Mapping[str, int],
+    view: MeshView,
+    routed_services: Mapping[str, tuple[str, ...]],
+) -> tuple[TunnelPeer, ...]:
+    """Return the devices of this site that may have a tunnel to this one.
+
+    ``routed_services`` maps each gateway device to its services at other sites.
+    """
+    peers = []
+    for device, number in sorted(numbers.items()):
+        member = ledger.members.get(device)
+        if member is None or device == ledger.me or ledger.is_revoked(device):
+            continue
+        peer = view.peers.get(device)
+        address = peer.address[0] if peer and peer.address else ""
+        key = member.member.keys.wireguard
+        peers.append(
+            TunnelPeer(
+                device=device,
+                number=number,
+                key=key,
+                address=address,
+                services=routed_services.get(device, ()),
+            )
+        )
+    return tuple(peers)
+
+
+def remote_replicas(
+    numbers: Mapping[str, int], view: MeshView, owner: Callable[[str], str]
+) -> tuple[RemoteReplica, ...]:
+    """Return the replicas that other devices have announced.
+
+    A device that no longer owns a slot finishes its connections but gets no new ones.
+    """
+    return tuple(
+        replica
+        for device, entries in sorted(view.gossip.items())
+        if device in numbers and _is_online(view, device)
+        for key, body in sorted(entries.items())
+        if key.startswith(ENDPOINT_PREFIX)
+        for slot in [key.removeprefix(ENDPOINT_PREFIX)]
+        if (
+            replica := _decode_replica(
+                numbers[device], slot, body, owner(slot) == device
+            )
+        )
+    )
+
+
+def _is_online(view: MeshView, device: str) -> bool:
+    peer = view.peers.get(device)
+    return peer is not None and peer.state in ONLINE_STATES
+
+
+def _decode_replica(
+    number: int, slot: str, body: bytes, owns: bool
+) -> RemoteReplica | None:
+    parts = SLOT_PATTERN.fullmatch(slot)
+    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OCTET) else 0
+    body = strip_function_port(body)
+    octets = [each for each in body if each]
+    is_valid = (octets or port) and len(body) <= MAX_ENDPOINTS and all(body[1:])
+    if parts is None or not is_valid:
+        return None
+    if not all(veth.FIRST_HOST <= each <= veth.LAST_HOST for each in octets):
+        return None
+    addresses = [
+        f"{subnet_prefix(number)}{octet}" if octet else "" for octet in body or b"\0"
+    ]
+    first, *others = addresses if owns else ("", *filter(None, addresses))
+    device = f"{subnet_prefix(number)}1"
+    return RemoteReplica(
+        deployment=parts["deployment"],
+        workload=parts["workload"],
+        address=first,
+        draining=(*others, device) if port else tuple(others),
+        function_endpoint=f"{device} . {port}" if port and owns else "",
+    )
+
+
+def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port, ...]]:
+    """Return the site-wide ingress ports that a device serves, by workload.
+
+    A scope's ports stay on the devices that have its labels. Deployments without a
+    scope come first: if two ask for the same port, the first one gets it.
+    """
+    approval = ledger.word_on(device)
+    labels = approval.labels if approval else {}
+    ordered = sorted(ledger.deployments.values(), key=lambda e: (bool(e.scope), e.name))
+    return {
+        (deployment.name, workload.name): workload.ports
+        for deployment in ordered
+        for workload in sorted(deployment.workloads, key=lambda each: each.name)
+        if workload.publish == "site"
+        and authority.signers_cover(
+            ledger,
+            deployment.scope,
+            ledger.signed.get(deployment.stream, ()),
+            lambda scope: scope.labels.items() <= labels.items(),
+        )
+    }
+
+
+def lan_records(ledger: Ledger, view: MeshView) -> LanRecords:
+    """Return the DNS records for the LAN, if an operator has enabled them.
+
+    They cover the site-wide ports, so each name resolves to every online device that
+    serves the port.
+    """
+    site = ledger.site_of(ledger.me)
+    settings = ledger.newest(SiteSettings).get(site)
+    if settings is None or not settings.dns or ledger.plan is None:
+        return {}
+    records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
+    for member in ledger.plan.members:
+        is_online = member.device == ledger.me or _is_online(view, member.device)
+        if not (member.address and is_online):
+            continue
+        for (deployment, workload), ports in site_wide_ports(
+            ledger, member.device
+        ).items():
+            name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
+            addresses = records[name][0] if name in records else ()
+            services = tuple(f"_{port.host}._{port.protocol}" for port in ports)
+            records[name] = ((*addresses, member.address), services)
+    return dict(sorted(records.items()))
+
+
+def inbound_ports(
+    served: Mapping[WorkloadKey, Collection[Serve]],
+    shared: Mapping[WorkloadKey, Collection[Port]],
+    local: Collection[WorkloadKey],
+) -> dict[WorkloadKey, tuple[Serve, ...]]:
+    """Return the ports on which other devices may reach local containers."""
+    published = {
+        key: {Serve(port=e.container, protocol=e.protocol) for e in ports}
+        for key, ports in shared.items()
+        if key in local
+    }
+    return {
+        key: tuple(sorted({*served.get(key, ()), *published.get(key, ())}, key=str))
+        for key in served.keys() | published.keys()
+    }
+
+
+def function_ports(deployments: Mapping[str, Deployment]) -> dict[WorkloadKey, int]:
+    """Return the HTTP port of each function that is called by name."""
+    return {
+        (name, each.name): function_port(each)
+        for name, deployment in deployments.items()
+        for each in deployment.workloads
+        if function_port(each)
+    }
+
+
+def without_function_ports(
+    served: Mapping[WorkloadKey, Collection[Serve]], http: Mapping[WorkloadKey, int]
+) -> dict[WorkloadKey, tuple[Serve, ...]]:
+    """Remove the function ports, which the daemon serves instead of a container."""
+    remaining = {
+        key: tuple(e for e in ports if (e.port, e.protocol) != (http.get(key), "tcp"))
+        for key, ports in served.items()
+    }
+    return {key: ports for key, ports in remaining.items() if ports}

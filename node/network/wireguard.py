@@ -1,0 +1,148 @@
+"""One WireGuard interface to all peers, in the kernel or through wireguard-go.
+
+It is created only when a local container needs another device. Keys and subnet numbers
+come from signed documents, so a compromised hub cannot divert traffic.
+"""
+
+import base64
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import Struct
+
+from edge.errors import RuntimeFailure
+from node.network import commands, peers
+from node.network.peers import TunnelPeer
+
+INTERFACE_PREFIX = "wgt"
+"""The nftables rules match this prefix.
+
+The rest of the name is unique per device, because a lab runs several devices on one
+machine.
+"""
+NAME_MAX = 13
+MTU = "1420"
+OVERLAY_NETWORK = "240.0.0.0/7"
+"""Container and service addresses. Services without a local replica are at other sites.
+"""
+KEEPALIVE_INTERVAL = 25
+"""Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
+DUMP_FIELD_COUNT = 7
+"""Number of fields read from a peer's line in ``wg show … dump``."""
+
+
+class TunnelStats(Struct, frozen=True, kw_only=True):
+    """WireGuard's statistics for one peer."""
+
+    device: str
+    endpoint: str = ""
+    """The peer's last known address and port."""
+    last_handshake: int = 0
+    """Unix time in seconds, or 0 for never."""
+    received: int = 0
+    sent: int = 0
+
+
+class WireGuardInterface:
+    """This device's WireGuard interface. Its methods block: use a thread."""
+
+    def __init__(self, device: str, key: bytes, port: int) -> None:
+        """``key`` is this device's private key, ``port`` the UDP listen port."""
+        self.name = f"{INTERFACE_PREFIX}{device.rpartition('-')[2]}"[:NAME_MAX]
+        self._key = key
+        self._port = port
+        self._applied: tuple[int, tuple[TunnelPeer, ...]] | None = None
+
+    def connect(self, number: int, links: tuple[TunnelPeer, ...]) -> None:
+        """Configure a tunnel to each peer; raise `RuntimeFailure` on failure.
+
+        ``number`` is this device's subnet number. An unchanged configuration is
+        skipped.
+        """
+        exists = Path("/proc/sys/net/ipv4/conf", self.name).exists()
+        if exists and self._applied == (number, links):
+            return
+        if not exists:
+            self._create()
+        commands.run_checked(
+            "wg", "syncconf", self.name, "/dev/stdin", text=self._config(links)
+        )
+        if self._applied is None or self._applied[0] != number:
+            commands.run_checked("ip", "-4", "address", "flush", "dev", self.name)
+        address = f"{peers.subnet_prefix(number)}1"
+        commands.run_checked(
+            "ip", "address", "replace", f"{address}/32", "dev", self.name
+        )
+        commands.run_checked("ip", "link", "set", self.name, "mtu", MTU, "up")
+        commands.run_checked(
+            "ip", "route", "replace", OVERLAY_NETWORK, "dev", self.name, "src", address
+        )
+        self._applied = (number, links)
+
+    def peer_stats(self) -> tuple[TunnelStats, ...]:
+        """Return statistics for each peer, or nothing before the first `connect`."""
+        if self._applied is None:
+            return ()
+        dump = commands.run("wg", "show", self.name, "dump").stdout.decode()
+        return parse_dump(dump, self._applied[1])
+
+    def _create(self) -> None:
+        with suppress(RuntimeFailure):
+            commands.run_checked("ip", "link", "add", self.name, "type", "wireguard")
+            return
+        try:
+            commands.run_checked("wireguard-go", self.name)
+        except RuntimeFailure as error:
+            problem = f"this kernel has no WireGuard, and {error}"
+            raise RuntimeFailure(f"cannot reach other devices: {problem}") from error
+
+    def _config(self, links: Iterable[TunnelPeer]) -> str:
+        key = base64.b64encode(self._key).decode()
+        lines = ["[Interface]", f"PrivateKey = {key}", f"ListenPort = {self._port}"]
+        for each in links:
+            public = _wireguard_key(each.key)
+            # At another site, only the gateway is addressed, never a container.
+            suffix = "1/32" if each.port else "0/24"
+            allowed = [f"{peers.subnet_prefix(each.number)}{suffix}", *each.services]
+            lines += ["[Peer]", f"PublicKey = {public}"]
+            lines.append(f"AllowedIPs = {', '.join(allowed)}")
+            if address := each.address:
+                host = f"[{address}]" if ":" in address else address
+                lines.append(f"Endpoint = {host}:{each.port or self._port}")
+            if each.port:
+                lines.append(f"PersistentKeepalive = {KEEPALIVE_INTERVAL}")
+        return "\n".join(lines) + "\n"
+
+
+def parse_dump(dump: str, links: Iterable[TunnelPeer]) -> tuple[TunnelStats, ...]:
+    """Parse the output of ``wg show … dump`` for these peers.
+
+    The first line describes the interface. Each other line has the public key,
+    preshared key, endpoint, allowed IPs, last handshake and byte counts of a peer.
+    """
+    lines = (line.split("\t") for line in dump.splitlines()[1:])
+    by_key = {fields[0]: fields for fields in lines if len(fields) >= DUMP_FIELD_COUNT}
+    stats = []
+    for each in links:
+        fields = by_key.get(_wireguard_key(each.key))
+        if fields is None:
+            stats.append(TunnelStats(device=each.device))
+            continue
+        handshake, received, sent = map(int, fields[4:DUMP_FIELD_COUNT])
+        endpoint = "" if fields[2] == "(none)" else fields[2]
+        stats.append(
+            TunnelStats(
+                device=each.device,
+                endpoint=endpoint,
+                last_handshake=handshake,
+                received=received,
+                sent=sent,
+            )
+        )
+    return tuple(stats)
+
+
+def _wireguard_key(key: str) -> str:
+    """Convert a key from unpadded base64url to WireGuard's base64."""
+    return base64.b64encode(base64.urlsafe_b64decode(f"{key}=")).decode()

@@ -1,0 +1,91 @@
+"""Runs the periodic health check of each container in its own task."""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from msgspec import Struct, field
+
+from edge.model import Health
+from node.containers import container_spec
+from node.containers.container_spec import HostConfig
+from node.containers.probes import Prober
+from node.containers.replica import Container, HealthVerdict, Replica
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.network import permissions
+from node.reconcile import health
+from node.reconcile.health import ProbeState
+
+
+class HealthChecker(Struct, kw_only=True):
+    """Runs the health checks and keeps their results; ``clock`` is monotonic."""
+
+    prober: Prober
+    agent: Agent
+    wakeup: Wakeup
+    clock: Callable[[], float]
+    states: dict[str, ProbeState] = field(default_factory=dict)
+    """By process key."""
+    _tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+    _checks: dict[str, Health] = field(default_factory=dict)
+    """Each process's health check; a revision may change it without a restart."""
+
+    def verdicts(self) -> dict[str, HealthVerdict]:
+        """Return the health verdict of each process."""
+        return {key: state.verdict for key, state in self.states.items()}
+
+    def unhealthy_reasons(self) -> dict[str, str]:
+        """Return why each unhealthy process is unhealthy."""
+        return {
+            key: health.unhealthy_reason(state, self._checks[key])
+            for key, state in self.states.items()
+            if state.verdict == "unhealthy" and key in self._checks
+        }
+
+    def sync_tasks(
+        self,
+        group: asyncio.TaskGroup,
+        replicas: Iterable[Replica],
+        containers: Iterable[Container],
+        host: HostConfig,
+    ) -> None:
+        """Keep one task for each running container that has a health check."""
+        running = [each for each in containers if each.is_running]
+        wanted = {
+            container.process_key: (container, replica)
+            for replica in replicas
+            if replica.workload.health is not None
+            for container in running
+            if container.slot == replica.slot
+            and container.spec == container_spec.spec_digest(replica, host)
+        }
+        checks = {key: each.workload.health for key, (_, each) in wanted.items()}
+        for key in [k for k in self._tasks if self._checks[k] != checks.get(k)]:
+            self._tasks.pop(key).cancel()
+            self.states.pop(key, None)
+        self._checks = {key: each for key, each in checks.items() if each is not None}
+        for key in sorted(wanted.keys() - self._tasks.keys()):
+            task = group.create_task(self._probe(*wanted[key]))
+            self._tasks[key] = task
+
+    async def _probe(self, container: Container, replica: Replica) -> None:
+        """Probe one container process until cancelled."""
+        check = replica.workload.health
+        if check is None:
+            return
+        policy = partial(permissions.egress_policy, self.agent, replica)
+        state = health.initial_state(self.clock(), check)
+        while True:
+            self.states[container.process_key] = state
+            await asyncio.sleep(max(0.0, state.next_at - self.clock()))
+            problem = await self.prober.probe(container, replica.workload, policy)
+            before, state = (
+                state,
+                health.record_result(state, check, self.clock(), problem),
+            )
+            if state.verdict != before.verdict:
+                self.states[container.process_key] = state
+                if problem:
+                    self.agent.emit_event("unhealthy", container.slot, problem)
+                self.wakeup.request_plan()

@@ -1,0 +1,109 @@
+"""Decides the next actions for a job's container.
+
+`node.runs` decides which run is due and how often to retry it. Its container is then
+created and started like any other. The last run's container is kept for its log,
+without its secrets, until the next run.
+"""
+
+from msgspec.structs import replace
+
+from edge.model import ReplicaStatus
+from node.containers.actions import Action, Stop, WipeSecrets
+from node.reconcile import backoff, next_step
+from node.reconcile.next_step import ReplicaInput, ReplicaStep
+from node.rollout.bake_time import HealthSample
+from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD
+from node.runs.job_state import JobState
+
+
+def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
+    """Return a job's next step; it has no actions if none are due."""
+    idle = _tidy(inputs) if job.attempt is None else ()
+    step = ReplicaStep(
+        state=job.state,
+        actions=idle,
+        is_healthy=job.is_healthy,
+        reason=job.reason,
+        wake_at=job.wake_at,
+    )
+    if job.has_started:
+        return replace(step, actions=_stop(inputs, job))
+    waiting = None if job.state == "done" else _missing_prerequisite(inputs)
+    if waiting is not None:
+        return waiting
+    return step if job.attempt is None else _start(inputs, step)
+
+
+def _missing_prerequisite(inputs: ReplicaInput) -> ReplicaStep | None:
+    """Return the step that waits for a job's image or secrets, or None."""
+    if not inputs.image_id:
+        architecture = inputs.host.architecture
+        reason = f"cannot run here: the image was not signed for {architecture}"
+        return ReplicaStep(state="failed", reason=reason)
+    needs_image = inputs.reusable is None and not inputs.has_image
+    if reason := inputs.replica.waits_for:
+        return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
+    return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
+
+
+def _start(inputs: ReplicaInput, step: ReplicaStep) -> ReplicaStep:
+    """Return the step that starts the due run, or waits for a backoff or port."""
+    if inputs.now < backoff.retry_at(inputs.record):
+        return next_step.backoff_step(inputs)
+    blocked = next_step.port_conflict_step(inputs)
+    starting = replace(step, state="starting", actions=next_step.start_actions(inputs))
+    return blocked or starting
+
+
+def health_sample(status: ReplicaStatus) -> HealthSample:
+    """Return a job's health sample, for the bake time of its revision.
+
+    A running job does not start the deadline, because its own timeout may be longer.
+    """
+    has_failed = status.state == "failed"
+    return HealthSample(
+        slot=status.slot,
+        version=status.version,
+        has_begun=has_failed,
+        is_healthy=status.healthy,
+        is_unhealthy=has_failed,
+        failures=0,
+        consecutive_failures=CRASH_LOOP_THRESHOLD if has_failed else 0,
+        reason=status.reason,
+    )
+
+
+def _stop(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
+    """Return the action that stops a run over its timeout or storage limit."""
+    current, reason = inputs.current, job.stop_reason or inputs.storage_violation
+    if current is None or not current.is_running or not reason:
+        return ()
+    is_immediate = job.is_immediate or bool(inputs.storage_violation)
+    return (
+        Stop(
+            slot=current.slot,
+            container=current.id,
+            reason=reason,
+            is_immediate=is_immediate,
+        ),
+    )
+
+
+def _tidy(inputs: ReplicaInput) -> tuple[Action, ...]:
+    """Return the cleanup for an idle job: only the last run's container stays."""
+    last = max(
+        inputs.others,
+        key=lambda container: (container.started_at, container.name),
+        default=None,
+    )
+    actions: list[Action] = []
+    for container in inputs.others:
+        if container is not last or container.is_running or container.attempt is None:
+            actions += next_step.teardown_actions(
+                container, "replaced", inputs.secret_digests
+            )
+        elif container.name in inputs.secret_digests:
+            actions.append(
+                WipeSecrets(container=container.name, reason="its run finished")
+            )
+    return tuple(actions)

@@ -1,0 +1,95 @@
+"""Handles ``cp``: copies tar archives out of and into a container.
+
+Podman reads and writes the files, so a symlink cannot lead outside the container. An
+upload goes to a staging folder and is moved into place once it is complete and synced,
+so an interruption leaves no partial file. That needs a shell in the container; without
+one, Podman writes to the target directly.
+"""
+
+import os
+import posixpath
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+
+import msgspec
+
+from edge.errors import RuntimeFailure
+from edge.remote.bodies import CopyInRequest, CopyOutRequest, ExecRequest
+from node.containers import podman_api
+from node.remote.call import RemoteCall
+from node.remote.podman import exec_session
+from node.remote.podman.archives import ContainerFiles
+from node.remote.stream import CallStream
+
+MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
+MOVE_SCRIPT = (
+    'cd "$1" && find . -type d -exec mkdir -p "$2/{}" \\; && '
+    'find . ! -type d -exec mv -f "{}" "$2/{}" \\; && cd / && rm -rf "$1"'
+)
+CLEANUP_SCRIPT = 'rm -rf "$1"'
+
+
+async def copy_out(call: RemoteCall, stream: CallStream) -> None:
+    """Send a file or folder from the container to the operator."""
+    await send_archive(_files(call), call.decode_body(CopyOutRequest).path, stream)
+
+
+async def send_archive(files: ContainerFiles, path: str, stream: CallStream) -> None:
+    """Send the tar archive of a path."""
+    async with aclosing(files.read(path)) as archive:
+        async for content in archive:
+            await stream.send(content)
+
+
+async def copy_in(call: RemoteCall, stream: CallStream) -> None:
+    """Receive a file or folder into the container."""
+    files = _files(call)
+    landing, folder = await files.resolve_target(call.decode_body(CopyInRequest).path)
+    await stream.send(msgspec.json.encode(landing))
+    staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
+    if not await _run(call, MKDIR_SCRIPT, staging):
+        await files.write(folder, receive_archive(stream))
+        return
+    try:
+        await files.write(staging, receive_archive(stream))
+        await _move_into_place(call, staging, folder)
+    except BaseException:
+        await _run(call, CLEANUP_SCRIPT, staging)
+        raise
+
+
+async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
+    """Sync the staged upload to disk, then move it to its target."""
+    await podman_api.run_in_thread(
+        os.sync
+    )  # or a rename may reach the disk before the content
+    if not await _run(call, MOVE_SCRIPT, staging, folder):
+        raise RuntimeFailure(f"cannot move what was copied to {folder}")
+
+
+async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:
+    """Yield the chunks of the archive that the operator sends."""
+    while (part := await stream.take()) is not None:
+        if part:
+            yield part
+
+
+async def _run(call: RemoteCall, script: str, *arguments: str) -> bool:
+    """Run a shell script in the container; return whether it succeeded."""
+    command = ("sh", "-c", script, "sh", *arguments)
+    request = ExecRequest(slot=call.container.slot, command=command)
+    try:
+        session = await exec_session.create_session(
+            call.context.podman, call.container.id, request
+        )
+        async with aclosing(session):
+            reader = await session.start()
+            async for _ in session.output(reader):
+                pass
+            return await session.exit_code() == 0
+    except RuntimeFailure:  # there is no shell, or the container ended
+        return False
+
+
+def _files(call: RemoteCall) -> ContainerFiles:
+    return ContainerFiles(call.context.podman, call.container.id, call.container.slot)

@@ -1,0 +1,68 @@
+"""Handles ``describe``: reports this device's state for a support bundle.
+
+Containers are reported with their state, but without commands or environments.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from itertools import islice
+from typing import Any
+
+import msgspec
+
+from edge.errors import EdgeError
+from edge.remote.bodies import DescribeRequest
+from node.containers import podman_api
+from node.containers.podman_api import PodmanApi, PodmanCall
+from node.remote.call import RemoteCall
+from node.remote.stream import CallStream
+
+CONTAINER_FIELDS = (
+    "Names",
+    "Image",
+    "State",
+    "ExitCode",
+    "Created",
+    "StartedAt",
+    "ExitedAt",
+)
+"""The container fields that are reported; commands and labels may hold secrets."""
+PODMAN_TIMEOUT = 20.0
+"""Seconds; a hung Podman may be the problem, and the rest is still reported."""
+
+
+async def serve(call: RemoteCall, stream: CallStream) -> None:
+    """Send the device's status, its newest events and Podman's state."""
+    request, context = call.decode_body(DescribeRequest), call.context
+    newest = list(islice(reversed(context.agent.journal.events), request.events))
+    report = {
+        "status": _without_output(context.status()),
+        "podman": await _podman_state(PodmanApi(context.podman)),
+        "tunnels": await context.traffic.tunnel_status(),
+        "events": newest[::-1],
+    }
+    await stream.send(msgspec.json.encode(report))
+
+
+def _without_output(status: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the status without the last lines of containers that failed."""
+    failures = [each | {"log": ""} for each in status.get("bad", ())]
+    return {**status, "bad": failures}
+
+
+async def _podman_state(api: PodmanApi) -> dict[str, object]:
+    """Return Podman's info and container list, or the error that prevented it."""
+    everything = PodmanCall("GET", "/containers/json", {"all": "true"})
+    try:
+        async with asyncio.timeout(PODMAN_TIMEOUT):
+            info = await podman_api.run_in_thread(api.call, PodmanCall("GET", "/info"))
+            listed = await podman_api.run_in_thread(api.call, everything)
+        containers = [
+            {name: each.get(name) for name in CONTAINER_FIELDS}
+            for each in listed.json() or ()
+        ]
+        return {"info": info.json(), "containers": containers}
+    except TimeoutError:
+        return {"trouble": f"Podman did not answer in {PODMAN_TIMEOUT:g} s"}
+    except EdgeError as error:
+        return {"trouble": str(error)}

@@ -1,0 +1,261 @@
+"""Dispatches remote calls: handshake, authorisation, and one task for each call.
+
+Anyone gets an answer to a handshake. That costs a signature, so handshakes are
+rate-limited and their table is bounded. A command is valid only if operators signed it
+for this very call; a replay fails because the call's key is gone.
+"""
+
+import asyncio
+import os
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from edge.errors import ConfigError, EdgeError, TrustError, WireError
+from edge.rate_limit import RateLimit, TokenBucket
+from edge.remote import bodies, frames, handshake, permission
+from edge.remote.channel import CallChannel, CallEnd
+from edge.remote.frames import CallFrame
+from edge.remote.handshake import EphemeralKey
+from edge.remote.permission import VerifiedCommand
+from node.remote import call as calls
+from node.remote.call import CallContext, HandlerSpec, RemoteCall
+from node.remote.handlers import HANDLERS
+from node.remote.stream import CallStream
+
+HANDSHAKE_RATE = RateLimit(burst=64.0, per_second=8.0)
+"""Loading a page through `edgectl port-forward` opens a dozen calls at once."""
+PENDING_MAX = 64
+"""Handshakes kept while they await a command; older ones must start again."""
+COMMAND_TIMEOUT = 120.0
+"""Seconds for the command to follow; the operator may have to unlock a key."""
+CALLS_MAX = 32
+CALL_ENDED = "cannot continue: the call was ended"
+RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
+"""Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
+IDLE_TIMEOUT = 150.0
+"""Seconds without a frame from edgectl, which sends a keepalive every minute."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PendingCall:
+    """A call that has finished its handshake and awaits its command."""
+
+    operator: str
+    """The operator's ephemeral public key."""
+    own_key: str
+    """This device's ephemeral public key, which the command must quote."""
+    line: CallChannel
+    expires_at: float
+
+
+@dataclass(slots=True, kw_only=True)
+class ActiveCall:
+    """A call that is being served."""
+
+    stream: CallStream
+    task: asyncio.Task[None] | None = None
+    last_frame_at: float = 0.0
+
+
+@dataclass(slots=True, kw_only=True)
+class CallDispatcher:
+    """Tracks and serves all remote calls to this device."""
+
+    context: CallContext
+    tasks: asyncio.TaskGroup
+    publish: Callable[[bytes], Awaitable[bool]]
+    clock: Callable[[], float]
+    pending: dict[bytes, PendingCall] = field(default_factory=dict)
+    active: dict[bytes, ActiveCall] = field(default_factory=dict)
+    ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=PENDING_MAX))
+    """Calls whose result has been sent; late frames for them are ignored."""
+    _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE))
+
+    def receive(self, payload: bytes) -> None:
+        """Handle a frame; an invalid one is counted and otherwise ignored."""
+        try:
+            frame = frames.decode(payload)
+            if frame.kind == frames.GREETING:
+                self._handshake(frame)
+            elif frame.call in self.active:
+                self._forward_frame(frame)
+            elif frame.call in self.pending:
+                self._start_call(frame)
+            elif frame.call not in self.ended:
+                self._send_unknown(frame.call)
+        except (WireError, TrustError) as error:
+            self.context.agent.intake.refusals[f"call: {_reason(error)}"] += 1
+
+    def _handshake(self, frame: CallFrame) -> None:
+        now = self.clock()
+        if frame.call in self.pending or frame.call in self.active:
+            return
+        if not self._rate.take(now):
+            raise TrustError("too-many", "cannot answer so many handshakes")
+        operator = handshake.decode_greeting(frame.content)
+        ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
+        signer = self.context.agent.device.identity.sign
+        content = handshake.encode_introduction(frame.call, operator, ephemeral, signer)
+        while len(self.pending) >= PENDING_MAX:
+            del self.pending[next(iter(self.pending))]
+        self.pending[frame.call] = PendingCall(
+            operator=operator,
+            own_key=ephemeral.public,
+            line=CallChannel(key=ephemeral.shared_key(operator), is_device=True),
+            expires_at=now + COMMAND_TIMEOUT,
+        )
+        answer = CallFrame(call=frame.call, kind=frames.INTRODUCTION, content=content)
+        self.tasks.create_task(self._send(answer))
+
+    def _send_unknown(self, call: bytes) -> None:
+        """Reply that a call is unknown, or its operator would wait forever."""
+        if self._rate.take(self.clock()):
+            answer = CallFrame(call=call, kind=frames.UNKNOWN, content=b"")
+            self.tasks.create_task(self._send(answer))
+
+    def _start_call(self, frame: CallFrame) -> None:
+        """Decrypt a call's first frame, the command, and start its task."""
+        pending = self.pending[frame.call]
+        if self.clock() > pending.expires_at:
+            del self.pending[frame.call]
+            raise TrustError("expired", "cannot run the command: its handshake expired")
+        try:
+            data = pending.line.open(frame.content)  # a forged frame leaves it pending
+        except WireError:
+            self._send_unknown(frame.call)  # or its command was lost
+            raise
+        if data is None:
+            return
+        del self.pending[frame.call]
+
+        async def publish(part: bytes) -> bool:
+            return await self._send(
+                CallFrame(call=frame.call, kind=frames.SEALED, content=part)
+            )
+
+        active = ActiveCall(
+            stream=CallStream(pending.line, publish), last_frame_at=self.clock()
+        )
+        is_full = len(self.active) >= CALLS_MAX
+        self.active[frame.call] = active
+        work = self._run(frame.call, active, pending, b"" if is_full else data)
+        active.task = self.tasks.create_task(work)
+
+    def _forward_frame(self, frame: CallFrame) -> None:
+        active = self.active[frame.call]
+        active.last_frame_at = self.clock()
+        try:
+            is_over = active.stream.receive(frame.content) is not None
+        except WireError:
+            is_over = True
+        if is_over and active.task is not None:
+            active.task.cancel()
+
+    async def _run(
+        self, call_id: bytes, active: ActiveCall, pending: PendingCall, data: bytes
+    ) -> None:
+        """Serve one call and always send its result."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                watchdog = group.create_task(self._cancel_when_idle(active))
+                result = await self._outcome(active.stream, pending, data)
+                watchdog.cancel()
+            await self._send_result(call_id, result, RESULT_TIMEOUT)
+        except asyncio.CancelledError:
+            result = CallEnd(reason="ended", problem=CALL_ENDED)
+            await self._send_result(call_id, result, CANCEL_TIMEOUT)
+            raise
+        finally:
+            del self.active[call_id]
+
+    async def _cancel_when_idle(self, active: ActiveCall) -> None:
+        """Cancel a call whose client has disappeared."""
+        while True:
+            left = active.last_frame_at + IDLE_TIMEOUT - self.clock()
+            if left <= 0 and active.task is not None:
+                active.task.cancel()
+                return
+            await asyncio.sleep(left)
+
+    async def _outcome(
+        self, stream: CallStream, pending: PendingCall, data: bytes
+    ) -> CallEnd:
+        if not data:
+            problem = f"cannot serve more than {CALLS_MAX} calls at once; close some"
+            return CallEnd(reason="busy", problem=problem)
+        try:
+            allowed = permission.verify_command(
+                data,
+                self.context.agent.ledger,
+                self.context.agent.device.clock(),
+                nonce=pending.own_key,
+                key=pending.operator,
+            )
+            handler, call = self._authorise(allowed)
+            await handler.serve(call, stream)
+        except (EdgeError, OSError) as error:
+            return CallEnd(reason=_reason(error), problem=str(error))
+        except Exception as error:  # noqa: BLE001 - one call must not end the daemon
+            self.context.agent.emit_event(
+                "failed", "call", f"{type(error).__name__}: {error}"
+            )
+            problem = f"cannot continue: a bug in edge-node ({type(error).__name__})"
+            return CallEnd(reason="defect", problem=problem)
+        return CallEnd()
+
+    def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
+        """Check the signers' scope, log the call, and return it with its handler."""
+        command, context = allowed.command, self.context
+        handler = HANDLERS.get(command.call)
+        if handler is None:
+            problem = f"cannot {command.call[:32]}: this device's edge-node is too old"
+            raise ConfigError(problem)
+        container = target = None
+        if handler.targets_container:
+            container = calls.find_container(context, bodies.slot_of(command.body))
+            target = calls.container_subject(context, container)
+        elif handler.targets_job:
+            target = calls.job_subject(context, bodies.slot_of(command.body))
+        what = container.slot if container else context.agent.device.name
+        action = command.call
+        if handler.volume:
+            volume = bodies.decode_body(command.body, handler.volume)
+            target, action = (
+                calls.volume_subject(context, volume),
+                f"{action} ({volume.title})",
+            )
+        try:
+            if not handler.filters_by_scope:
+                permission.require_authorised(allowed, target)
+        except TrustError as error:
+            text = f"refused {action} of {allowed.operators}: {error}"
+            context.agent.emit_event("refused", what, text)
+            raise
+        text = f"{action}, signed by {allowed.operators}"
+        context.agent.emit_event("called", what, text, operator=allowed.operators)
+        call = RemoteCall(
+            name=command.call,
+            body=command.body,
+            operators=allowed.operators,
+            context=context,
+            target_container=container,
+            may_access=lambda subject: permission.is_authorised(allowed, subject),
+        )
+        return handler, call
+
+    async def _send_result(
+        self, call_id: bytes, result: CallEnd, seconds: float
+    ) -> None:
+        with suppress(EdgeError, TimeoutError):  # the operator is gone
+            async with asyncio.timeout(seconds):
+                await self.active[call_id].stream.end(result)
+                self.ended.append(call_id)
+
+    async def _send(self, frame: CallFrame) -> bool:
+        return await self.publish(frames.encode(frame))
+
+
+def _reason(error: Exception) -> str:
+    return error.reason if isinstance(error, TrustError) else "failed"

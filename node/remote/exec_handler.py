@@ -1,0 +1,65 @@
+"""Handles ``exec``: runs a command in a container, with the operator attached."""
+
+from msgspec.structs import replace
+
+from edge.errors import ConfigError
+from edge.remote import exec_stream
+from edge.remote.bodies import ExecRequest, TerminalSize
+from node.containers import secret_mounts
+from node.remote.call import RemoteCall, container_subject
+from node.remote.podman import exec_session
+from node.remote.podman.exec_session import ExecSession
+from node.remote.stream import CallStream, run_in_background
+
+
+async def serve(call: RemoteCall, stream: CallStream) -> None:
+    """Run the command, stream its output, and send its exit code last."""
+    request, container = call.decode_body(ExecRequest), call.container
+    if not container.is_running:
+        problem = f"cannot run a command in {container.slot}: it is {container.state}"
+        raise ConfigError(f"{problem}; see `edgectl logs {container.slot}`")
+    request = _with_secret_variables(call, request)
+    session = await exec_session.create_session(
+        call.context.podman, container.id, request
+    )
+    try:
+        reader = await session.start()
+        async with run_in_background(_forward_input(session, stream, request.terminal)):
+            async for piece in session.output(reader):
+                await stream.send(piece)
+        await stream.send(exec_stream.encode_exit_code(await session.exit_code()))
+    finally:
+        await session.aclose()
+
+
+def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecRequest:
+    """Give the command the secret variables that the container's program has.
+
+    They are not passed to Podman, which would store them in its database.
+    """
+    signed = container_subject(call.context, call.container)
+    if signed is None or signed.workload is None:
+        return request
+    command = secret_mounts.wrap_command(
+        signed.workload.secrets.values(),
+        request.command,
+        has_device_shell=call.container.has_device_shell,
+    )
+    return replace(request, command=tuple(command))
+
+
+async def _forward_input(
+    session: ExecSession, stream: CallStream, size: TerminalSize | None
+) -> None:
+    """Forward the operator's input and terminal size to the command."""
+    if size is not None:
+        # Not in the start request: Podman would apply that size late, after a newer
+        # one.
+        await session.resize(size)
+    while (piece := await stream.take()) is not None:
+        kind, content = piece[:1], piece[1:]
+        if kind == exec_stream.RESIZE:
+            await session.resize(exec_stream.decode_resize(content))
+        elif kind == exec_stream.STDIN:
+            await session.write(content)
+    session.close_stdin()

@@ -1,0 +1,123 @@
+"""Handles ``run``: starts a job now and streams its output to the operator."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+from edge.errors import RuntimeFailure
+from edge.model import MESSAGE_MAX
+from edge.names import Slot
+from edge.remote import exec_stream
+from edge.remote.bodies import RunJobRequest
+from node.containers.replica import TriggerMessage
+from node.logs import records
+from node.logs.records import NANOS_PER_SECOND
+from node.logs.sources import LogCatalog, LogReader
+from node.remote.call import RemoteCall
+from node.remote.stream import CallStream
+from node.runs.record import JobRun
+
+POLL_INTERVAL = 0.1
+DEFAULT_FAILURE_CODE = 1
+"""The exit code of a run that has none: it was interrupted or timed out."""
+
+
+async def serve(call: RemoteCall, stream: CallStream) -> None:
+    """Start a run, stream its output, and send its exit code last.
+
+    The run continues if the operator disconnects.
+    """
+    request, runs = call.decode_body(RunJobRequest), call.context.runs()
+    slot, message = Slot(request.slot), None
+    if request.has_message:
+        message = TriggerMessage(topic="", payload=await _payload(stream))
+    elif request.again:
+        message = runs.message_of(slot, request.again)
+    name = runs.trigger(slot, message)
+    await stream.send(exec_stream.STDERR + f"{name}\n".encode())
+    output = _Output(call, name, await call.context.runtime.image_folder())
+    try:
+        while (run := runs.find_run(slot, name)) is not None:
+            is_over = not run.is_open  # its remaining output is still read
+            for piece in output.read():
+                await stream.send(piece)
+            if is_over:
+                await _send_exit_code(run, stream)
+                return
+            await asyncio.sleep(POLL_INTERVAL)
+        raise RuntimeFailure(f"{name} was cancelled before it started")
+    finally:
+        output.close()
+
+
+async def _payload(stream: CallStream) -> bytes:
+    """Read the operator's whole input."""
+    content = b""
+    while (piece := await stream.take()) is not None:
+        content += piece
+        if len(content) > MESSAGE_MAX:
+            raise RuntimeFailure(f"cannot accept more than {MESSAGE_MAX} bytes")
+    return content
+
+
+async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
+    is_done = run.state == "done"
+    if not is_done:
+        await stream.send(exec_stream.STDERR + f"{run.state}: {run.reason}\n".encode())
+    code = 0 if is_done else max(run.code, DEFAULT_FAILURE_CODE)
+    await stream.send(exec_stream.encode_exit_code(code))
+
+
+class _Output:
+    """The output of all attempts of one run, whose containers share a log."""
+
+    def __init__(self, call: RemoteCall, run: str, store: Path) -> None:
+        self._context, self._store = call.context, store
+        self._run = run
+        self._started_at = call.context.agent.device.clock()
+        self._log: LogReader | None = None
+
+    def read(self) -> Iterator[bytes]:
+        """Yield the output written since the last read."""
+        if self._log is None:
+            self._log = self._find()
+        if self._log is None:
+            return
+        self._log.check_rotation()
+        while content := self._log.read():
+            for line in content.splitlines():
+                record = records.parse_record(line)
+                if record is not None:
+                    yield from _pieces(record)
+
+    def close(self) -> None:
+        """Close the log files."""
+        if self._log is not None:
+            self._log.close()
+
+    def _find(self) -> LogReader | None:
+        """Open the log at the start of this run; None if it does not exist yet."""
+        agent, host = self._context.agent, self._context.host
+        own = [
+            each
+            for each in agent.observed.containers
+            if each.attempt is not None and each.attempt.run == self._run
+        ]
+        shelf = LogCatalog(
+            containers=lambda: own,
+            journal=agent.journal,
+            store=self._store,
+            folders=host.logs,
+        )
+        for source in shelf.find(own[0].slot) if own else ():
+            log = source.open()
+            log.skip_before(int(self._started_at * NANOS_PER_SECOND))
+            return log
+        return None
+
+
+def _pieces(record: records.ContainerLogRecord) -> Iterator[bytes]:
+    kind = exec_stream.STDERR if record.is_error else exec_stream.STDOUT
+    text = record.text + (b"\n" if record.is_end else b"")
+    for at in range(0, len(text), exec_stream.CONTENT_MAX):
+        yield kind + text[at : at + exec_stream.CONTENT_MAX]

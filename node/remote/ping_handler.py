@@ -1,0 +1,137 @@
+"""Handles ``reach`` (`edgectl net ping`): tests a container's access to a service.
+
+The daemon is not in the container's network, so it first checks that container's
+network policy. Then it connects to each replica from the device itself. A socket mark
+makes neighbours treat the connection as a container's, since their rules for the
+device's own programs are stricter.
+"""
+
+import asyncio
+import os
+import socket
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+
+from edge.errors import ConfigError
+from edge.remote.bodies import ConnectionAttempt, ConnectionAttempts, PingServiceRequest
+from edge.services import explanations, policy
+from edge.services.policy import Service
+from edge.trust import Ledger
+from node.containers.network import veth_manager
+from node.containers.network.veth import ContainerEndpoint
+from node.network import commands
+from node.network.nft_table import PROBE_MARK, TABLE_NAME, NftTable
+from node.remote.call import RemoteCall
+from node.remote.stream import CallStream
+
+CONNECT_TIMEOUT = 3.0
+"""Seconds; the kernel retransmits after one."""
+TCP = "tcp"
+
+
+async def serve(call: RemoteCall, stream: CallStream) -> None:
+    """Connect to each replica of the service and send the results."""
+    request, context = call.decode_body(PingServiceRequest), call.context
+    view = context.traffic.container_info(call.container.name)
+    service = allowed_service(context.agent.ledger, view.endpoint, request.service)
+    if view.endpoint and view.endpoint.address:
+        await asyncio.to_thread(check_firewall, view.endpoint, service)
+    attempts = await connect_all(connection_targets(view.table, service, view.devices))
+    await stream.send(msgspec.json.encode(ConnectionAttempts(tried=attempts)))
+
+
+def connection_targets(
+    table: NftTable, service: Service, devices: Mapping[str, str]
+) -> tuple[ConnectionAttempt, ...]:
+    """Return the current backends of a service: each replica, for each port.
+
+    ``devices`` maps address prefixes to names; any other address is on this device
+    (""). For another site only the route is known, so the service address is used.
+    """
+    return tuple(dict.fromkeys(_targets(table, service, devices)))
+
+
+def _targets(
+    table: NftTable, service: Service, devices: Mapping[str, str]
+) -> Iterator[ConnectionAttempt]:
+    for port in (each.port for each in service.serves if each.protocol == TCP):
+        key = f"{service.address} . {TCP} . {port}"
+        entries = table["replicas"].items()
+        near = [value for place, value in entries if place.startswith(f"{key} . ")]
+        if not near and key in table["elsewhere"]:
+            yield ConnectionAttempt(port=port, address=service.address)
+        for value in near:
+            address, _, backend_port = value.partition(" . ")
+            node = devices.get(address.rpartition(".")[0], "")
+            yield ConnectionAttempt(port=int(backend_port), address=address, node=node)
+
+
+def allowed_service(
+    ledger: Ledger, caller: ContainerEndpoint | None, name: str
+) -> Service:
+    """Return a service such as ``shop/db``; raise if the caller may not call it."""
+    if caller is None:
+        problem = "cannot test a connection from a container on Podman's network"
+        raise ConfigError(f"{problem}; its next revision gets its own network")
+    deployment, workload = caller.deployment, caller.workload
+    for entry in policy.reachable_services(ledger.deployments, deployment, workload):
+        if entry.service.name == name:
+            return entry.service
+    why = explanations.explain_denied(
+        ledger.deployments, f"{deployment}/{workload}", name
+    )
+    raise ConfigError(why or f"{deployment}/{workload} has no name for {name}")
+
+
+def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
+    """Raise `ConfigError` unless nftables lets a container call every port."""
+    if not veth_manager.interface_exists(caller):
+        raise ConfigError(f"{caller.slot} has no network interface; is it running?")
+    for served in service.serves:
+        element = (
+            f"{caller.address} . {service.address} . {served.protocol} . {served.port}"
+        )
+        arguments = (
+            "get",
+            "element",
+            *TABLE_NAME.split(),
+            "may_call",
+            f"{{ {element} }}",
+        )
+        if commands.run("nft", *arguments).returncode:
+            problem = f"this device does not allow calls to {service.name} yet"
+            advice = "is its edge-node up to date with the manifests?"
+            raise ConfigError(f"{problem}; {advice}")
+
+
+async def connect_all(
+    attempts: Iterable[ConnectionAttempt],
+) -> tuple[ConnectionAttempt, ...]:
+    """Try all connections concurrently and return their results."""
+    return tuple(await asyncio.gather(*map(_connect, attempts)))
+
+
+async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:
+    loop = asyncio.get_running_loop()
+    started_at, seconds, problem = loop.time(), None, ""
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as sock:
+        sock.settimeout(0)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, PROBE_MARK)
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT):
+                await loop.sock_connect(sock, (attempt.address, attempt.port))
+            seconds = round(loop.time() - started_at, 6)
+        except TimeoutError:
+            problem = "no answer"
+        except ConnectionRefusedError:
+            problem = "refused"
+        except OSError as error:
+            problem = os.strerror(error.errno) if error.errno else str(error)
+    return ConnectionAttempt(
+        port=attempt.port,
+        address=attempt.address,
+        node=attempt.node,
+        seconds=seconds,
+        problem=problem,
+    )

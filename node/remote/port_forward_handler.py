@@ -1,0 +1,50 @@
+"""Handles ``port-forward``: proxies one connection to a port of a container."""
+
+import asyncio
+import os
+from contextlib import suppress
+
+from edge.errors import ConfigError
+from edge.remote.bodies import PortForwardRequest
+from edge.remote.channel import CHUNK_MAX
+from edge.services import egress
+from node.remote.call import RemoteCall, container_subject
+from node.remote.stream import CallStream, run_in_background
+
+CONNECT_TIMEOUT = 10.0  # seconds
+
+
+async def serve(call: RemoteCall, stream: CallStream) -> None:
+    """Proxy bytes until the program in the container closes the connection."""
+    request, container = call.decode_body(PortForwardRequest), call.container
+    address = await call.context.runtime.address(container.id)
+    if signed := container_subject(call.context, container):
+        assert signed.workload is not None  # noqa: S101 - None is for volumes
+        address = egress.container_address(signed.workload, address)
+    if not address:
+        problem = f"cannot forward to {container.slot}: it has no network address"
+        advice = 'it has to be running, and without network = "none"'
+        raise ConfigError(f"{problem}; {advice}")
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT):
+            reader, writer = await asyncio.open_connection(address, request.port)
+    except OSError as error:  # TimeoutError is one
+        why = os.strerror(error.errno) if error.errno else "no answer"
+        problem = f"cannot connect to port {request.port} of {container.slot}: {why}"
+        advice = "the program has to listen on all addresses, not on 127.0.0.1"
+        raise ConfigError(f"{problem}; {advice}") from error
+    try:
+        async with run_in_background(_write(writer, stream)):
+            with suppress(ConnectionError):
+                while content := await reader.read(CHUNK_MAX):
+                    await stream.send(content)
+    finally:
+        writer.close()
+
+
+async def _write(writer: asyncio.StreamWriter, stream: CallStream) -> None:
+    with suppress(ConnectionError):  # the reading side notices it too
+        while (piece := await stream.take()) is not None:
+            writer.write(piece)
+            await writer.drain()
+        writer.write_eof()

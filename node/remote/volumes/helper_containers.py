@@ -1,0 +1,169 @@
+"""Helper containers that mount a volume during a copy and are never started.
+
+Podman's API accesses files only through a container. The rest of the daemon does not
+see these containers, so it never waits for one.
+"""
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.errors import ConfigError, EdgeError
+from edge.remote.bodies import VolumeRequest
+from node.containers import container_spec, podman_api
+from node.containers.podman_api import (
+    HELPER_SUFFIX,
+    NOT_FOUND,
+    PodmanApi,
+    PodmanCall,
+    PodmanReply,
+)
+from node.containers.stored_volumes import VolumeListing
+from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
+from node.remote import call as calls
+from node.remote.call import CallContext
+
+LABEL = "tutti.carrier"
+STAGING_FOLDER = "/.tutti-cp"
+"""An anonymous volume of the helper container, removed together with it."""
+
+
+class HelperContainer(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings of a container that exists only to mount a volume."""
+
+    name: str
+    image: str = EMPTY_IMAGE
+    """An empty image by default, since that of a deleted deployment may be gone."""
+    user: str = ""
+    """The owner of files that are copied in."""
+    folder: str = "/volume"
+    """The mount point of the volume."""
+
+
+def volume_store(context: CallContext) -> VolumeStore:
+    """Return the volume store of this device."""
+    return VolumeStore(PodmanApi(context.podman))
+
+
+async def inventory(context: CallContext) -> VolumeListing:
+    """Return the volumes that Podman has now."""
+    return await podman_api.run_in_thread(volume_store(context).inventory)
+
+
+async def podman_volume_name(context: CallContext, volume: VolumeRequest) -> str:
+    return (await inventory(context)).data_name(volume.deployment, volume.volume)
+
+
+async def call_podman(
+    context: CallContext, request: PodmanCall, *, missing_is_fine: bool = False
+) -> PodmanReply:
+    """Send a request to Podman and return its response."""
+    api = PodmanApi(context.podman)
+    return await podman_api.run_in_thread(
+        api.call, request, missing_is_fine=missing_is_fine
+    )
+
+
+@asynccontextmanager
+async def mount_volume(
+    context: CallContext, volume: VolumeRequest
+) -> AsyncIterator[HelperContainer]:
+    """Yield a helper container that mounts a volume, and remove it afterwards."""
+    await remove_stale(context)
+    helper = await _choose_helper(context, volume)
+    mount = {"Name": await podman_volume_name(context, volume), "Dest": helper.folder}
+    spec = {
+        "name": helper.name,
+        "image": helper.image,
+        "user": helper.user,
+        "command": ["never"],
+        "labels": {LABEL: context.host.fleet},
+        "netns": {"nsmode": "none"},
+        "image_volume_mode": "ignore",
+        "volumes": [mount, {"Dest": STAGING_FOLDER}],
+    }
+    context.helper_containers.add(helper.name)
+    try:
+        await call_podman(context, PodmanCall("POST", "/containers/create", body=spec))
+        yield helper
+    finally:
+        context.helper_containers.discard(helper.name)
+        await _remove(context, helper.name)
+
+
+async def remove_stale(context: CallContext) -> None:
+    """Remove the helper containers that a power cut left behind."""
+    if context.helper_containers:  # Podman would list one only when its copy is over
+        return
+    filters = msgspec.json.encode({"label": [f"{LABEL}={context.host.fleet}"]}).decode()
+    request = PodmanCall("GET", "/containers/json", {"all": "true", "filters": filters})
+    for container in (await call_podman(context, request)).json() or ():
+        if context.helper_containers.isdisjoint(container["Names"]):
+            await _remove(context, container["Id"])
+
+
+async def volume_path(context: CallContext, volume: VolumeRequest) -> Path | None:
+    """Return a volume's path on the device, or None if it does not exist."""
+    request = PodmanCall(
+        "GET", f"/volumes/{await podman_volume_name(context, volume)}/json"
+    )
+    response = await call_podman(context, request, missing_is_fine=True)
+    return None if response.status == NOT_FOUND else Path(response.json()["Mountpoint"])
+
+
+async def _choose_helper(
+    context: CallContext, volume: VolumeRequest
+) -> HelperContainer:
+    """Return a helper container with the user that will work with the files.
+
+    That is the owner of the volume's folder. Before the first start there is none: the
+    helper then mirrors the workload, and the volume is seeded from its image.
+    """
+    helper_name = (
+        f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_SUFFIX}"
+    )
+    path = await volume_path(context, volume)
+    owner = path.stat() if path else None
+    for replica in (
+        () if owner and owner.st_uid else calls.volume_users(context, volume)
+    ):
+        image = container_spec.image_id(replica, context.host.architecture)
+        if await _has_image(context, image := image.removeprefix("sha256:")):
+            work = replica.workload
+            at = next(e.target for e in work.volumes if e.source == volume.volume)
+            return HelperContainer(
+                name=helper_name, image=image, user=work.user, folder=at
+            )
+    if owner is None:
+        raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
+    await podman_api.run_in_thread(volume_store(context).import_empty_image)
+    return HelperContainer(name=helper_name, user=f"{owner.st_uid}:{owner.st_gid}")
+
+
+async def _has_image(context: CallContext, image: str) -> bool:
+    request = PodmanCall("GET", f"/images/{image}/exists")
+    return (
+        await call_podman(context, request, missing_is_fine=True)
+    ).status != NOT_FOUND
+
+
+async def _remove(context: CallContext, helper: str) -> None:
+    """Remove a helper container and its `STAGING_FOLDER` volume.
+
+    Podman's option to remove anonymous volumes would remove an adopted one as well.
+    """
+    path, mounts = f"/containers/{helper}", []
+    with suppress(EdgeError):  # one that a power cut damaged is removed anyway
+        mounts = (await call_podman(context, PodmanCall("GET", f"{path}/json"))).json()[
+            "Mounts"
+        ]
+    with suppress(EdgeError):  # `remove_stale` tries again later
+        await call_podman(context, PodmanCall("DELETE", path, {"force": "true"}))
+        for mount in mounts:
+            if mount["Destination"] == STAGING_FOLDER:
+                await call_podman(
+                    context, PodmanCall("DELETE", f"/volumes/{mount['Name']}")
+                )

@@ -1,0 +1,120 @@
+"""Handles ``volumes`` and ``volume-remove``: lists and removes volumes."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from edge import image_volumes
+from edge.errors import ConfigError, EdgeError
+from edge.remote.bodies import (
+    ListedVolume,
+    ListVolumesRequest,
+    VolumeListing,
+    VolumeRequest,
+)
+from edge.text_utils import join_some
+from edge.trust import host_access
+from node.containers import podman_api
+from node.containers.podman_api import PodmanCall
+from node.containers.stored_volumes import ImageVolume
+from node.containers.stored_volumes import VolumeListing as StoredVolumesVolumeListing
+from node.remote import call as calls
+from node.remote.call import CallContext, RemoteCall
+from node.remote.stream import CallStream
+from node.remote.volumes import helper_containers
+
+DISK_USAGE_TIMEOUT = 40.0
+"""Seconds for Podman to count every file; the operator waits for 60."""
+
+
+async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
+    """Send the volumes in the operator's scope, including those not yet created."""
+    request, context = call.decode_body(ListVolumesRequest), call.context
+    await helper_containers.remove_stale(context)
+    inventory = await helper_containers.inventory(context)
+    existing = {
+        VolumeRequest(deployment=e.deployment, volume=e.volume)
+        for e in inventory.deployment_volumes()
+    }
+    can_count = (
+        bool(existing) and not context.helper_containers
+    )  # copies would block Podman
+    sizes = await _sizes(context) if can_count and request.has_sizes else {}
+    volumes = tuple(
+        ListedVolume(
+            deployment=each.deployment,
+            volume=each.volume,
+            size=sizes.get(inventory.data_name(each.deployment, each.volume))
+            if each in existing
+            else 0,
+            used_by=_slots(context, each, inventory),
+        )
+        for each in sorted(
+            existing | _declared_volumes(context),
+            key=lambda e: (e.deployment, e.volume),
+        )
+        if call.may_access(calls.volume_subject(context, each))
+    )
+    await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
+
+
+async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
+    """Remove an unused volume; a job's volume is in use between its runs too."""
+    request, context = call.decode_body(VolumeRequest), call.context
+    if slots := _slots(context, request, await helper_containers.inventory(context)):
+        raise ConfigError(
+            f"cannot remove {request.title}: it is in use by {join_some(slots)}"
+        )
+    await helper_containers.remove_stale(context)
+    # Without force, so Podman also refuses while any container mounts it.
+    await podman_api.run_in_thread(
+        helper_containers.volume_store(context).remove,
+        request.deployment,
+        request.volume,
+    )
+
+
+def _slots(
+    context: CallContext, volume: VolumeRequest, inventory: StoredVolumesVolumeListing
+) -> tuple[str, ...]:
+    slots: set[str] = {each.slot for each in calls.volume_users(context, volume)}
+    image_volume = inventory.find(volume.deployment, volume.volume)
+    if image_volume and _is_in_use(context, image_volume, inventory):
+        slots.add(image_volume.slot)
+    return tuple(sorted(slots))
+
+
+def _is_in_use(
+    context: CallContext, volume: ImageVolume, inventory: StoredVolumesVolumeListing
+) -> bool:
+    """Return whether the slot's container mounts it, or the slot's next one will."""
+    containers = [e for e in context.agent.observed.containers if e.slot == volume.slot]
+    if containers:
+        return any(volume.data in each.volumes for each in containers)
+    is_current = inventory.of_slot(volume.slot, volume.path)[-1] == volume
+    return is_current and any(
+        image_volumes.unmounted_paths(each.workload, [volume.path])
+        for each in calls.assigned_replicas(context)
+        if each.slot == volume.slot
+    )
+
+
+def _declared_volumes(context: CallContext) -> set[VolumeRequest]:
+    """Return the volumes of assigned replicas; a job's are created by its first run."""
+    return {
+        VolumeRequest(deployment=replica.deployment, volume=each.source)
+        for replica in calls.assigned_replicas(context)
+        for each in replica.workload.volumes
+        if not host_access.is_host_path(each.source)
+    }
+
+
+async def _sizes(context: CallContext) -> Mapping[str, int]:
+    """Return Podman's volume name → bytes; empty if Podman cannot count them."""
+    try:
+        response = await helper_containers.call_podman(
+            context, PodmanCall("GET", "/system/df", within=DISK_USAGE_TIMEOUT)
+        )
+    except EdgeError:  # too many files, or one was deleted meanwhile
+        return {}
+    return {e["VolumeName"]: e["Size"] for e in response.json().get("Volumes") or ()}

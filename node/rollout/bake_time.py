@@ -1,0 +1,394 @@
+"""Bake time: watches a new revision until it passes its health checks or fails.
+
+Rules (docs/adr/0011-rollouts.md):
+
+- A slot that gets the newest revision of a deployment with a rollout starts baking. It
+  passes after ``healthy_for`` seconds of uninterrupted health.
+- It fails if its health check fails, if it exits or cannot start twice, or if it is not
+  healthy by the deadline. It also fails if the device or daemon restarts three times,
+  because the revision may be the cause.
+- The deadline counts from the revision's first start. Time spent pulling its image or
+  waiting for a secret, lease or window does not count.
+- A failed revision is rolled back if there is a rollback target. Otherwise it keeps
+  being retried, and may still pass.
+- A failure is reported until a newer revision has passed in the same slot.
+
+This module is pure. `BakeState` must survive a power cut, and is saved before a
+revision is switched. If it is lost, running revisions bake again but are not rolled
+back.
+"""
+
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
+
+import msgspec
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.errors import WireError
+from edge.model import Failure
+from edge.names import Counter, Short, SlotName, deployment_of
+from node.rollout import failures
+from node.rollout.blue_green import BlueReplica, BlueReplicas
+from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
+
+FAILURES_MAX = 2
+STARTS_MAX = 3
+MAX_STATE_BYTES = 4 * 1024 * 1024  # 1,024 failed slots take about 0.6 MiB
+
+
+class BakingRevision(
+    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
+    forbid_unknown_fields=True,
+):  # fmt: skip
+    """A revision in its bake time; ``starts`` counts daemon restarts since it began."""
+
+    version: Counter
+    starts: Counter = 0
+    has_begun: bool = False
+    """Whether its container was ever started; until then restarts do not count."""
+
+
+class BakeState(
+    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True,
+    forbid_unknown_fields=True,
+):  # fmt: skip
+    """The stored bake time state of all slots."""
+
+    watched: dict[SlotName, BakingRevision] = {}
+    proved: dict[SlotName, Counter] = {}
+    """The last revision that passed its bake time."""
+    bad: dict[Short, Failure] = {}
+    """Failed revisions, by `failure_key`."""
+    lines: dict[Short, str] = {}
+    """The failures' last log lines in plain text; shown only on the device."""
+    before: dict[SlotName, Counter] = {}
+    """The revision that ran before the one now baking."""
+    elders: dict[SlotName, BlueReplica] = {}
+    """The old (blue) replicas of blue-green rollouts."""
+
+
+class BakeCriteria(Struct, frozen=True, kw_only=True):
+    """What a revision must achieve to pass its bake time; times are in seconds."""
+
+    version: int
+    healthy_for: float
+    deadline: float
+    can_roll_back: bool
+
+
+class HealthSample(Struct, frozen=True, kw_only=True):
+    """The health of one slot at one point in time."""
+
+    slot: str
+    version: int
+    has_begun: bool
+    """Whether a start of its container was attempted."""
+    is_healthy: bool
+    is_unhealthy: bool
+    """Whether its health check failed; a starting replica is neither."""
+    failures: int
+    reason: str
+    consecutive_failures: int = 0
+    """Exits and failed starts since its last stable run."""
+
+
+class BakeResults(Struct, frozen=True, kw_only=True):
+    """The slots that passed their bake time, and why others failed."""
+
+    passed: tuple[str, ...] = ()
+    failing: Mapping[str, str] = field(default_factory=dict)
+    """Repeated until the failure is recorded, which first needs the container's log."""
+
+
+class _Timer(Struct, frozen=True, kw_only=True):
+    version: int
+    begun_at: float | None = None
+    healthy_since: float | None = None
+
+
+class BakeTracker(Struct):
+    """Tracks the bake time of all slots; times are CLOCK_BOOTTIME seconds."""
+
+    state: BakeState = field(default_factory=BakeState)
+    criteria: Mapping[str, BakeCriteria] = field(default_factory=dict)
+    """By slot, from the last call of `set_slots`."""
+    _timers: dict[str, _Timer] = field(default_factory=dict)
+
+    @property
+    def failed_revisions(self) -> frozenset[tuple[str, int]]:
+        """Return (deployment, revision) of each revision that failed on this device."""
+        failed = self.state.bad.values()
+        return frozenset((each.deployment, each.version) for each in failed)
+
+    @property
+    def failed_slots(self) -> frozenset[tuple[str, int]]:
+        """Return (slot, revision) of each failure."""
+        return frozenset((each.slot, each.version) for each in self.state.bad.values())
+
+    @property
+    def admitted(self) -> frozenset[tuple[str, int]]:
+        """Return (slot, revision) of each revision that is baking or has passed."""
+        state = self.state
+        watched = ((slot, each.version) for slot, each in state.watched.items())
+        return frozenset((*watched, *state.proved.items()))
+
+    def baking_revision(self, slot: str) -> int:
+        """Return the revision that is baking in a slot, or 0."""
+        watch = self.state.watched.get(slot)
+        return watch.version if watch else 0
+
+    def has_failed(self, slot: str, version: int) -> bool:
+        """Return whether a revision has failed in this slot."""
+        return failure_key(slot, version) in self.state.bad
+
+    def has_passed(self, slot: str, version: int) -> bool:
+        """Return whether a revision has passed its bake time in this slot."""
+        return self.state.proved.get(slot) == version
+
+    def count_restart(self, at: float) -> tuple[Failure, ...]:
+        """Count a daemon restart; return the revisions that fail because of it.
+
+        ``at`` is seconds since the epoch by the device's clock.
+        """
+        watched = {
+            slot: msgspec.structs.replace(each, starts=each.starts + each.has_begun)
+            for slot, each in self.state.watched.items()
+        }
+        self.state = msgspec.structs.replace(self.state, watched=watched)
+        exhausted = [
+            slot for slot, each in watched.items() if each.starts >= STARTS_MAX
+        ]
+        reason = f"device or daemon started {STARTS_MAX} times during its bake time"
+        failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
+        return tuple(each for each in failed if each is not None)
+
+    def mark_started(self, slot: str, version: int) -> None:
+        """Record that a revision's container is being started."""
+        watch = self.state.watched.get(slot)
+        if watch is not None and watch.version == version:
+            begun = msgspec.structs.replace(watch, has_begun=True)
+            watched = {**self.state.watched, slot: begun}
+            self.state = msgspec.structs.replace(self.state, watched=watched)
+
+    def set_slots(
+        self,
+        criteria: Mapping[str, BakeCriteria],
+        heads: Mapping[str, int],
+        previous: Mapping[str, int] = MappingProxyType({}),
+        blues: BlueReplicas = MappingProxyType({}),
+    ) -> None:
+        """Update the state for the slots that are now assigned.
+
+        ``criteria`` has an entry for every slot, `NO_BAKE_TIME` if it has no rollout.
+        ``heads`` is each active deployment's newest revision, ``previous`` each slot's
+        revision until now, and ``blues`` the blue replicas.
+        """
+        state = self.state
+        self.criteria = criteria
+        watched = {
+            slot: self._watch(slot, each.version)
+            for slot, each in sorted(criteria.items())
+            if each is not NO_BAKE_TIME and self._is_undecided(slot, each)
+        }
+        bad = {
+            name: each
+            for name, each in state.bad.items()
+            if _is_reported(each, heads, is_here=each.slot in criteria)
+        }
+        self.state = BakeState(
+            watched=watched,
+            proved={
+                slot: each for slot, each in state.proved.items() if slot in criteria
+            },
+            bad=bad,
+            lines=failures.trim_logs(bad, state.lines),
+            before=self._before(watched, previous),
+            elders=dict(blues),
+        )
+        self._timers = {
+            slot: each
+            for slot, each in self._timers.items()
+            if slot in watched and watched[slot].version == each.version
+        }
+
+    def evaluate(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
+        """Evaluate health samples; a slot without a sample counts as not healthy."""
+        by_slot = {each.slot: each for each in samples}
+        passed: list[str] = []
+        failing: dict[str, str] = {}
+        for slot, watch in self.state.watched.items():
+            look, criteria = by_slot.get(slot), self.criteria.get(slot)
+            if criteria is None or criteria.version != watch.version:
+                continue  # `set_slots` has not supplied its criteria yet
+            timer = self._update_timer(slot, watch.version, look, now)
+            if timer.healthy_since is not None:
+                if now >= timer.healthy_since + criteria.healthy_for:
+                    passed.append(slot)
+                continue
+            has_failed = self.has_failed(slot, watch.version)
+            reason = "" if has_failed else _failure_reason(look, timer, criteria, now)
+            if reason:
+                failing[slot] = reason
+        for slot in passed:
+            self._mark_passed(slot)
+        return BakeResults(passed=tuple(passed), failing=failing)
+
+    def mark_failed(
+        self, slot: str, reason: str, at: float, log: FailureLog = EMPTY_LOG
+    ) -> Failure | None:
+        """Mark a slot's baking revision as failed; return None if there is none.
+
+        ``at`` is seconds since the epoch by the device's clock.
+        """
+        watched = {**self.state.watched}
+        watch = watched.pop(slot, None)
+        if watch is None:
+            return None
+        failure = Failure(
+            slot=slot,
+            deployment=deployment_of(slot),
+            version=watch.version,
+            at=max(0.0, at),
+            reason=reason,
+        )
+        history = failures.add(self.state.bad, self.state.lines, failure, log)
+        self.state = msgspec.structs.replace(
+            self.state, watched=watched, bad=history.bad, lines=history.lines
+        )
+        self._timers.pop(slot, None)
+        return history.bad.get(failure_key(slot, watch.version), failure)
+
+    def wake_at(self) -> float | None:
+        """Return when the next bake time ends or reaches its deadline."""
+        times: list[float] = []
+        for slot, timer in self._timers.items():
+            criteria = self.criteria.get(slot, NO_BAKE_TIME)
+            if criteria.version != timer.version:
+                continue
+            if timer.healthy_since is not None:
+                times.append(timer.healthy_since + criteria.healthy_for)
+            elif timer.begun_at is not None and not self.has_failed(
+                slot, criteria.version
+            ):
+                times.append(timer.begun_at + criteria.deadline)
+        return min(times, default=None)
+
+    def last_lines(self, failure: Failure) -> str:
+        """Return a failure's last log lines in plain text, for use on the device."""
+        return self.state.lines.get(failure_key(failure.slot, failure.version), "")
+
+    def failures(self) -> tuple[Failure, ...]:
+        """Return the newest failures, trimmed to fit into a report."""
+        return failures.for_report(self.state.bad.values())
+
+    def _watch(self, slot: str, version: int) -> BakingRevision:
+        before = self.state.watched.get(slot)
+        is_same = before is not None and before.version == version
+        return before if before and is_same else BakingRevision(version=version)
+
+    def _before(
+        self, watched: Mapping[str, BakingRevision], previous: Mapping[str, int]
+    ) -> dict[str, int]:
+        """Return each baking slot's previous revision, which a rollback may need."""
+        stored = self.state.before
+        last = {slot: previous.get(slot, 0) for slot in watched}
+        revisions = {
+            slot: last[slot] if 0 < last[slot] < watch.version else stored.get(slot, 0)
+            for slot, watch in watched.items()
+        }
+        return {slot: version for slot, version in revisions.items() if version}
+
+    def _is_undecided(self, slot: str, criteria: BakeCriteria) -> bool:
+        """Return whether a revision still has to bake."""
+        if self.has_passed(slot, criteria.version):
+            return False
+        return not (criteria.can_roll_back and self.has_failed(slot, criteria.version))
+
+    def _update_timer(
+        self, slot: str, version: int, sample: HealthSample | None, now: float
+    ) -> _Timer:
+        timer = self._timers.get(slot, _Timer(version=version))
+        is_seen = sample is not None and sample.version == version
+        if sample and is_seen and sample.has_begun and timer.begun_at is None:
+            timer = replace(timer, begun_at=now)
+        if not (sample and is_seen and sample.is_healthy):
+            timer = replace(timer, healthy_since=None)
+        elif timer.healthy_since is None:
+            timer = replace(timer, healthy_since=now)
+        self._timers[slot] = timer
+        return timer
+
+    def _mark_passed(self, slot: str) -> None:
+        watched, before = {**self.state.watched}, {**self.state.before}
+        version = watched.pop(slot).version
+        before.pop(slot, None)
+        bad = {
+            name: each
+            for name, each in self.state.bad.items()
+            if each.slot != slot or each.version > version
+        }
+        self.state = msgspec.structs.replace(
+            self.state,
+            watched=watched,
+            proved={**self.state.proved, slot: version},
+            bad=bad,
+            lines=failures.trim_logs(bad, self.state.lines),
+            before=before,
+        )
+        self._timers.pop(slot, None)
+
+
+NO_BAKE_TIME = BakeCriteria(
+    version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False
+)
+"""The criteria of a slot whose deployment has no rollout."""
+
+
+def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteria:
+    """Return the bake time criteria from a deployment's rollout settings."""
+    rollout = deployment.rollout
+    if rollout is None:
+        return NO_BAKE_TIME
+    return BakeCriteria(
+        version=deployment.version,
+        healthy_for=rollout.healthy_for,
+        deadline=rollout.progress_deadline,
+        can_roll_back=can_roll_back,
+    )
+
+
+def encode(state: BakeState) -> bytes:
+    """Encode the bake time state deterministically."""
+    return msgspec.json.encode(state, order="deterministic")
+
+
+def decode(content: bytes) -> BakeState:
+    """Decode the bake time state; raise `WireError` if it is damaged."""
+    try:
+        return msgspec.json.decode(content, type=BakeState)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise WireError(f"cannot read the bake time state: {error}") from error
+
+
+def _failure_reason(
+    sample: HealthSample | None, timer: _Timer, criteria: BakeCriteria, now: float
+) -> str:
+    """Return why an unhealthy revision has failed, or "" if it may still recover."""
+    if sample is None or sample.version != criteria.version:
+        return ""
+    why = f": {sample.reason}" if sample.reason else ""
+    if sample.is_unhealthy:
+        return f"unhealthy{why}"
+    if sample.failures >= FAILURES_MAX:
+        return f"failed {sample.failures} times{why}"
+    begun_at = timer.begun_at
+    if begun_at is not None and now >= begun_at + criteria.deadline:
+        return f"not healthy within {criteria.deadline:g} s{why}"
+    return ""
+
+
+def _is_reported(failure: Failure, heads: Mapping[str, int], *, is_here: bool) -> bool:
+    newest = heads.get(failure.deployment)
+    return newest is not None and (is_here or newest <= failure.version)

@@ -1,0 +1,96 @@
+"""The messages with which the devices of a site enforce a disruption budget.
+
+An `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move,
+how many are down, and whether the device is waiting to stop another. `BudgetRequest`
+and `BudgetReply` are sent directly between two devices
+(`node.rollout.disruption_budget`). They use MessagePack, like claims, because a
+datagram has only 1,200 bytes.
+"""
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+from edge.names import Counter, Name
+
+GOSSIP_KEY_PREFIX = "switch:"
+"""Precedes the deployment's name in a gossip key; slot keys contain a slash."""
+INTENT_MAX = 32  # bytes of a body; a real one has about 10
+MESSAGE_MAX = 128  # bytes; a deployment's name has at most 63
+ReplicaCount = Annotated[int, Meta(ge=0, le=1024)]
+
+
+class _Body(msgspec.Struct, frozen=True, array_like=True):
+    fixed: ReplicaCount
+    down: ReplicaCount
+    ticket: Counter
+
+
+class UpdateIntent(Struct, frozen=True, kw_only=True):
+    """A device's gossiped state of its replicas of one deployment."""
+
+    fixed: int = 0
+    """Replicas that no neighbour can take over; they are down if the device is."""
+    down: int = 0
+    """Replicas that are not healthy, or about to be stopped."""
+    ticket: int = 0
+    """Identifies the current wait to stop a replica; 0 if it is not waiting."""
+
+
+class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
+    """Asks a neighbour how many replicas are down, and to stop no more for now."""
+
+    deployment: Name
+    ticket: Counter
+    round: Counter
+    """Echoed in the reply."""
+
+
+class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
+    """A neighbour's promise that at most ``taken`` of its replicas will be down."""
+
+    deployment: Name
+    ticket: Counter
+    round: Counter
+    replicas: ReplicaCount
+    """How many replicas it runs."""
+    taken: ReplicaCount
+
+
+BudgetMessage = BudgetRequest | BudgetReply
+
+
+def gossip_key(deployment: str) -> str:
+    """Return the gossip key of a deployment's intent."""
+    return f"{GOSSIP_KEY_PREFIX}{deployment}"
+
+
+def encode_intent(intent: UpdateIntent) -> bytes:
+    return msgspec.msgpack.encode(_Body(intent.fixed, intent.down, intent.ticket))
+
+
+def decode_intent(body: bytes) -> UpdateIntent | None:
+    """Decode a peer's intent; return None if it is withdrawn or invalid."""
+    if not body or len(body) > INTENT_MAX:
+        return None
+    try:
+        fields = msgspec.msgpack.decode(body, type=_Body)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return None
+    return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
+
+
+def encode_message(message: BudgetMessage) -> bytes:
+    return msgspec.msgpack.encode(message)
+
+
+def decode_message(body: bytes) -> BudgetMessage | None:
+    """Decode a peer's message; return None if it is invalid."""
+    if len(body) > MESSAGE_MAX:
+        return None
+    try:
+        message: BudgetMessage = msgspec.msgpack.decode(body, type=BudgetMessage)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return None
+    return message

@@ -1,0 +1,420 @@
+"""A site-wide disruption budget: limits how many replicas update at the same time.
+
+Each device runs one state machine per deployment. It follows Raymond's distributed
+k-mutex ("A distributed algorithm for multiple entry to a critical section", 1989),
+weighted by replicas:
+
+- A device that wants to stop a replica gossips its intent and asks its neighbours. Each
+  reply states how many replicas are down there, and promises to stop no more for a few
+  seconds. All replicas of a silent or unreachable device count as down.
+- The device may stop its replica if the total that is down leaves room for it.
+- Waiting devices are ordered by a hash. A device gives its promise to those ahead of it
+  and releases theirs; it does not answer those behind it.
+- So the limit holds across partitions, without a shared clock. Timeouts only ensure
+  progress: a device that is down, silent or unhealthy for ``timeout`` seconds no longer
+  blocks the others.
+- After a restart, a device has forgotten its promises, so it stops nothing until they
+  have expired.
+
+A device that is alone in its site asks no one.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import Struct, field
+
+from edge.rollout import waves
+from edge.rollout.shapes import Limit
+from netmesh.view import NEVER
+from node.rollout.budget_messages import (
+    BudgetMessage,
+    BudgetReply,
+    BudgetRequest,
+    UpdateIntent,
+)
+
+ANSWER_TTL = 3.0
+"""Seconds that a reply is valid, counted from when the request was sent."""
+PROMISE_TTL = 4.0
+"""Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
+MIN_ASK_INTERVAL, MAX_ASK_INTERVAL = 0.3, 2.0
+"""Seconds between requests, which grow with the time spent waiting."""
+RENEW_BEFORE = 1.5  # seconds before expiry at which a reply is requested again
+SILENCE_GRACE = 3.0
+"""Seconds after which a silent device with no known replicas counts as having none."""
+STARTUP_GRACE = 10.0
+"""Seconds after startup in which a never-seen device is assumed to have a replica.
+
+A site that lost power boots within this time.
+"""
+DEFAULT_LIMIT = Limit(count=1)
+MAX_NAMES_SHOWN = 3  # neighbours named in a reason
+PeerMessage = tuple[str, BudgetMessage]
+"""The ID of the sending or receiving device, and the message."""
+
+
+class BudgetPeer(Struct, frozen=True, kw_only=True):
+    """Another device of the site, as the disruption budget sees it."""
+
+    device: str
+    name: str
+    is_reachable: bool = True
+    since: float = NEVER
+    """When it became unreachable; `NEVER` if it was not seen since startup."""
+    intent: UpdateIntent | None = None
+    movable_replicas: int = 0
+    """The movable replicas that it owns, according to the site plan and claims."""
+
+    @property
+    def replicas(self) -> int:
+        """Return how many replicas it is known to run."""
+        return self.movable_replicas + (self.intent.fixed if self.intent else 0)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Return whether it is waiting to stop a replica."""
+        return self.is_reachable and self.intent is not None and self.intent.ticket > 0
+
+
+class BudgetInput(Struct, frozen=True, kw_only=True):
+    """The input for one deployment's budget; only ``others`` is costly to compute."""
+
+    wants_update: bool = False
+    """Whether a local replica is ready to be stopped for a newer revision."""
+    replicas: int = 1
+    fixed: int = 0
+    """How many of the local replicas cannot fail over."""
+    down: int = 0
+    """Local replicas that are unhealthy or updating, except the one to be stopped."""
+    is_down: bool = False
+    """Whether the replica to be stopped is already unhealthy."""
+    others: Mapping[str, BudgetPeer] = field(default_factory=dict)
+    """By device id."""
+    limit: Limit = DEFAULT_LIMIT
+    is_one_per_site: bool = False
+    timeout: float = 600.0
+    """Seconds after which a stuck device no longer blocks the others."""
+
+
+class BudgetDecision(Struct, frozen=True, kw_only=True):
+    """The result of one step; once a stop is granted, the replica counts as down."""
+
+    is_granted: bool = False
+    waits: str = ""
+    """Why the stop is not granted yet, as a message for users."""
+    intent: UpdateIntent = field(default_factory=UpdateIntent)
+    """The intent to gossip."""
+    messages: tuple[PeerMessage, ...] = ()
+    wake_at: float | None = None
+
+
+class _Promise(Struct, frozen=True):
+    ticket: int
+    taken: int
+    until: float
+    round: int
+    """Our own request round at the time of the promise."""
+
+
+class _Reply(Struct, frozen=True):
+    replicas: int
+    taken: int
+    until: float
+    round: int
+
+
+class _Weight(Struct, frozen=True):
+    """How much of the budget another device uses, and why."""
+
+    name: str
+    replicas: int
+    taken: int
+    why: str
+
+
+class DisruptionBudget(Struct, kw_only=True):
+    """This device's state machine for one deployment; ``name`` sets its priority."""
+
+    deployment: str
+    name: str
+    started_at: float
+    ticket: int = 0
+    _issued: int = 0
+    _round: int = 0
+    _sent: dict[int, float] = field(default_factory=dict)
+    """Round → send time, for rounds whose replies are still valid."""
+    _asks_at: float = NEVER
+    _asking_since: float | None = None
+    _answers: dict[str, _Reply] = field(default_factory=dict)
+    _counts_from: dict[str, int] = field(default_factory=dict)
+    """Device → first round whose reply counts, after we yielded to that device."""
+    _promises: dict[str, _Promise] = field(default_factory=dict)
+    _silent: dict[str, float] = field(default_factory=dict)
+    """Device → since when it has not replied."""
+    _ahead: dict[str, float] = field(default_factory=dict)
+    """Device → since when it has been waiting ahead of us."""
+
+    def step(
+        self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float
+    ) -> BudgetDecision:
+        """Process received messages, and decide whether a replica may be stopped."""
+        self._queue(inputs, now)
+        messages = self._read(inputs, inbox, now)
+        taken = inputs.down + inputs.is_down
+        if not inputs.wants_update:
+            intent = UpdateIntent(fixed=inputs.fixed, down=taken)
+            return BudgetDecision(intent=intent, messages=tuple(messages))
+        reason = self._problem(inputs, now)
+        if not reason:
+            self._leave_queue()
+            intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
+            return BudgetDecision(
+                is_granted=True, intent=intent, messages=tuple(messages)
+            )
+        messages += self._ask(inputs, now)
+        return BudgetDecision(
+            waits=reason,
+            intent=UpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
+            messages=tuple(messages),
+            wake_at=self._wake_at(now),
+        )
+
+    def is_idle(self, now: float) -> bool:
+        """Return whether this state machine can be discarded without loss."""
+        return not self.ticket and all(
+            now >= each.until for each in self._promises.values()
+        )
+
+    def _queue(self, inputs: BudgetInput, now: float) -> None:
+        """Take a ticket when an update becomes pending, and drop it when none is."""
+        if not inputs.wants_update:
+            self._leave_queue()
+        elif not self.ticket:
+            # Based on the clock, so tickets are not reused after a restart.
+            self._issued = max(self._issued + 1, int(now * 1000))
+            self.ticket = self._issued
+        ahead = {d: e for d, e in inputs.others.items() if self._goes_first(e)}
+        self._ahead = {each: self._ahead.get(each, now) for each in sorted(ahead)}
+
+    def _leave_queue(self) -> None:
+        """Leave the queue, and discard the replies to this ticket."""
+        self.ticket = 0
+        self._asking_since = None
+        for state in (self._sent, self._answers, self._counts_from, self._silent):
+            state.clear()
+
+    def _goes_first(self, other: BudgetPeer) -> bool:
+        return bool(self.ticket) and other.is_waiting and self._is_before(other)
+
+    def _is_before(self, other: BudgetPeer) -> bool:
+        """Return whether another device is ahead of this one in the hash order."""
+        theirs = waves.lot(self.deployment, other.name)
+        ours = waves.lot(self.deployment, self.name)
+        return (theirs, other.name) < (ours, self.name)
+
+    def _read(
+        self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float
+    ) -> list[PeerMessage]:
+        answers: list[PeerMessage] = []
+        for device, message in inbox:
+            if isinstance(message, BudgetReply):
+                self._record_reply(device, message)
+                continue
+            answer = self._answer(inputs, device, message, now)
+            if answer is not None:
+                answers.append((device, answer))
+        return answers
+
+    def _record_reply(self, device: str, answer: BudgetReply) -> None:
+        sent_at = self._sent.get(answer.round)
+        is_ours = answer.ticket == self.ticket and sent_at is not None
+        first = self._counts_from.get(device, 0)
+        previous = self._answers.get(device)
+        is_newer = previous is None or answer.round > previous.round
+        if is_ours and sent_at is not None and answer.round >= first and is_newer:
+            self._answers[device] = _Reply(
+                answer.replicas, answer.taken, sent_at + ANSWER_TTL, answer.round
+            )
+            self._silent.pop(device, None)
+
+    def _answer(
+        self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
+    ) -> BudgetReply | None:
+        """Promise to stop no more replicas; return None if the peer must wait for us.
+
+        Only peers with a visible intent get a reply: withdrawing it ends the promise.
+        """
+        other = inputs.others.get(device)
+        if other is None or other.intent is None or other.intent.ticket != ask.ticket:
+            return None
+        if self.ticket and not self._is_before(other):
+            return None
+        taken = inputs.down + inputs.is_down
+        until = now + PROMISE_TTL
+        self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
+        # The peer goes first, so it is released from its promise to us.
+        self._answers.pop(device, None)
+        self._counts_from[device] = self._round + 1
+        return BudgetReply(
+            self.deployment, ask.ticket, ask.round, inputs.replicas, taken
+        )
+
+    def _problem(self, inputs: BudgetInput, now: float) -> str:
+        """Return why no replica may be stopped now, or "" if one may."""
+        if not inputs.others:
+            allowed = self._allowed(inputs, inputs.replicas)
+            own = f"{inputs.down} other replicas here are not ready"
+            return f"waiting: {own}" if inputs.down >= allowed else ""
+        if now < self.started_at + PROMISE_TTL:
+            return "waiting for neighbours: just started"
+        promised = self._promised_to(inputs, now)
+        weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
+        replicas = inputs.replicas + sum(each.replicas for each in weights)
+        taken = inputs.down + sum(each.taken for each in weights)
+        # A replica that is already down is already counted, so it can be replaced.
+        has_room = inputs.is_down or taken < self._allowed(inputs, replicas)
+        if not promised and has_room:
+            return ""
+        first = [f"{_name(inputs, each)} goes first" for each in promised]
+        blocking = [e for e in weights if e.taken and e.why]
+        return _wait_reason(first or [f"{each.name} {each.why}" for each in blocking])
+
+    @staticmethod
+    def _allowed(inputs: BudgetInput, replicas: int) -> int:
+        if inputs.is_one_per_site:
+            return 1
+        return max(1, waves.allowed(inputs.limit, replicas))
+
+    def _promised_to(self, inputs: BudgetInput, now: float) -> list[str]:
+        """Return the devices to which we have promised to stop nothing more."""
+        self._promises = {
+            device: each
+            for device, each in self._promises.items()
+            if not self._is_over(device, each, inputs, now)
+        }
+        return [
+            device
+            for device, each in sorted(self._promises.items())
+            if each.taken <= inputs.down
+        ]
+
+    def _is_over(
+        self, device: str, promise: _Promise, inputs: BudgetInput, now: float
+    ) -> bool:
+        if now >= promise.until:
+            return True
+        other = inputs.others.get(device)
+        # A missing intent proves nothing: our mesh may have just restarted.
+        if other is None or other.intent is None:
+            return False
+        if other.intent.ticket != promise.ticket:
+            return True
+        # It replied to a request sent after our promise, so it has yielded to us.
+        reply = self._answers.get(device)
+        return reply is not None and reply.round > promise.round
+
+    def _weigh(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
+        reply = self._answers.get(other.device)
+        if not other.is_reachable:
+            return self._weigh_unreachable(other, inputs, now)
+        if reply is not None and now < reply.until:
+            return _Weight(other.name, reply.replicas, reply.taken, "is not ready")
+        return self._unanswered(other, inputs, now)
+
+    def _weigh_unreachable(
+        self, other: BudgetPeer, inputs: BudgetInput, now: float
+    ) -> _Weight:
+        """Count all of an unreachable device's replicas as down, until the timeout."""
+        is_unseen = other.since == NEVER
+        gone_for = now - (self.started_at if is_unseen else other.since)
+        count = 0 if gone_for >= inputs.timeout else other.replicas
+        if is_unseen and gone_for < STARTUP_GRACE:
+            count = max(1, count)
+        return _Weight(other.name, count, count, "is unreachable")
+
+    def _unanswered(
+        self, other: BudgetPeer, inputs: BudgetInput, now: float
+    ) -> _Weight:
+        """Return the budget use of a reachable device that has not replied."""
+        silent_for = now - self._silent.get(other.device, now)
+        count = other.replicas or (1 if silent_for < SILENCE_GRACE else 0)
+        if silent_for >= inputs.timeout:
+            return _Weight(other.name, count, 0, "does not answer")
+        if self._goes_first(other):
+            return _Weight(other.name, count, count, "goes first")
+        if other.intent is not None and other.intent.down:
+            return _Weight(other.name, count, count, "is not ready")
+        why = "does not answer" if other.device in self._silent else ""
+        return _Weight(other.name, count, count, why)
+
+    def _ask(self, inputs: BudgetInput, now: float) -> list[PeerMessage]:
+        """Return the requests to send, if it may be our turn and they are due."""
+        if not self._is_our_turn(inputs, now):
+            self._asking_since = None
+            self._silent.clear()
+            return []
+        if self._asking_since is None:
+            self._asking_since, self._asks_at = now, now
+        if now < self._asks_at:
+            return []
+        waited = now - self._asking_since
+        self._asks_at = now + min(MAX_ASK_INTERVAL, max(MIN_ASK_INTERVAL, waited / 4))
+        asked = [e.device for e in _reached(inputs) if not self._is_fresh(e, now)]
+        if not asked:
+            return []
+        self._round += 1
+        self._sent = {r: t for r, t in self._sent.items() if now < t + ANSWER_TTL}
+        self._sent[self._round] = now
+        for device in asked:
+            self._silent.setdefault(device, now)
+        ask = BudgetRequest(self.deployment, self.ticket, self._round)
+        return [(device, ask) for device in asked]
+
+    def _is_fresh(self, other: BudgetPeer, now: float) -> bool:
+        reply = self._answers.get(other.device)
+        return reply is not None and now < reply.until - RENEW_BEFORE
+
+    def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
+        """Return whether we are first in line and the intents leave room in the budget.
+
+        A device that has been ahead of us for twice the timeout is ignored.
+        """
+        long_ago = now - 2 * inputs.timeout
+        if any(since > long_ago for since in self._ahead.values()):
+            return False
+        taken, replicas = inputs.down, inputs.replicas
+        for peer in _sorted(inputs):
+            if peer.is_reachable:
+                taken += peer.intent.down if peer.intent else 0
+                replicas += peer.replicas
+            else:
+                missing = self._weigh_unreachable(peer, inputs, now)
+                taken, replicas = taken + missing.taken, replicas + missing.replicas
+        return taken < self._allowed(inputs, replicas)
+
+    def _wake_at(self, now: float) -> float | None:
+        times = [each.until for each in self._promises.values()]
+        times.append(self.started_at + PROMISE_TTL)
+        if self._asking_since is not None:
+            times.append(self._asks_at)
+        return min((each for each in times if each > now), default=None)
+
+
+def _name(inputs: BudgetInput, device: str) -> str:
+    other = inputs.others.get(device)
+    return other.name if other else device
+
+
+def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
+    return [each for _, each in sorted(inputs.others.items())]
+
+
+def _reached(inputs: BudgetInput) -> Iterator[BudgetPeer]:
+    return (each for each in _sorted(inputs) if each.is_reachable)
+
+
+def _wait_reason(reasons: list[str]) -> str:
+    shown = reasons[:MAX_NAMES_SHOWN] or ["asking them"]
+    more = len(reasons) - MAX_NAMES_SHOWN
+    rest = [f"{more} more"] if more > 0 else []
+    return f"waiting for neighbours: {', '.join([*shown, *rest])}"

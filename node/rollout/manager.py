@@ -1,0 +1,286 @@
+"""The device's rollout manager: saves bake time state and emits rollout events.
+
+A new revision starts only after its bake time state is on disk. A rollback goes ahead
+even if the write fails, because the failed revision may have filled the disk. At worst,
+that revision is tried once more after a restart.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+
+from msgspec import Struct, field, structs
+from msgspec.structs import replace
+
+from edge import sealed_text, trust
+from edge.documents import Deployment
+from edge.errors import EdgeError, StoreError, WireError
+from edge.model import Failure, SealedText
+from edge.names import deployment_of
+from edge.trust import Ledger
+from node.device.device import Device
+from node.rollout import bake_time, blue_green, failures, revision_rules, rollback
+from node.rollout.bake_time import BakeCriteria, BakeTracker, HealthSample
+from node.rollout.blue_green import BlueReplica
+from node.rollout.crash_loops import CrashLoopTracker
+from node.rollout.failures import FailureLog
+from node.rollout.health_reports import HealthProofs
+from node.rollout.limits import AssignedSlots
+from node.rollout.revision_rules import Revisions, RolloutGates
+from node.rollout.rollback import RollbackPolicy
+
+EmitEvent = Callable[[str, str, str], None]
+"""Records an event: kind, subject, text."""
+
+
+class RolloutManager(Struct, kw_only=True):
+    """Runs one device's part of the rollouts of its deployments."""
+
+    device: Device
+    emit_event: EmitEvent
+    bake: BakeTracker = field(default_factory=BakeTracker)
+    proofs: HealthProofs = field(default_factory=HealthProofs)
+    crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
+    _saved: bytes = b""
+
+    def load(self) -> None:
+        """Load the bake time state from disk, and count this daemon start."""
+        self._saved = self.device.store.read_bake_state()
+        try:
+            if self._saved:
+                self.bake.state = bake_time.decode(self._saved)
+        except WireError:
+            self.device.store.discard_bake_state()
+        for failure in self.bake.count_restart(self.device.clock()):
+            self._emit_failed(failure)
+
+    def gates(self) -> RolloutGates:
+        """Return the current state that allows or blocks a change of revision."""
+        return RolloutGates(
+            proofs=self.proofs,
+            controls=self._ledger.controls,
+            failed_revisions=self.bake.failed_revisions,
+            admitted=self.bake.admitted,
+            failed_slots=self.bake.failed_slots,
+            at=self._time(),
+        )
+
+    def start_baking(
+        self, places: AssignedSlots, current: AssignedSlots, policy: RollbackPolicy
+    ) -> None:
+        """Start the bake time of new revisions, and save it.
+
+        Raises `StoreError`, with nothing changed, if it cannot be saved.
+        """
+        before = replace(self.bake)
+        criteria = {slot: policy.bake_criteria(place) for slot, place in places.items()}
+        previous = {slot: each.version for slot, each in current.items()}
+        blues = policy.choose_blues(places, current)
+        self.bake.set_slots(criteria, self._heads(), previous, blues)
+        try:
+            self._save()
+        except StoreError:
+            # Keep evaluating the baking revisions: one may have filled the disk.
+            self.bake = replace(before, criteria={**before.criteria, **criteria})
+            raise
+        for slot, watch in self.bake.state.watched.items():
+            old = before.state.watched.get(slot)
+            if old is None or old.version != watch.version:
+                self._emit_baking(slot, criteria[slot])
+
+    def mark_started(self, slot: str, version: int) -> None:
+        """Record that a revision is starting; call it before its container starts."""
+        self.bake.mark_started(slot, version)
+        try:
+            self._save()
+        except StoreError as error:
+            # Restarts will not count against the revision, but its failures still do.
+            self.emit_event("failed", "store", str(error))
+
+    def lost_blues(
+        self, places: AssignedSlots, revisions: Revisions
+    ) -> frozenset[tuple[str, int]]:
+        """Return blue replicas whose document is lost; they are left running."""
+        return frozenset(
+            (each.slot, each.version)
+            for each in rollback.blue_slots(places, self.bake.state)
+            if (each.deployment, each.version) not in revisions
+        )
+
+    def expire_blues(self, now: float) -> None:
+        """Remove blue replicas after their `keep_for`; ``now`` is CLOCK_BOOTTIME."""
+        state = self.bake.state
+        blues = dict(state.elders)
+        for slot, blue in state.elders.items():
+            if self._is_promoted(slot, blue):
+                blues[slot] = blue_green.advance_timer(
+                    blue, self._keep_for(slot, blue), now
+                )
+        if blues == state.elders:
+            return
+        self.bake.state = structs.replace(state, elders=blues)
+        self._emit_blue_changes(state.elders, blues)
+        try:
+            self._save()
+        except StoreError as error:
+            # After a restart, the blue replica stays somewhat longer.
+            self.emit_event("failed", "store", str(error))
+
+    def next_blue_expiry(self) -> float | None:
+        """Return the CLOCK_BOOTTIME at which the next blue replica expires."""
+        times = (
+            blue_green.expires_at(blue, self._keep_for(slot, blue))
+            for slot, blue in self.bake.state.elders.items()
+        )
+        return min((each for each in times if each is not None), default=None)
+
+    def evaluate(
+        self, samples: Iterable[HealthSample], now: float
+    ) -> bake_time.BakeResults:
+        """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
+        results = self.bake.evaluate(samples, now)
+        for slot in results.passed:
+            version = self.bake.state.proved[slot]
+            self.emit_event("proved", slot, f"revision {version} passed its bake time")
+        if results.passed:
+            try:
+                self._save()
+            except StoreError as error:
+                # After a restart, the revision bakes once more.
+                self.emit_event("failed", "store", str(error))
+        return results
+
+    def mark_failed(
+        self, slot: str, reason: str, log: str, version: int = 0
+    ) -> Failure | None:
+        """Mark a slot's baking revision as failed; return None if there is none.
+
+        If ``version`` is given it must match: a newer one may have arrived meanwhile.
+        """
+        if version and self.bake.baking_revision(slot) != version:
+            return None
+        lines = FailureLog(plain=log, sealed=self.seal_log(slot, log))
+        failure = self.bake.mark_failed(slot, reason, self.device.clock(), lines)
+        if failure is not None:
+            self._emit_failed(failure)
+        return failure
+
+    def record_crash_loop(self, slot: str, version: int, reason: str, log: str) -> None:
+        """Record a crash loop and its log for the next report."""
+        sealed = self.seal_log(slot, log)
+        failure = Failure(
+            slot=slot,
+            deployment=deployment_of(slot),
+            version=version,
+            at=max(0.0, self.device.clock()),
+            reason=reason[: failures.REASON_MAX],
+            sealed_log=sealed,
+        )
+        self.crash_loops.add(failure)
+        self.emit_event("failing", slot, f"revision {version}: {reason}")
+
+    def failures(self) -> tuple[Failure, ...]:
+        """Return the failed revisions and crash loops for a report."""
+        failed_bakes = self.bake.failures()
+        return failures.for_report((*failed_bakes, *self.crash_loops.reported.values()))
+
+    def is_due(self, deferred: AssignedSlots, node: str) -> bool:
+        """Return whether the maintenance window of any deferred update is open."""
+        at = self._time()
+        deployments = (
+            self._ledger.deployments.get(each.deployment) for each in deferred.values()
+        )
+        rollouts = (each.rollout for each in deployments if each)
+        return any(
+            each is None
+            or each.window is None
+            or revision_rules.is_window_open(each.window, at, node)
+            for each in rollouts
+        )
+
+    def seal_log(self, slot: str, log: str) -> SealedText | None:
+        """Encrypt a log for the operators who may read the deployment's secrets."""
+        ledger, deployment = self._ledger, deployment_of(slot)
+        if ledger.trust is None:
+            return None
+        owner = ledger.owner(f"deployment/{deployment}") or ""
+        now = max(self.device.clock(), ledger.floor)
+        readers = trust.readers(ledger.trust, owner, now)
+        return sealed_text.seal(log, (each.seal for each in readers))
+
+    @property
+    def _ledger(self) -> Ledger:
+        return self.device.ledger
+
+    def _time(self) -> float | None:
+        """Return the wall clock time, or None while it is before the time floor."""
+        at = self.device.clock()
+        return at if at >= self._ledger.floor else None
+
+    def _is_promoted(self, slot: str, blue: BlueReplica) -> bool:
+        """Return whether blue's removal timer runs; once started, it never stops."""
+        if not blue.version or blue.is_expiring:
+            return blue.is_expiring
+        deployment = deployment_of(slot)
+        has_passed = self.bake.has_passed(slot, blue.beside)
+        controls = self._ledger.controls
+        return has_passed and rollback.is_promoted(controls, deployment, blue.beside)
+
+    def _keep_for(self, slot: str, blue: BlueReplica) -> float:
+        """Return the signed `keep_for`, or infinity if the document is missing."""
+        name = deployment_of(slot)
+        signed = self._ledger.deployments.get(name)
+        if signed is None or signed.version != blue.beside:
+            signed = self._superseded(name, blue.beside)
+        if signed is None or signed.rollout is None:
+            return float("inf")
+        return signed.rollout.keep_for
+
+    def _superseded(self, name: str, version: int) -> Deployment | None:
+        """Load a revision that still runs here although a newer one exists."""
+        with suppress(EdgeError):  # damaged; it is requested from the hub elsewhere
+            return self.device.store.deployment(name, version)
+        return None
+
+    def _heads(self) -> Mapping[str, int]:
+        """Return the newest revision of each deployment that was not removed."""
+        heads = {name: each.version for name, each in self._ledger.deployments.items()}
+        for stream in self.device.store.missing:
+            kind, _, name = stream.partition("/")
+            head = self._ledger.head(stream)
+            if kind == "deployment" and head is not None:
+                heads[name] = head.counter[0]
+        return heads
+
+    def _save(self) -> None:
+        content = bake_time.encode(self.bake.state)
+        if content != self._saved and (
+            self._saved or self.bake.state != bake_time.BakeState()
+        ):
+            self.device.store.write_bake_state(content)
+            self._saved = content
+
+    def _emit_baking(self, slot: str, criteria: BakeCriteria) -> None:
+        warning = "" if criteria.can_roll_back else "; no revision to roll back to"
+        seconds = criteria.healthy_for
+        text = f"revision {criteria.version} must be healthy for {seconds:g} s"
+        self.emit_event("trial", slot, text + warning)
+
+    def _emit_blue_changes(
+        self, before: blue_green.BlueReplicas, after: blue_green.BlueReplicas
+    ) -> None:
+        for slot, blue in after.items():
+            old = before[slot]
+            if old.version and not blue.version:
+                self.emit_event(
+                    "left",
+                    slot,
+                    f"revision {old.version} removed: keep_for has elapsed",
+                )
+            elif blue.is_expiring and not old.is_expiring:
+                prefix = f"revision {blue.version} keeps running for"
+                text = f"{prefix} {self._keep_for(slot, blue):g} s"
+                self.emit_event("promoted", slot, f"revision {blue.beside}: {text}")
+
+    def _emit_failed(self, failure: Failure) -> None:
+        text = f"revision {failure.version} failed during bake time: {failure.reason}"
+        self.emit_event("bad", failure.slot, text)

@@ -1,0 +1,163 @@
+"""Automatic rollback: chooses the revision to run when one fails on this device.
+
+Only signed revisions qualify: the deployment's rollback target, the revision that ran
+before, or the old (blue) side of a blue-green rollout.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec import Struct, structs
+
+from edge.documents import Control
+from edge.model import ReplicaPlace
+from node.rollout import bake_time, blue_green, limits
+from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker
+from node.rollout.blue_green import BlueReplica, GreenRevision
+from node.rollout.limits import AssignedSlots, SignedLimits
+
+
+def blue_slots(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ...]:
+    """Return the slots that have an old (blue) replica, with its revision."""
+    blues = book.elders
+    return tuple(
+        structs.replace(each, version=blues[slot].version)
+        for slot, each in places.items()
+        if slot in blues and blues[slot].version
+        if blues[slot].beside == each.version
+    )
+
+
+def rollback_targets(
+    places: AssignedSlots, book: BakeState
+) -> tuple[ReplicaPlace, ...]:
+    """Return the slots with their previous revision and with their blue revision."""
+    previous = (
+        structs.replace(each, version=book.before[slot])
+        for slot, each in places.items()
+        if slot in book.before
+    )
+    return (*previous, *blue_slots(places, book))
+
+
+def only_rollbacks(
+    places: AssignedSlots, current: AssignedSlots, trials: BakeTracker
+) -> dict[str, ReplicaPlace]:
+    """Return ``current`` with only those changes that leave a failed revision."""
+    return {
+        slot: places[slot]
+        if slot in places and trials.has_failed(slot, place.version)
+        else place
+        for slot, place in current.items()
+    }
+
+
+def is_promoted(controls: Mapping[str, Control], name: str, version: int) -> bool:
+    """Return whether an operator has promoted a revision."""
+    control = controls.get(name)
+    return (
+        control is not None
+        and control.target == version
+        and control.action == "promote"
+    )
+
+
+class RollbackPolicy(Struct, frozen=True, kw_only=True):
+    """Decides rollbacks and blue replicas from bake time results and documents."""
+
+    bake: BakeTracker
+    controls: Mapping[str, Control]
+    limits: SignedLimits
+
+    def apply(
+        self, places: AssignedSlots, current: AssignedSlots
+    ) -> dict[str, ReplicaPlace]:
+        """Return the slots with each failed revision rolled back."""
+        result = dict(places)
+        for slot, place in places.items():
+            if not self.bake.has_failed(slot, place.version):
+                continue
+            before = current.get(slot)
+            if before is not None and before.version < place.version:
+                result[slot] = structs.replace(place, version=before.version)
+            else:
+                result[slot] = self._rollback_target(place) or place
+        return result
+
+    def bake_criteria(self, place: ReplicaPlace) -> BakeCriteria:
+        """Return what a revision must do to pass its bake time in a slot."""
+        signed = self.limits.revisions.get((place.deployment, place.version))
+        if signed is None or signed.rollout is None:
+            return NO_BAKE_TIME
+        return bake_time.bake_criteria(
+            signed, can_roll_back=self._rollback_target(place) is not None
+        )
+
+    def allowed_blue_slots(self, places: AssignedSlots) -> tuple[ReplicaPlace, ...]:
+        """Return the slots' blue replicas that are within their signed limits."""
+        return tuple(
+            each
+            for each in blue_slots(places, self.bake.state)
+            if self._is_allowed(each)
+        )
+
+    def choose_blues(
+        self, places: AssignedSlots, current: AssignedSlots
+    ) -> dict[str, BlueReplica]:
+        """Return the blue replica of each slot that is in a blue-green rollout."""
+        blues: dict[str, BlueReplica] = {}
+        for slot, place in places.items():
+            blue = self.bake.state.elders.get(slot)
+            if blue is not None and blue.beside == place.version:
+                blues[slot] = blue
+                continue
+            signed = self.limits.deployments.get(place.deployment)
+            workload = limits.workload_of(place, signed) if signed else None
+            if signed is None or workload is None or signed.version != place.version:
+                continue
+            if blue_green.keeps_blue(signed, workload):
+                previous = current[slot].version if slot in current else 0
+                green = self._green_revision(place, previous, signed.fallback)
+                blues[slot] = blue_green.choose_blue(green, blue)
+        return blues
+
+    def _green_revision(
+        self, place: ReplicaPlace, previous: int, fallback: int
+    ) -> GreenRevision:
+        signed_back = structs.replace(place, version=fallback)
+        back = fallback if self._is_allowed(signed_back) else 0
+        name = place.deployment
+        return GreenRevision(
+            version=place.version,
+            previous=previous,
+            rollback=back,
+            is_promoted=is_promoted(self.controls, name, place.version),
+            # Only the newest promotion is known. But a revision's rollback target is
+            # the one that was serving when it was signed.
+            was_promoted=back == previous or is_promoted(self.controls, name, previous),
+        )
+
+    def _rollback_target(self, place: ReplicaPlace) -> ReplicaPlace | None:
+        """Return the slot with the revision to roll back to, or None."""
+        signed = self.limits.revisions.get((place.deployment, place.version))
+        if signed is None or not signed.fallback:
+            return None
+        for version in self._candidates(place, signed.fallback):
+            is_good = not self.bake.has_failed(place.slot, version)
+            back = structs.replace(place, version=version)
+            if 0 < version < place.version and is_good and self._is_allowed(back):
+                return back
+        return None
+
+    def _candidates(self, place: ReplicaPlace, fallback: int) -> Iterator[int]:
+        """Yield the blue revision, the signed rollback target and the previous one.
+
+        The last is used if the signed target is missing or has failed here too.
+        """
+        book = self.bake.state
+        yield from (each.version for each in blue_slots({place.slot: place}, book))
+        yield fallback
+        yield book.before.get(place.slot, 0)
+
+    def _is_allowed(self, place: ReplicaPlace) -> bool:
+        """Return whether the revision's document is stored and allows this slot."""
+        return limits.check_limits(place, self.limits) is None

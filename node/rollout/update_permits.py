@@ -1,0 +1,334 @@
+"""Update permits: which local replicas may be stopped for a newer revision.
+
+This module runs one `node.rollout.disruption_budget` per deployment and tracks its
+grants. A granted replica counts as down until its slot is healthy at the new revision.
+
+- Only one replica per deployment waits at a time.
+- A replica that stays unhealthy past its rollout's progress deadline stops counting, so
+  it cannot block the site forever.
+- An unused grant is released, and is not requested again immediately.
+
+Not every change needs a permit:
+
+- A revision that failed here is not serving, so it is replaced at once.
+- A start-first update stops nothing until the new replica is healthy.
+- A rollback always stops the newer revision first (`node.reconcile.next_step`), so it
+  needs a permit unless the older one is already running next to it.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import ReplicaPlace
+from edge.names import Slot, deployment_of
+from edge.rollout.shapes import Rollout
+from netmesh.view import NEVER, MeshView, Peer, Roster
+from node.rollout import budget_messages
+from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest
+from node.rollout.disruption_budget import (
+    DEFAULT_LIMIT,
+    BudgetDecision,
+    BudgetInput,
+    BudgetPeer,
+    DisruptionBudget,
+    PeerMessage,
+)
+
+DEFAULT_TIMEOUT = 600.0
+"""Seconds to wait for a device if there is no rollout; a rollout's own default."""
+GRANT_TTL = 10.0
+"""Seconds after which an unused grant is released."""
+GRANT_RETRY_DELAY = 60.0
+"""Seconds before a released grant is requested again."""
+WAITING_FOR_PERMIT = "waiting for neighbours: asking them"
+REACHABLE_STATES = frozenset({"alive", "suspect"})
+
+
+class LocalReplica(Struct, frozen=True, kw_only=True):
+    """The update state of one slot on this device."""
+
+    deployment: str
+    version: int
+    """The revision that it should run now."""
+    healthy_revision: int = 0
+    """The revision that is healthy, or 0."""
+    can_move: bool = False
+    """Whether neighbours may take it over."""
+
+    @property
+    def is_up_to_date(self) -> bool:
+        """Return whether it is healthy at the revision that it should run."""
+        return self.healthy_revision == self.version
+
+
+class PermitInput(Struct, frozen=True, kw_only=True):
+    """The local replicas and the site's state, as input for one step."""
+
+    replicas: Mapping[Slot, LocalReplica]
+    roster: Roster
+    view: MeshView
+    owners: Mapping[Slot, str] = field(default_factory=dict)
+    """Movable slot → its owner's device ID."""
+    rollouts: Mapping[str, Rollout | None] = field(default_factory=dict)
+    """The rollout settings of each deployment's newest revision, by name."""
+
+
+class PermitOutcome(Struct, frozen=True, kw_only=True):
+    """The granted permits and the messages to send; the caller acts on them."""
+
+    granted: Mapping[Slot, int] = field(default_factory=dict)
+    """Slot → the revision for which its replica may be stopped."""
+    waits: Mapping[Slot, str] = field(default_factory=dict)
+    """Slot → why its replica must keep running."""
+    intents: Mapping[str, bytes] = field(default_factory=dict)
+    """Gossip entries to publish, by key."""
+    messages: tuple[PeerMessage, ...] = ()
+    wake_at: float | None = None
+
+
+class _Grant(Struct, frozen=True):
+    version: int
+    at: float
+    is_used: bool = False
+
+
+class UpdatePermits(Struct, kw_only=True):
+    """All update permits of one device; ``me`` is its ID, ``name`` its node name."""
+
+    me: str
+    name: str
+    started_at: float
+    outcome: PermitOutcome = field(default_factory=PermitOutcome)
+    _wants: Mapping[Slot, int] = field(default_factory=dict)
+    _budgets: dict[str, DisruptionBudget] = field(default_factory=dict)
+    _granted: dict[Slot, _Grant] = field(default_factory=dict)
+    _down_since: dict[Slot, float] = field(default_factory=dict)
+    _not_before: dict[Slot, float] = field(default_factory=dict)
+
+    def set_pending(self, pending: Mapping[Slot, int]) -> bool:
+        """Set all pending updates (slot → revision); return whether they changed."""
+        has_changed = dict(pending) != self._wants
+        self._wants = dict(pending)
+        return has_changed
+
+    def step(
+        self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float
+    ) -> PermitOutcome:
+        """Process received messages; return the permits and the messages to send."""
+        self._track_grants(inputs, now)
+        by_deployment = _sorted_by_deployment(inbox)
+        decisions = {
+            name: self._step_budget(name, inputs, by_deployment.get(name, []), now)
+            for name in self._concerned(inputs, by_deployment)
+        }
+        waits: dict[Slot, str] = {}
+        for name, decision in decisions.items():
+            slot = self._next(name, inputs)
+            if slot is not None and decision.is_granted:
+                self._granted[slot] = _Grant(self._wants[slot], now)
+            elif slot is not None:
+                waits[slot] = decision.waits
+        self.outcome = PermitOutcome(
+            granted={slot: each.version for slot, each in self._granted.items()},
+            waits=waits,
+            intents={
+                budget_messages.gossip_key(name): budget_messages.encode_intent(
+                    decisions[name].intent
+                )
+                for name in decisions
+                if self._is_announced(name, inputs)
+            },
+            messages=tuple(
+                m for decision in decisions.values() for m in decision.messages
+            ),
+            wake_at=min(
+                (t.wake_at for t in decisions.values() if t.wake_at), default=None
+            ),
+        )
+        return self.outcome
+
+    def _track_grants(self, inputs: PermitInput, now: float) -> None:
+        """Release finished grants, and note which replicas are down."""
+        replicas = inputs.replicas
+        for slot, grant in list(self._granted.items()):
+            remaining = self._renew_grant(slot, grant, inputs, now)
+            if remaining is None:
+                del self._granted[slot]
+            else:
+                self._granted[slot] = remaining
+        down = [slot for slot, each in replicas.items() if not each.is_up_to_date]
+        self._down_since = {slot: self._down_since.get(slot, now) for slot in down}
+        self._not_before = {s: t for s, t in self._not_before.items() if now < t}
+
+    def _renew_grant(
+        self, slot: Slot, grant: _Grant, inputs: PermitInput, now: float
+    ) -> _Grant | None:
+        """Return the grant while its replica still counts as down, or else None."""
+        replica = inputs.replicas.get(slot)
+        if replica is None:
+            return None
+        if replica.version == grant.version:
+            grant = replace(grant, is_used=True)
+        wanted = self._wants.get(slot, grant.version)
+        if grant.is_used and not replica.is_up_to_date and wanted != grant.version:
+            # A newer revision arrived while it is down; that needs no extra budget.
+            grant = replace(grant, version=wanted)
+        if grant.is_used:
+            is_late = now - grant.at >= _timeout(replica.deployment, inputs)
+            return None if replica.is_up_to_date or is_late else grant
+        if self._wants.get(slot) != grant.version:
+            return None
+        if now - grant.at < GRANT_TTL:
+            return grant
+        self._not_before[slot] = now + GRANT_RETRY_DELAY
+        return None
+
+    def _concerned(
+        self, inputs: PermitInput, by_deployment: Mapping[str, list[PeerMessage]]
+    ) -> list[str]:
+        """Return the deployments that need an intent or a decision."""
+        announced = {
+            each.deployment
+            for each in inputs.replicas.values()
+            if self._is_announced(each.deployment, inputs)
+        }
+        return sorted({*announced, *by_deployment, *self._budgets})
+
+    def _is_announced(self, name: str, inputs: PermitInput) -> bool:
+        """Return whether to gossip an intent for a deployment."""
+        if not _carries(name, inputs):
+            return False
+        key = budget_messages.gossip_key(name)
+        is_asked = any(key in entries for entries in inputs.view.gossip.values())
+        is_wanted = any(deployment_of(slot) == name for slot in self._wants)
+        return is_asked or is_wanted or inputs.rollouts.get(name) is not None
+
+    def _step_budget(
+        self, name: str, inputs: PermitInput, inbox: list[PeerMessage], now: float
+    ) -> BudgetDecision:
+        if name not in inputs.rollouts and not _carries(name, inputs):
+            return BudgetDecision(messages=tuple(_empty_replies(inbox)))
+        budget = self._budgets.get(name) or DisruptionBudget(
+            deployment=name, name=self.name, started_at=self.started_at
+        )
+        decision = budget.step(
+            self._budget_input(name, inputs, bool(inbox), now), inbox, now
+        )
+        self._budgets[name] = budget
+        if budget.is_idle(now) and not _carries(name, inputs):
+            del self._budgets[name]
+        return decision
+
+    def _budget_input(
+        self, name: str, inputs: PermitInput, is_asked: bool, now: float
+    ) -> BudgetInput:
+        own = {s: c for s, c in inputs.replicas.items() if c.deployment == name}
+        slot = self._next(name, inputs)
+        timeout = _timeout(name, inputs)
+        since = {each: self._down_since.get(each, NEVER) for each in own}
+        down = {
+            each for each in own if each in self._granted or now - since[each] < timeout
+        }
+        rollout = inputs.rollouts.get(name)
+        needs_others = is_asked or slot is not None
+        return BudgetInput(
+            wants_update=slot is not None,
+            replicas=len(own),
+            fixed=sum(not each.can_move for each in own.values()),
+            down=len(down - {slot}),
+            is_down=slot in down,
+            others=_others(self.me, name, inputs) if needs_others else {},
+            limit=rollout.max_unavailable if rollout else DEFAULT_LIMIT,
+            is_one_per_site=rollout is not None and rollout.group_by == "site",
+            timeout=timeout,
+        )
+
+    def _next(self, name: str, inputs: PermitInput) -> Slot | None:
+        """Return the slot of a deployment to update next."""
+        for slot, version in sorted(self._wants.items()):
+            replica = inputs.replicas.get(slot)
+            is_its = replica is not None and replica.deployment == name
+            is_free = slot not in self._granted and slot not in self._not_before
+            if replica and is_its and is_free and replica.version != version:
+                return slot
+        return None
+
+
+def _carries(name: str, inputs: PermitInput) -> bool:
+    return any(each.deployment == name for each in inputs.replicas.values())
+
+
+def _timeout(name: str, inputs: PermitInput) -> float:
+    rollout = inputs.rollouts.get(name)
+    return rollout.progress_deadline if rollout else DEFAULT_TIMEOUT
+
+
+def _others(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
+    """Return the other devices of the site, as input for a deployment's budget."""
+    key = budget_messages.gossip_key(name)
+    holds = Counter(
+        device for slot, device in inputs.owners.items() if deployment_of(slot) == name
+    )
+    peers: dict[str, BudgetPeer] = {}
+    for device, entry in inputs.roster.members.items():
+        if device == me:
+            continue
+        peer = inputs.view.peers.get(device) or Peer(device=device, name=entry.name)
+        body = inputs.view.gossip.get(device, {}).get(key, b"")
+        peers[device] = BudgetPeer(
+            device=device,
+            name=peer.name,
+            is_reachable=peer.state in REACHABLE_STATES,
+            since=NEVER if peer.state == "unknown" else peer.since,
+            intent=budget_messages.decode_intent(body),
+            movable_replicas=holds[device],
+        )
+    return peers
+
+
+def _sorted_by_deployment(inbox: Iterable[PeerMessage]) -> dict[str, list[PeerMessage]]:
+    grouped: dict[str, list[PeerMessage]] = {}
+    for device, message in inbox:
+        grouped.setdefault(message.deployment, []).append((device, message))
+    return grouped
+
+
+def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, BudgetMessage]]:
+    """Yield "no replicas" replies to requests about an unknown deployment."""
+    for device, message in inbox:
+        if isinstance(message, BudgetRequest):
+            yield (
+                device,
+                BudgetReply(message.deployment, message.ticket, message.round, 0, 0),
+            )
+
+
+class RevisionChange(Struct, frozen=True, kw_only=True):
+    """A proposed change of revision in one slot."""
+
+    place: ReplicaPlace
+    """The slot with its proposed revision."""
+    current: ReplicaPlace | None
+    """The slot with its current revision, or None if it is new."""
+    newest: Deployment | None
+    """The deployment's newest revision; None if it was removed."""
+    has_failed: bool = False
+    """Whether the current revision has failed on this device."""
+    starts_first: bool = False
+    is_running_as_blue: bool = False
+    """Whether the proposed revision is already running as the blue replica."""
+
+
+def needs_permit(change: RevisionChange) -> bool:
+    """Return whether a change stops a replica that the disruption budget covers."""
+    place, current, newest = change.place, change.current, change.newest
+    if current is None or current.version == place.version or newest is None:
+        return False
+    if newest.rollout is None or not newest.fallback or change.has_failed:
+        return False
+    is_rollback = place.version < current.version
+    return not (change.is_running_as_blue if is_rollback else change.starts_first)

@@ -1,0 +1,201 @@
+"""Derives a job's state: what to do with its container, and the status to report."""
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.model import ReplicaState
+from edge.model.jobs import JobStatus
+from edge.rollout import windows
+from edge.runs import schedule
+from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.replica import JobAttempt
+from node.runs import state_machine
+from node.runs.record import JobRecord, JobRun
+from node.runs.state_machine import JobConfig, JobObservation
+
+DAY = 86_400.0
+EXIT_POLL_INTERVAL = 0.25
+"""Seconds between observations until Podman reports a process's exit."""
+CLOCK_POLL_INTERVAL = 10.0
+"""Seconds between checks whether the clock is synchronised."""
+UNITS = ((3600.0, "h"), (60.0, "m"))
+STEP_STATUS = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
+IdleStatus = tuple[ReplicaState, bool, str]
+"""State, whether it is healthy, and the reason to show."""
+
+
+class JobState(Struct, frozen=True, kw_only=True):
+    """The current state of one job, as input for the reconcile planner."""
+
+    attempt: JobAttempt | None = None
+    """The attempt that is due or running, or None."""
+    has_started: bool = False
+    """Whether its start is on disk, so that it must not be started again."""
+    stop_reason: str = ""
+    """Why it must be stopped, or ""."""
+    is_immediate: bool = False
+    """Whether to kill it rather than stop it gracefully."""
+    state: ReplicaState = "ready"
+    """The state to report if nothing has to be started or pulled."""
+    is_healthy: bool = False
+    reason: str = ""
+    ended: int = 0
+    status: JobStatus | None = None
+    wake_at: float | None = None
+    """When to reconcile again even without an event, in seconds since boot."""
+
+
+def derive_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
+    """Derive a job's state from its record, config and observation."""
+    due_in = _due_in(job, now)
+    next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
+    status = _status(record, job, float(next_at))
+    return replace(_state(record, job, now, due_in), status=status)
+
+
+def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
+    """Return the job's machine-readable status."""
+    turn = STEP_STATUS.get(job.step or "", "")
+    last = next((each for each in reversed(record.runs) if not each.is_open), None)
+    if last is None:
+        return JobStatus(next_at=next_at, turn=turn)
+    return JobStatus(
+        next_at=next_at,
+        run=last.name,
+        outcome=last.state,
+        ended_at=last.ended_at // 1,
+        took=last.took,
+        done_at=record.done_at // 1,
+        turn=turn,
+    )
+
+
+def _state(
+    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
+) -> JobState:
+    run = record.open_run
+    wakes = [] if due_in is None else [now.since_boot + due_in]
+    attempt = state_machine.current_attempt(record, now.since_boot)
+    # A neighbour that takes over must repeat the whole run: it lacks the outputs.
+    ended = 0 if job.has_pending_steps else record.ended
+    if run is None and job.next_message:
+        wakes.append(state_machine.next_message_at(record, now))
+    if run is None:
+        state, is_healthy, reason = _idle(record, job, now, due_in)
+        return JobState(
+            state=state,
+            is_healthy=is_healthy,
+            reason=reason,
+            ended=ended,
+            wake_at=min(wakes, default=None),
+        )
+    tries = f"attempt {run.attempts} of {job.run.retries + 1}"
+    if run.state == "running":
+        is_gone = now.container is None or not now.container.is_running
+        is_flooding = (
+            now.output_bytes > MAX_OUTPUT_BYTES
+        )  # even if a full disk blocks the record
+        awaits_voters = job.is_strict and job.note is None
+        if is_gone and not awaits_voters:
+            wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
+        elif not (is_gone or run.reason):  # otherwise it is already being stopped
+            wakes.append(run.since + job.run.timeout)
+        return JobState(
+            attempt=attempt,
+            has_started=True,
+            stop_reason=state_machine.OUTPUT_TOO_LARGE if is_flooding else run.reason,
+            is_immediate=is_flooding,
+            state="running",
+            is_healthy=not job.is_once,
+            reason=tries if run.attempts > 1 else "",
+            ended=ended,
+            wake_at=min(wakes, default=None),
+        )
+    if attempt is None:
+        wakes.append(state_machine.ready_at(run, now.since_boot))
+    pause = f"retrying after {state_machine.retry_delay(run.attempts):.0f} s"
+    return JobState(
+        attempt=attempt,
+        state="backing-off" if run.attempts else "starting",
+        reason=f"{tries}: {run.reason}; {pause}" if run.attempts else "",
+        ended=record.ended,
+        wake_at=min(wakes, default=None),
+    )
+
+
+def _due_in(job: JobConfig, now: JobObservation) -> float | None:
+    """Return the seconds until the next scheduled run, or None."""
+    if not job.run.at:
+        return None
+    if not now.has_clock:
+        return CLOCK_POLL_INTERVAL
+    next_at = schedule.check_schedule(job.run, now.wall, now.wall, job.node).next_at
+    return None if next_at is None else max(0.0, next_at - now.wall)
+
+
+def _idle(
+    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
+) -> IdleStatus:
+    """Return the status of a job that has no open run."""
+    if job.run.at and not windows.is_zone(job.run.zone):
+        problem = f"time zone {job.run.zone} is not installed on this device"
+        return "failed", False, f"{problem}: update its tzdata, or use another zone"
+    last = _last(record, job)
+    if waiting := _waiting(record, job, now):
+        return waiting
+    words = []
+    if job.run.at and due_in is not None:
+        words.append(f"next {_next(job, now.wall + due_in, due_in)}")
+    idle: ReplicaState = "done" if job.is_once else "ready"
+    if last is None:
+        return idle, True, " · ".join(words)
+    if last.state == "done":
+        words.append(
+            f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}"
+        )
+        return idle, True, " · ".join(words)
+    words.append(last.reason or last.state)
+    # An older revision's failure does not count against this one.
+    is_of_this = last.version == job.version or job.is_once
+    return ("failed" if is_of_this else "ready"), not is_of_this, " · ".join(words)
+
+
+def _waiting(
+    record: JobRecord, job: JobConfig, now: JobObservation
+) -> IdleStatus | None:
+    """Return the status of a job that is waiting for a precondition, or None."""
+    awaits_voters = job.is_strict and job.note is None
+    if awaited := job.trouble or ("waiting for the voters" if awaits_voters else ""):
+        return "waiting", False, awaited
+    if job.run.at and not now.has_clock:
+        return "waiting", True, "waiting for clock sync"
+    if job.step in {"waiting", "due"}:
+        # A deploy waits for all steps of a run-once workflow, but not a scheduled one.
+        state: ReplicaState = "waiting" if job.is_once else "ready"
+        return state, not job.is_once, "waiting for earlier steps"
+    if job.step == "passed over":
+        return "ready", True, "skipped in this run"
+    if job.is_once and not _last(record, job) and record.ended != job.version:
+        return "waiting", False, "waiting for its first run"
+    return None
+
+
+def _last(record: JobRecord, job: JobConfig) -> JobRun | None:
+    """Return the run that determines the status: the last, or this revision's."""
+    if job.is_once and job.step is None:
+        name = state_machine.revision_run_name(job.name, job.version)
+        return next((each for each in record.runs if each.name == name), None)
+    return record.runs[-1] if record.runs else None
+
+
+def _next(job: JobConfig, at: float, due_in: float) -> str:
+    shown = schedule.format_local_time(at, job.run.zone)
+    return shown[-5:] if due_in < DAY else shown
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration: ``40 s``, ``4 m``, ``2 h``."""
+    for unit, word in UNITS:
+        if seconds >= 2 * unit:
+            return f"{seconds / unit:.0f} {word}"
+    return f"{seconds:.0f} s"

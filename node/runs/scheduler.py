@@ -1,0 +1,484 @@
+"""The job scheduler: stores each job's record and decides which attempt is due.
+
+There is one file per slot. A record is saved before it is acted on, and nothing starts
+while that fails. A workflow step finishes only once its output is synced to disk; a
+power cut before that counts as an interruption, whatever Podman reports.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from pathlib import Path
+from typing import Protocol, Unpack
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge import files
+from edge.errors import ConfigError, StoreError, WireError
+from edge.events.details import DeviceEventFields
+from edge.names import Slot, deployment_of
+from edge.runs import dependencies
+from edge.runs.dependencies import Dependency
+from node.containers.config import run_files, run_mounts
+from node.containers.replica import Container, Replica, TriggerMessage
+from node.device import checksum
+from node.runs import clock, record, state_machine, voter_notes
+from node.runs.inbox import FunctionInbox
+from node.runs.job_state import JobState, derive_state
+from node.runs.outputs import JobOutputs
+from node.runs.record import RECORD_MAX, JobRecord, JobRun
+from node.runs.state_machine import JobConfig, JobObservation
+from node.runs.workflow import Workflow
+
+
+class ActionFailure(Protocol):
+    """The part of the reconciler's restart record that the scheduler reads."""
+
+    @property
+    def problem(self) -> str:
+        """Return why the last action on it failed."""
+
+
+class JobEventEmitter(Protocol):
+    """Records an event in the device's event log."""
+
+    def __call__(
+        self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
+    ) -> None:
+        """Record an event about ``subject``."""
+
+
+WRITE_RETRY_INTERVAL = 10.0
+"""Seconds between retries after a failed write."""
+DAMAGED_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
+BOOT_ID_SUFFIX = ".boot"
+"""A file next to a step's record, with the boot ID of its last attempt."""
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
+
+class JobScheduler(Struct, kw_only=True):
+    """Schedules all jobs and functions on this device."""
+
+    folder: Path
+    node: str
+    outputs_folder: str
+    """The folder of the outputs that workflow steps pass on."""
+    wall: Callable[[], float]
+    """Seconds since the epoch, by the device's clock."""
+    floor: Callable[[], float]
+    """Returns the time floor: a time that has certainly passed."""
+    clock: Callable[[], float]
+    """Seconds since boot."""
+    emit_event: JobEventEmitter
+    wake_reconciler: Callable[[], None]
+    record_note: Callable[[Slot, str], None]
+    """Asks the site's voters to record the progress of a ``strict`` job."""
+    troubles: dict[Slot, str] = field(default_factory=dict)
+    """Slot → why the function cannot receive messages."""
+    states: dict[str, JobState] = field(default_factory=dict)
+    """By slot, as of the last `advance`."""
+    outputs: JobOutputs = field(default_factory=JobOutputs)
+    boot: str = field(default_factory=lambda: files.read_small(BOOT_ID))
+    """The kernel's ID of the current boot."""
+    _jobs: dict[Slot, JobConfig] = field(default_factory=dict)
+    _needed: frozenset[str] = frozenset()
+    """Jobs whose output a step reads, by name."""
+    _swept_for: set[str] | None = None
+    """The set of deployments for which the last cleanup found nothing to delete."""
+    _records: dict[Slot, JobRecord] = field(default_factory=dict)
+    _inboxes: dict[Slot, FunctionInbox] = field(default_factory=dict)
+    _refused: set[Slot] = field(default_factory=set)
+    """Jobs whose record could not be written."""
+    _gone: dict[str, float] = field(default_factory=dict)
+    """Slot → since when its process has been gone while Podman reports it running."""
+
+    def advance(
+        self,
+        replicas: Iterable[Replica],
+        containers: Iterable[Container],
+        busy: AbstractSet[str],
+        failures: Mapping[str, ActionFailure],
+    ) -> tuple[Replica, ...]:
+        """Advance all jobs; return the replicas, each job with its due attempt.
+
+        ``busy`` are slots with an action in progress; ``failures`` hold the last
+        errors.
+        """
+        desired = tuple(replicas)
+        jobs = {each.slot: each for each in desired if each.workload.run}
+        if not jobs and not self._jobs:
+            return desired
+        self._jobs = dict(self._in_order(jobs.values()))
+        self._needed = frozenset(
+            f"{each.deployment}/{name}" for each in desired for name in each.inputs
+        )
+        existing = list(containers)
+        self.states = {}
+        for slot, job in self._jobs.items():
+            attempted = [
+                each for each in existing if each.slot == slot and each.attempt
+            ]
+            observed = self._observe(slot, attempted)
+            failure = failures.get(slot)
+            problem = failure.problem if failure else ""
+            observed = replace(observed, is_busy=slot in busy, problem=problem)
+            self._refused.discard(slot)
+            self._advance_job(slot, job, observed)
+            state = derive_state(self._record(slot), job, observed)
+            if slot in self._refused:
+                state = replace(
+                    state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL
+                )
+            self.states[slot] = state
+        self.outputs.watch(filter(None, map(self._output, self._jobs)))
+        return tuple(self._due(each) if each.slot in jobs else each for each in desired)
+
+    def mark_started(self, slot: Slot, version: int) -> None:
+        """Save that a job's process is starting.
+
+        Raises `StoreError` if that fails; the job must then not be started.
+        """
+        if slot in self._jobs:
+            if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
+                files.write(
+                    Path(f"{self._path(slot)}{BOOT_ID_SUFFIX}"), self.boot.encode()
+                )
+            now = replace(self.now(), container=None)
+            self._write(
+                slot, state_machine.mark_started(self._record(slot), version, now)
+            )
+
+    def start_note(self, slot: Slot) -> str:
+        """Return the note that voters record before a ``strict`` job starts."""
+        job = self._jobs.get(slot)
+        run = self._record(slot).open_run if job and job.is_strict else None
+        return voter_notes.started_note(run.name, run.attempts + 1) if run else ""
+
+    def trigger(self, slot: Slot, message: TriggerMessage | None = None) -> str:
+        """Start a job now, optionally with a message; return the run's name.
+
+        Raises `ConfigError` if a run is in progress or the job takes no message.
+        """
+        job = self._jobs.get(slot)
+        if job is None:
+            raise ConfigError(f"cannot run {slot}: it is a service, not a job")
+        history = self._record(slot)
+        if history.open_run is not None or job.has_pending_steps:
+            problem = f"cannot run {slot}: {history.runs[-1].name} has not finished"
+            raise ConfigError(f"{problem}; try again after that")
+        number = 0
+        if message is not None:
+            if not job.run.is_function:
+                problem = f"cannot send {slot} a message: it is not a function"
+                raise ConfigError(f"{problem}; see `run` in its manifest")
+            number = self.inbox(slot).put(message.topic, message.payload)
+        self._write(
+            slot, state_machine.add_manual_run(history, job, self.now(), number)
+        )
+        self.wake_reconciler()
+        return self._record(slot).runs[-1].name
+
+    def message_of(self, slot: Slot, name: str) -> TriggerMessage:
+        """Return the message of a run; raise `ConfigError` if it is gone."""
+        number = state_machine.message_number(name)  # more messages are kept than runs
+        message = self.inbox(slot).read(number) if number else None
+        if message is None:
+            raise ConfigError(
+                f"cannot run {name} again: its message is no longer stored"
+            )
+        if message.is_too_large:
+            raise ConfigError(
+                f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE}"
+            )
+        return TriggerMessage(topic=message.topic, payload=message.payload)
+
+    def find_run(self, slot: Slot, name: str) -> JobRun | None:
+        """Return a run by name, or None if it is no longer in the history."""
+        matches = (each for each in self._record(slot).runs if each.name == name)
+        return next(matches, None)
+
+    def history(self, slot: Slot) -> JobRecord:
+        """Return a job's run history."""
+        return self._record(slot)
+
+    def prune(self, deployments: Iterable[str]) -> None:
+        """Delete the records, messages and outputs of removed deployments.
+
+        A job that has only moved to another device keeps them, because it may return.
+        """
+        active = {*deployments, *map(deployment_of, self._jobs)}
+        if active == self._swept_for:  # called on every pass, even when idle
+            return
+        outputs = (
+            Path(self.outputs_folder).glob("*") if self.outputs_folder else ()
+        )  # "" is not "."
+        paths = (
+            *self.folder.glob("*+*"),
+            *self.folder.glob(f"{INBOX_FOLDER}/*+*"),
+            *outputs,
+        )
+        obsolete = [each for each in paths if each.name.partition("+")[0] not in active]
+        for path in obsolete:
+            if path.parent != self.folder:
+                run_files.remove(str(path))
+                continue
+            with suppress(StoreError):  # the next pass tries again
+                files.remove(path)
+        self._swept_for = None if obsolete else active
+        for slot in {*self._records, *self._inboxes}:
+            if deployment_of(slot) not in active:
+                self._records.pop(slot, None)
+                self._inboxes.pop(slot, None)
+
+    def forget(self, deployment: str, job: str) -> None:
+        """Forget the runs of a job that is not assigned here now."""
+        for path in self.folder.glob(f"{deployment}+{job}[.@~]*"):
+            slot = Slot(path.name.removesuffix(BOOT_ID_SUFFIX).replace("+", "/"))
+            if slot not in self._jobs:
+                self._records.pop(slot, None)
+                with suppress(StoreError):
+                    files.remove(path)
+
+    def _due(self, replica: Replica) -> Replica:
+        """Return a job's replica with its due attempt and message."""
+        attempt = self.states[replica.slot].attempt
+        return replace(replica, attempt=attempt, message=self._message(replica.slot))
+
+    def _message(self, slot: Slot) -> TriggerMessage | None:
+        """Return the message of a job's open run, or None."""
+        run = self._record(slot).open_run
+        message = self.inbox(slot).read(run.letter) if run and run.letter else None
+        if message is None:
+            return None
+        return TriggerMessage(topic=message.topic, payload=message.payload)
+
+    def inbox(self, slot: Slot) -> FunctionInbox:
+        """Return a function's message queue."""
+        if slot not in self._inboxes:
+            # A message that reused a finished run's number would count as done.
+            last = max((each.letter for each in self._record(slot).runs), default=0)
+            self._inboxes[slot] = FunctionInbox(
+                self.folder / INBOX_FOLDER / _file(slot), after=last
+            )
+        return self._inboxes[slot]
+
+    def _next_message(self, replica: Replica) -> int:
+        """Remove finished messages from the queue, and return the next one's number."""
+        if replica.workload.run is None or not replica.workload.run.is_function:
+            return 0
+        inbox = self.inbox(replica.slot)
+        finished = {
+            each.letter: each.state == "done"
+            for each in self._record(replica.slot).runs
+            if each.letter and not each.is_open
+        }
+        for number, is_done in finished.items():
+            inbox.finish(number, is_done=is_done)
+        return inbox.first
+
+    def _in_order(self, jobs: Iterable[Replica]) -> Iterator[tuple[Slot, JobConfig]]:
+        """Yield each job's slot and config, including its workflow state."""
+        by_deployment: dict[str, list[Replica]] = {}
+        for each in jobs:
+            by_deployment.setdefault(each.deployment, []).append(each)
+        for replicas in by_deployment.values():
+            # With several replicas the first one leads; steps have one per device.
+            first = {each.workload.name: each for each in reversed(replicas)}
+            flow = Workflow(
+                needs={e.workload.name: _before(e) for e in replicas if e.inputs},
+                records={name: self._record(e.slot) for name, e in first.items()},
+                version=replicas[0].version,
+            )
+            for each in replicas:
+                name = each.workload.name
+                leads = first.get(flow.first_job(name))
+                number = self._next_message(each)
+                is_large = bool(number) and self.inbox(each.slot).is_too_large(number)
+                yield (
+                    each.slot,
+                    replace(
+                        _job(each, self.node),
+                        next_message=number,
+                        is_message_too_large=is_large,
+                        trouble=self.troubles.get(each.slot, ""),
+                        first=leads.workload.run if leads else None,
+                        step=flow.state(name) if each.inputs else None,
+                        workflow_run=flow.current_run_id(name),
+                        has_pending_steps=flow.has_pending_steps(name),
+                    ),
+                )
+
+    def _advance_job(
+        self, slot: Slot, job: JobConfig, observed: JobObservation
+    ) -> None:
+        before = self._record(slot)
+        result = state_machine.advance(before, job, observed)
+        if self._waits_for_disk(slot, result.record, observed):
+            return
+        if result.record != before:
+            is_running = (
+                observed.container is not None and observed.container.is_running
+            )
+            if observed.output_bytes > run_mounts.MAX_OUTPUT_BYTES and not is_running:
+                # Do this first: the record may need the space.
+                self.outputs.discard(self._output(slot), observed.output_bytes)
+            try:
+                self._write(slot, result.record)
+            except StoreError as error:
+                self.emit_event("failed", "store", str(error))
+                self._refused.add(slot)
+                return
+            last = result.record.runs[-1] if result.record.runs else None
+            if job.is_strict and last and last.state == "done" and last.attempts:
+                # The job's next owner need not repeat this run.
+                self.record_note(
+                    slot, voter_notes.finished_note(last.name, last.attempts)
+                )
+            self.wake_reconciler()  # later steps may be due now
+            self._sweep(job.name.partition("/")[0])
+        for event in result.events:
+            self.emit_event("run", slot, event.text, **event.parts)
+
+    def _waits_for_disk(
+        self, slot: Slot, after: JobRecord, observed: JobObservation
+    ) -> bool:
+        """Return whether a run must wait for its output to be synced."""
+        run, folder = self._record(slot).open_run, self._output(slot)
+        is_over = run is not None and (
+            not after.open_run or after.open_run.name != run.name
+        )
+        has_any = 0 < observed.output_bytes <= run_mounts.MAX_OUTPUT_BYTES
+        if not (is_over and has_any and self._has_consumers(slot)):
+            return False
+        if folder in self.outputs.saved:
+            return False
+        self.outputs.save_soon(folder)
+        return True
+
+    def _has_lost_output(self, slot: Slot) -> bool:
+        """Return whether a finished attempt's output may be incomplete on disk."""
+        folder = self._output(slot)
+        if not (folder and self._has_consumers(slot)):
+            return False
+        if problem := self.outputs.saved.get(folder):
+            self.emit_event("failed", "store", problem)
+        return bool(problem) or self._attempt_boot_id(slot) not in {"", self.boot}
+
+    def _has_consumers(self, slot: Slot) -> bool:
+        return self._jobs[slot].name in self._needed
+
+    def _attempt_boot_id(self, slot: Slot) -> str:
+        return files.read_small(f"{self._path(slot)}{BOOT_ID_SUFFIX}")
+
+    def _sweep(self, deployment: str) -> None:
+        """Delete the outputs of all but each job's latest run."""
+        runs = [
+            each.name
+            for slot, job in self._jobs.items()
+            if job.name.startswith(f"{deployment}/")
+            for each in self._record(slot).runs[-1:]
+        ]
+        run_files.prune(self.outputs_folder, deployment, runs)
+
+    def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
+        """Return the current time and the container of a job's newest attempt."""
+        open_run = self._record(slot).open_run
+        container = max(
+            attempted,
+            key=lambda each: (
+                open_run is not None
+                and each.attempt is not None
+                and each.attempt.run == open_run.name,
+                each.is_running,
+                each.attempt.number if each.attempt else 0,
+                each.started_at,
+            ),
+            default=None,
+        )
+        is_running = container is not None and container.is_running
+        if not is_running and self._has_lost_output(slot):
+            container = None  # ignore its exit status
+        now = replace(
+            self.now(), output_bytes=self._output_size(slot, is_running=is_running)
+        )
+        if container is None or not container.is_lost:
+            self._gone.pop(slot, None)
+            return replace(now, container=container)
+        gone_at = self._gone.setdefault(slot, now.since_boot)
+        return replace(now, container=container, gone_for=now.since_boot - gone_at)
+
+    def _output_size(self, slot: Slot, *, is_running: bool) -> int:
+        """Return the size in bytes of the current attempt's output."""
+        folder = self._output(slot)
+        counted = self.outputs.sizes.get(folder, 0)
+        if is_running or not folder or counted > run_mounts.MAX_OUTPUT_BYTES:
+            return counted
+        return run_files.folder_size(folder)
+
+    def _output(self, slot: Slot) -> str:
+        """Return a job's output folder, or "" if no attempt has started."""
+        run = self._record(slot).open_run
+        if run is None or run.state != "running":
+            return ""
+        deployment, _, name = self._jobs[slot].name.partition("/")
+        return (
+            f"{run_mounts.run_folder(self.outputs_folder, deployment, run.name)}/{name}"
+        )
+
+    def now(self) -> JobObservation:
+        """Return the current time, and whether the clock is synchronised."""
+        wall, since_boot = self.wall(), self.clock()
+        is_past_floor = wall >= self.floor()
+        has_clock = is_past_floor and clock.is_synchronised(since_boot)
+        return JobObservation(wall=wall, since_boot=since_boot, has_clock=has_clock)
+
+    def _record(self, slot: Slot) -> JobRecord:
+        cached = self._records.get(slot)
+        if cached is None:
+            cached = self._records[slot] = self._read(slot)
+        return cached
+
+    def _read(self, slot: Slot) -> JobRecord:
+        path = self._path(slot)
+        try:
+            content = checksum.read(path, at_most=RECORD_MAX)
+            return record.decode(content) if content else JobRecord()
+        except (StoreError, WireError) as error:
+            self.emit_event(
+                "damaged", slot, f"{error}; recovering its state from its containers"
+            )
+            with suppress(OSError):  # otherwise it is reported again
+                path.replace(path.with_name(f"{path.name}{DAMAGED_SUFFIX}"))
+            return JobRecord()
+
+    def _write(self, slot: Slot, changed: JobRecord) -> None:
+        checksum.write(self._path(slot), record.encode(changed))
+        self._records[slot] = changed
+
+    def _path(self, slot: Slot) -> Path:
+        return self.folder / _file(slot)
+
+
+def _before(step: Replica) -> tuple[Dependency, ...]:
+    """Return a step's dependencies on earlier jobs."""
+    return dependencies.job_dependencies(step.workload, step.inputs)
+
+
+def _file(slot: Slot) -> str:
+    return slot.replace("/", "+")
+
+
+def _job(replica: Replica, node: str) -> JobConfig:
+    run = replica.workload.run
+    assert run is not None  # noqa: S101 - checked by the caller
+    return JobConfig(
+        name=f"{replica.deployment}/{replica.workload.name}",
+        node=node,
+        version=replica.version,
+        run=run,
+        issued_at=replica.issued_at,
+        ended=replica.ended,
+        is_strict=replica.is_strict,
+        note=replica.note,
+    )

@@ -1,0 +1,448 @@
+"""The state machine of one job: which run is due, its result, and retries.
+
+Rules:
+
+- A run has one trigger: a new revision, its schedule, a manual call or a message.
+- A start is on disk before the process exists (`mark_started`). So a run never starts
+  more than ``retries + 1`` times, despite crashes and power cuts.
+- Exit code 0 is success. Any other code, a timeout or an interruption is a failure, and
+  is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
+- An attempt finishes in the revision that it started in, and the next uses the new one.
+  A run-once job's pending run of an older revision is abandoned.
+- A scheduled run is skipped while another runs. Missed ones are reported, not made up.
+- Schedules do not run until the clock is set.
+- Messages run one after another, about one per second, as each costs a process and
+  flash writes. A message that is too large fails without a start.
+
+This module is pure: `advance` returns the record to save before acting on it.
+"""
+
+from typing import Unpack
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.events.details import DeviceEventFields
+from edge.model import MESSAGE_MAX, MIB, Run
+from edge.runs import schedule
+from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
+from node.containers.replica import Container, JobAttempt
+from node.runs import voter_notes
+from node.runs.record import NUMBER_DIGITS, JobRecord, JobRun, RunState
+from node.runs.workflow import StepState
+
+INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 600.0
+MAX_DOUBLINGS = 10  # past the longest pause; keeps the power small
+LOST_AFTER = 2.0
+"""Seconds to wait for Podman to report a process's exit."""
+MAX_CLOCK_SETBACK = 3600.0
+"""Seconds that the clock may go back without repeating a scheduled run.
+
+After a larger jump, the old time is considered wrong and the schedule restarts.
+"""
+MESSAGE_INTERVAL = 0.5
+"""Seconds between the end of a message's run and the next one."""
+EXITED_STATES = frozenset({"exited", "stopped"})
+INTERRUPTED = "interrupted"
+OUTPUT_TOO_LARGE = (
+    f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
+)
+MESSAGE_TOO_LARGE = (
+    f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
+)
+
+
+class JobConfig(Struct, frozen=True, kw_only=True):
+    """A job as signed and assigned to this device, with its current inputs."""
+
+    name: str
+    """``night/backup``."""
+    node: str
+    version: int
+    run: Run
+    issued_at: float = 0.0
+    """When its revision was signed; earlier scheduled times are not run."""
+    ended: int = 0
+    """The last run that finished elsewhere, as in `ReplicaStatus.ended`."""
+    first: Run | None = None
+    """For a workflow step: the trigger of the workflow's first job."""
+    is_strict: bool = False
+    note: str | None = None
+    """For a ``strict`` job: the voters' latest note; None until it is known."""
+    next_message: int = 0
+    """The number of the next message, or 0."""
+    is_message_too_large: bool = False
+    trouble: str = ""
+    """Why it cannot receive messages, as a message for users."""
+    step: StepState | None = None
+    """For a workflow step: its state in the current run."""
+    workflow_run: str = ""
+    """The ID of that run: the part of its name after the ``@``."""
+    has_pending_steps: bool = False
+    """Whether later steps of its last run are still pending or running."""
+
+    @property
+    def is_once(self) -> bool:
+        """Return whether it runs once per revision."""
+        return (self.first or self.run).is_once
+
+
+class JobObservation(Struct, frozen=True, kw_only=True):
+    """The current time and the observed state of a job's container."""
+
+    wall: float
+    """Seconds since the epoch, by the device's clock."""
+    since_boot: float
+    has_clock: bool = True
+    """Whether the wall clock is synchronised."""
+    container: Container | None = None
+    """The container of its newest attempt."""
+    is_busy: bool = False
+    """Whether an action on it is in progress or not yet observed."""
+    gone_for: float = 0.0
+    """Seconds for which its process has been gone while Podman reports it running."""
+    problem: str = ""
+    """Why it could not be started."""
+    output_bytes: int = 0
+    """The size of its last attempt's output so far."""
+
+
+class JobEvent(Struct, frozen=True, kw_only=True):
+    """An event about a job: its text and its structured fields."""
+
+    text: str
+    parts: DeviceEventFields
+
+
+class JobTransition(Struct, frozen=True, kw_only=True):
+    """A job's new record, and the events that describe the change."""
+
+    record: JobRecord
+    events: tuple[JobEvent, ...] = ()
+
+
+def advance(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
+    """Advance a job's state machine by one observation."""
+    if now.is_busy or (job.is_strict and job.note is None):
+        return JobTransition(record=record)
+    machine = _StateMachine(record=record, job=job, now=now)
+    machine.merge_previous_owner()
+    machine.merge_voter_note()
+    machine.adopt()
+    if (run := machine.record.open_run) is not None:
+        machine.check_open_run(run)
+    if job.step is not None:
+        machine.open_step()
+    elif job.run.at:
+        machine.schedule()
+    elif job.run.is_function:
+        machine.open_message()
+    elif job.is_once and not job.has_pending_steps:
+        machine.run_once()
+    return JobTransition(record=machine.record, events=tuple(machine.events))
+
+
+def mark_started(record: JobRecord, version: int, now: JobObservation) -> JobRecord:
+    """Return the record to save before the job's process is started."""
+    run = record.open_run
+    if run is None or run.state != "due":
+        return record
+    begun = replace(
+        run,
+        state="running",
+        version=version,
+        attempts=run.attempts + 1,
+        began_at=max(0.0, now.wall),
+        since=now.since_boot,
+        code=-1,
+        reason="",
+    )
+    return record.with_run(begun)
+
+
+def add_manual_run(
+    record: JobRecord, job: JobConfig, now: JobObservation, message: int = 0
+) -> JobRecord:
+    """Return the record with a new run that an operator requested."""
+    if message:
+        name = _message_run_name(job, message)
+        return record.with_run(JobRun(name=name, version=job.version, letter=message))
+    name = f"{job.name}@{schedule.format_run_time(now.wall, exactly=True)}"
+    at = now.wall
+    while record.has_run(name):
+        at += 1.0
+        name = f"{job.name}@{schedule.format_run_time(at, exactly=True)}"
+    return record.with_run(JobRun(name=name, version=job.version))
+
+
+def _message_run_name(job: JobConfig, number: int) -> str:
+    return f"{job.name}@m{number}"
+
+
+def message_number(name: str) -> int:
+    """Return the number of the message that triggered a run, or 0."""
+    number = name.partition("@m")[2]
+    return int(number) if number.isdecimal() and len(number) <= NUMBER_DIGITS else 0
+
+
+def next_message_at(record: JobRecord, now: JobObservation) -> float:
+    """Return when the next message's run may start, in seconds since boot."""
+    last = record.runs[-1] if record.runs else None
+    if last is None or last.since > now.since_boot:
+        return now.since_boot
+    return last.since + MESSAGE_INTERVAL
+
+
+def retry_delay(attempts: int) -> float:
+    """Return the backoff in seconds after this many attempts."""
+    return min(INITIAL_BACKOFF * 2.0 ** min(attempts - 1, MAX_DOUBLINGS), MAX_BACKOFF)
+
+
+def ready_at(run: JobRun, since_boot: float) -> float:
+    """Return when a due run may start, in seconds since boot.
+
+    A reboot ends the backoff, because it takes longer than most delays.
+    """
+    if not run.attempts or since_boot < run.since:
+        return since_boot
+    return run.since + retry_delay(run.attempts)
+
+
+def current_attempt(record: JobRecord, since_boot: float) -> JobAttempt | None:
+    """Return the attempt that is running or due to start now, or None."""
+    run = record.open_run
+    if run is None:
+        return None
+    if run.state == "running":
+        return JobAttempt(run=run.name, number=run.attempts)
+    is_ready = since_boot >= ready_at(run, since_boot)
+    return JobAttempt(run=run.name, number=run.attempts + 1) if is_ready else None
+
+
+class _StateMachine(Struct, kw_only=True):
+    """One step of the state machine: the changing record and its events."""
+
+    record: JobRecord
+    job: JobConfig
+    now: JobObservation
+    events: list[JobEvent] = field(default_factory=list)
+
+    def merge_previous_owner(self) -> None:
+        """Apply the runs that finished on the job's previous device."""
+        ended, is_scheduled = self.job.ended, bool(self.job.run.at)
+        if is_scheduled and ended > self.now.wall + MAX_CLOCK_SETBACK:
+            return  # that time is in the future
+        if ended > self.record.ended:
+            self.record = replace(self.record, ended=ended)
+        run = self.record.open_run
+        container = self.now.container
+        is_here = container is not None and container.is_running
+        if run is not None and not is_here and self._is_done_elsewhere(run):
+            self._record_end(replace(run, state="done", reason=""))
+
+    def _is_done_elsewhere(self, run: JobRun) -> bool:
+        if run.due_at:
+            return run.due_at <= self.job.ended
+        return run.name == revision_run_name(self.job.name, self.job.ended)
+
+    def merge_voter_note(self) -> None:
+        """Apply the attempt that another device started under its lease."""
+        note = voter_notes.parse_note(self.job.note or "")
+        if note is None or not note.run.startswith(f"{self.job.name}@"):
+            return
+        if message_number(note.run):
+            return  # message numbers are local to each device
+        known = next((e for e in self.record.runs if e.name == note.run), None)
+        if known is not None and known.attempts >= note.attempts:
+            return
+        run = known or JobRun(name=note.run, version=self.job.version)
+        due_at = schedule.parse_run_time(note.run.partition("@")[2])
+        state: RunState = "done" if note.is_over else "running"
+        updated = replace(run, state=state, attempts=note.attempts, due_at=due_at)
+        self.record = self.record.with_run(updated)
+        if due_at:
+            handled = max(self.record.handled, due_at)
+            self.record = replace(self.record, handled=handled)
+
+    def adopt(self) -> None:
+        """Adopt a run that has a container but is missing from the record.
+
+        The record may have been lost, and a running job must not start twice.
+        """
+        container = self.now.container
+        attempt = container.attempt if container else None
+        if container is None or attempt is None or not container.started_at:
+            return
+        if self.record.open_run is None and not self.record.has_run(attempt.run):
+            run = JobRun(
+                name=attempt.run,
+                version=container.version,
+                state="running",
+                attempts=attempt.number,
+                began_at=container.started_at,
+                since=self.now.since_boot,
+            )
+            self.record = self.record.with_run(run)
+
+    def check_open_run(self, run: JobRun) -> None:
+        """Update the open run from its container's state."""
+        if run.state == "due":
+            own = revision_run_name(self.job.name, self.job.version)
+            is_of_version = run.name == revision_run_name(self.job.name, run.version)
+            if self.job.step is None and is_of_version and run.name != own:
+                self._give_up(run)
+            return
+        container = self.now.container
+        if container is None or container.attempt != _begun(run):
+            self._fail(run, INTERRUPTED)
+        elif container.is_running:
+            is_late = self.now.since_boot >= run.since + self.job.run.timeout
+            if self.now.output_bytes > MAX_OUTPUT_BYTES:
+                self.record = self.record.with_run(
+                    replace(run, reason=OUTPUT_TOO_LARGE)
+                )
+            elif is_late and not run.reason:
+                why = f"not done within {self.job.run.timeout:g} s"
+                self.record = self.record.with_run(replace(run, reason=why))
+        elif not container.is_lost or self.now.gone_for >= LOST_AFTER:
+            self._end(run, container)
+
+    def run_once(self) -> None:
+        """Open this revision's single run, unless it has already had one."""
+        job = self.job
+        name = revision_run_name(job.name, job.version)
+        is_over = self.record.has_run(name) or self.record.ended == job.version
+        if self.record.open_run is None and not is_over:
+            self.record = self.record.with_run(JobRun(name=name, version=job.version))
+
+    def open_step(self) -> None:
+        """Open the run of a workflow step that is due."""
+        job = self.job
+        if job.step == "due" and self.record.open_run is None:
+            run = JobRun(name=f"{job.name}@{job.workflow_run}", version=job.version)
+            self.record = self.record.with_run(run)
+
+    def open_message(self) -> None:
+        """Open the run of the next message."""
+        job, number = self.job, self.job.next_message
+        if not number or self.record.open_run is not None or job.has_pending_steps:
+            return
+        name = _message_run_name(job, number)
+        is_next = self.now.since_boot >= next_message_at(self.record, self.now)
+        if is_next and not self.record.has_run(name):
+            run = JobRun(name=name, version=job.version, letter=number)
+            self.record = self.record.with_run(run)
+            if job.is_message_too_large:
+                self._emit_result(run, "failed", f"failed: {MESSAGE_TOO_LARGE}")
+                self._close(replace(run, state="failed", reason=MESSAGE_TOO_LARGE))
+
+    def schedule(self) -> None:
+        """Open a scheduled run that is due; skip it if another is still running."""
+        job, now = self.job, self.now
+        if not now.has_clock:
+            return
+        if self.record.handled > now.wall + MAX_CLOCK_SETBACK:
+            self.record = replace(self.record, handled=now.wall, ended=0)
+        handled = max(self.record.handled, float(self.record.ended))
+        is_new = not handled  # times before the revision was signed do not count
+        if is_new:
+            handled = min(job.issued_at, now.wall)
+        due = schedule.check_schedule(job.run, handled, now.wall, job.node)
+        if due.missed and not is_new:
+            many = f"{due.missed}" if due.missed < schedule.MISSED_MAX else "many"
+            self._emit(f"missed {many} of its scheduled runs", outcome="missed")
+        if due.missed or due.due_at is not None:
+            self.record = replace(self.record, handled=due.handled)
+        if due.due_at is None:
+            return
+        name = f"{job.name}@{schedule.format_run_time(due.due_at)}"
+        if self.record.open_run is not None or job.has_pending_steps:
+            before = self.record.open_run or self.record.runs[-1]
+            why = f"{before.name} has not finished"
+            self._emit(f"{name} is skipped: {why}", run=name, outcome="skipped")
+        elif not self.record.has_run(name):
+            run = JobRun(name=name, version=job.version, due_at=due.due_at)
+            self.record = self.record.with_run(run)
+
+    def _end(self, run: JobRun, container: Container) -> None:
+        """Record the result of a container whose process has exited."""
+        if container.has_exited and container.state in EXITED_STATES:
+            code = min(max(container.exit_code, 0), 255)
+            lasted = max(0, container.exited_at - container.started_at)
+            run = replace(run, code=code, took=float(lasted))
+            if self.now.output_bytes > MAX_OUTPUT_BYTES and not run.reason:
+                run = replace(run, reason=OUTPUT_TOO_LARGE)
+            if code == 0 and not run.reason:
+                self._finish(run)
+                return
+            reason = container.exit_reason or f"ended with exit code {code}"
+            self._fail(run, run.reason or reason)
+        elif container.has_never_run and not container.started_at:
+            self._fail(run, self.now.problem or "it could not be started")
+        else:
+            self._fail(run, INTERRUPTED)
+
+    def _finish(self, run: JobRun) -> None:
+        self._emit_result(run, "done", f"done in {run.took:.0f} s")
+        self._close(replace(run, state="done"))
+
+    def _fail(self, run: JobRun, why: str) -> None:
+        """Record a failed attempt, and schedule a retry if any are left."""
+        has_more = run.attempts <= self.job.run.retries
+        again = f"; retrying in {retry_delay(run.attempts):.0f} s" if has_more else ""
+        tries = f"attempt {run.attempts} of {self.job.run.retries + 1}"
+        state: RunState = "interrupted" if why == INTERRUPTED else "failed"
+        outcome = "again" if has_more else state
+        self._emit_result(run, outcome, f"failed, {tries}: {why}{again}")
+        if has_more:
+            self._record_end(replace(run, state="due", reason=why))
+        else:
+            self._close(replace(run, state=state, reason=why))
+
+    def _give_up(self, run: JobRun) -> None:
+        """Abandon the pending run of an older revision."""
+        if not run.attempts:
+            self.record = replace(self.record, runs=self.record.runs[:-1])
+            return
+        why = f"revision {self.job.version} replaces it"
+        self._emit_result(run, "failed", f"is abandoned: {why}")
+        self._record_end(replace(run, state="failed", reason=f"{run.reason}; {why}"))
+
+    def _close(self, run: JobRun) -> None:
+        """Record a finished run; after a success, other devices need not repeat it."""
+        self._record_end(run)
+        if run.state != "done":
+            return  # the job's next owner may try it again
+        self.record = replace(self.record, done_at=max(0.0, self.now.wall))
+        if run.due_at:
+            self.record = replace(self.record, ended=int(run.due_at))
+        elif run.name == revision_run_name(self.job.name, run.version):
+            self.record = replace(self.record, ended=run.version)
+
+    def _emit_result(self, run: JobRun, outcome: str, text: str) -> None:
+        """Emit the event for a finished attempt."""
+        self._emit(
+            f"{run.name} {text}",
+            run=run.name,
+            outcome=outcome,
+            attempt=run.attempts,
+            code=max(0, run.code),
+            took=run.took,
+        )
+
+    def _emit(self, text: str, **parts: Unpack[DeviceEventFields]) -> None:
+        self.events.append(JobEvent(text=text, parts=parts))
+
+    def _record_end(self, run: JobRun) -> None:
+        ended_at = max(0.0, self.now.wall)
+        over = replace(run, ended_at=ended_at, since=self.now.since_boot)
+        self.record = self.record.with_run(over)
+
+
+def revision_run_name(job: str, version: int) -> str:
+    """Return the name of a revision's single run: ``shop/migrate@r3``."""
+    return f"{job}@r{version}"
+
+
+def _begun(run: JobRun) -> JobAttempt:
+    return JobAttempt(run=run.name, number=run.attempts)

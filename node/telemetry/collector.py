@@ -1,0 +1,56 @@
+"""Collects one sample of all metrics: the device's and those of each workload."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edge.telemetry import aggregation
+from edge.telemetry.aggregation import SeriesSummary
+from node.desired.observed import ObservedState
+from node.telemetry import system
+from node.telemetry.pending import DEVICE_KEY
+from node.telemetry.system import CpuTime
+from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
+
+
+@dataclass(slots=True, kw_only=True)
+class MetricsCollector:
+    """Samples metrics. Percentages cover the time since the previous sample."""
+
+    cores: int
+    disk: Callable[[], Path]
+    """Returns the folder where images are kept."""
+    here: Callable[[], ObservedState]
+    """Returns the last observed state of the containers."""
+    probes: Mapping[str, float]
+    """Slot → seconds that its last health check took."""
+    clock_offset: Callable[[], float | None]
+    """Returns how far the hub's clock was ahead, or None if that is unknown."""
+    published: Callable[[], Mapping[str, Mapping[str, SeriesSummary]]] = dict
+    """Returns the custom metrics that workloads published since the last call."""
+    _cpu: CpuTime | None = None
+    _workloads: WorkloadSampler = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._workloads = WorkloadSampler(cores=self.cores)
+
+    def read(self, now: float) -> dict[str, dict[str, SeriesSummary]]:
+        """Return ``deployment/workload`` → metrics; the device's own are under ""."""
+        reading = system.read(self._cpu, self.disk())
+        self._cpu = reading.cpu
+        offset = self.clock_offset()
+        if offset is not None:
+            reading.values["clock_offset_s"] = offset
+        local = self.here()
+        health = ReplicaHealthStats(
+            restarts={each.slot: each.restarts for each in local.statuses},
+            probes=self.probes,
+        )
+        workloads = self._workloads.read(local.containers, health, now)
+        values = {DEVICE_KEY: reading.values, **workloads}
+        metrics = {
+            name: aggregation.add_reading({}, each) for name, each in values.items()
+        }
+        for name, series in self.published().items():
+            metrics.setdefault(name, {}).update(series)
+        return metrics

@@ -1,0 +1,86 @@
+"""Parses a workload's custom metrics: a flat JSON object of numbers, over HTTP.
+
+This is the smallest HTTP server that curl and any language's library can use. Every
+error gets a readable response, so the workload's author sees it at once instead of
+finding a gap in a chart.
+"""
+
+import re
+
+import msgspec
+from msgspec import Struct
+
+from edge.telemetry import keys, messages
+
+REQUEST_MAX = 8 * 1024
+SERIES_MAX = 32
+"""Custom metrics per workload; each adds bytes to every message."""
+HEADERS_END = b"\r\n\r\n"
+CONTENT_LENGTH = re.compile(
+    rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE
+)
+METHODS = (b"POST ", b"PUT ")
+OK_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
+NAME_RULE = "begin with a letter and use at most 40 of a-z, 0-9 and _"
+
+
+class MetricsRejection(Struct, frozen=True):
+    """An HTTP error for the workload's author."""
+
+    problem: str
+    status: str = "400 Bad Request"
+
+    @property
+    def response(self) -> bytes:
+        """Return the complete HTTP response."""
+        text = f"{self.problem}\n".encode()
+        head = f"HTTP/1.1 {self.status}\r\nContent-Type: text/plain; charset=utf-8\r\n"
+        head += f"Content-Length: {len(text)}\r\nConnection: close\r\n\r\n"
+        return head.encode() + text
+
+
+def parse_body(data: bytes) -> bytes | MetricsRejection | None:
+    """Return a request's body, or None while it is incomplete."""
+    head, separator, rest = data.partition(HEADERS_END)
+    if not separator:
+        too_long = MetricsRejection(
+            "the request is larger than 8 KiB", "413 Content Too Large"
+        )
+        return too_long if len(data) > REQUEST_MAX else None
+    if not head.startswith(METHODS):
+        return MetricsRejection("send metrics with POST", "405 Method Not Allowed")
+    length = CONTENT_LENGTH.search(head + b"\r\n")
+    if length is None:
+        return MetricsRejection("Content-Length is required", "411 Length Required")
+    size = int(length[1])
+    if size > REQUEST_MAX:
+        return MetricsRejection(
+            "the request is larger than 8 KiB", "413 Content Too Large"
+        )
+    return rest[:size] if len(rest) >= size else None
+
+
+def parse_metrics(text: bytes) -> dict[str, float] | MetricsRejection:
+    """Validate a workload's metrics and return them under their prefixed keys."""
+    try:
+        values = msgspec.json.decode(text, type=dict[str, float])
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        return MetricsRejection(f'send numbers, such as {{"water_c": 21.5}}: {error}')
+    if len(values) > SERIES_MAX:
+        return MetricsRejection(
+            f"too many metrics ({len(values)}): send {SERIES_MAX} at most"
+        )
+    for name, value in values.items():
+        if problem := _problem(name, value):
+            return MetricsRejection(problem)
+    return {keys.APP_PREFIX + name: value for name, value in values.items()}
+
+
+def _problem(name: str, value: float) -> str:
+    if not keys.APP_NAME.fullmatch(name):
+        return f"invalid metric name {name[:60]!a}: {NAME_RULE}"
+    if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
+        return f"invalid metric name {name}: the suffix is reserved for min and max"
+    if not messages.is_number(value, at_most=messages.VALUE_MAX):
+        return f"invalid value for {name}: it is larger than 2^53"
+    return ""

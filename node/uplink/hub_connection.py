@@ -1,0 +1,417 @@
+"""The device's MQTT connection: passes documents to the agent and sends reports.
+
+The connection holds no important state. Reports are rebuilt when they can be sent,
+events wait in the event log, and all incoming documents are verified. While the broker
+is unreachable, the hub only learns of changes later.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from random import Random
+from typing import Protocol
+from urllib.parse import urlsplit
+
+import msgspec
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge import documents, tls, topics
+from edge.documents import Report, schemas
+from edge.errors import ConfigError, EdgeError
+from edge.events import details
+from edge.mqtt import connection
+from edge.mqtt.client import MqttClient
+from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
+from edge.mqtt.messages import ConnectionState, NodeStatus
+from edge.names import FleetName, NodeName
+from edge.telemetry import messages
+from netmesh import addresses, netlink
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.device.journal import to_hub_event
+from node.settings import UplinkProfile
+from node.uplink import recovery
+
+BROKER_PORT = 8883
+SETTINGS_RETRY_INTERVAL = 10.0
+"""Seconds until the certificate and the hub's address are read again."""
+ROUTE_TIMEOUT = 15.0
+"""Seconds without a connection before another route to the broker is tried."""
+DIRECT_RETRY_INTERVAL = 3600.0
+"""Seconds after which a device that uses a hub proxy tries to connect directly."""
+SHUTDOWN_TIMEOUT = 2.0
+"""Seconds to wait for the broker at shutdown; the MQTT last will is the fallback."""
+EVENT_BATCH_SIZE = 100
+"""Events sent after a reconnect before the next report goes out."""
+SCHEMA_NOTICE_TIMEOUT = 10.0
+"""Seconds to wait for a hub's schema notice after its first document.
+
+Later hubs send it first, so one that sends none must be of the first release.
+"""
+
+
+class StateListener(Protocol):
+    """Called when the broker connection goes up or down."""
+
+    def __call__(self, *, is_connected: bool, is_passed_on: bool) -> None:
+        """Receive the new state; ``is_passed_on`` means through a hub proxy."""
+
+
+class HubConnection(Struct, kw_only=True):
+    """One device's connection to the fleet's broker."""
+
+    agent: Agent
+    profile: UplinkProfile
+    wakeup: Wakeup
+    report_due: asyncio.Event
+    """Set when a new report should be sent to the hub."""
+    rng: Random
+    on_mesh: Callable[[bytes], None]
+    """Receives mesh datagrams that neighbours sent through the broker."""
+    on_call: Callable[[bytes], None]
+    """Receives operators' encrypted remote calls."""
+    on_work: Callable[[], None]
+    """Called when a deploy is probably about to arrive."""
+    on_state: StateListener
+    """Called when the connection goes up or down."""
+    proxies: Callable[[], Sequence[tuple[str, int]]] = tuple
+    """Returns the addresses of neighbours that can proxy to the broker."""
+    state: str = "not connected yet"
+    refused: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set while the broker refuses us: the certificate may have to be renewed."""
+    reconnected: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set on every new connection, because earlier messages may be lost."""
+    hub_boot_number: int = 0
+    """The hub's last boot number for this device, if a restored disk is behind it."""
+    clock_offset: float | None = None
+    """Seconds that the hub's clock was ahead of ours at its last beacon."""
+    notice_timeout: float = SCHEMA_NOTICE_TIMEOUT
+    _renewed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when a new certificate allows another connection attempt."""
+    _asked: tuple[str, ...] = ()
+    """Streams that the hub lost and has requested."""
+    _reads: schemas.Notice = field(
+        default_factory=lambda: schemas.Notice(
+            schema=schemas.FIRST_SCHEMA, hub=schemas.newest_schema()
+        )
+    )
+    """The schema versions that the fleet (on this connection) and the hub can read."""
+    _reads_parts: bool | None = None
+    """Whether the hub accepts structured event fields; None until that is known.
+
+    Events wait until then, because unlike reports they are sent only once.
+    """
+    _notice_due: asyncio.TimerHandle | None = None
+    _broker: MqttClient | None = None
+    _trust: int = 0
+    """The version of the trust document used for this connection."""
+    _proxy: tuple[str, int] | None = None
+    """The neighbour used as a hub proxy; None for a direct connection."""
+    _tried: int = 0
+    """How many proxies have been tried."""
+    _since: float = 0.0
+    """When the connection last went up or down, or changed its route."""
+
+    @property
+    def address(self) -> str:
+        """Return this device's address on the route to the broker, or "".
+
+        IPv4 is preferred, because first-release neighbours need it. If the broker is on
+        this machine, an externally reachable address is returned.
+        """
+        own = self._broker.local_address if self._broker is not None else ""
+        is_plain = not own or (":" not in own and addresses.is_usable(own))
+        return (
+            own
+            if is_plain
+            else addresses.best_on_same_interface(netlink.read_network_state(), own)
+        )
+
+    @property
+    def is_connected(self) -> bool:
+        """Return whether the broker can be reached now."""
+        return self._broker is not None and self._broker.is_connected
+
+    @property
+    def proxy_url(self) -> str:
+        """Return the HTTPS URL of the hub proxy in use, or "" if there is none."""
+        if self._proxy is None:
+            return ""
+        host, port = self._proxy
+        return f"https://{f'[{host}]' if ':' in host else host}:{port - 1}"
+
+    async def run(self) -> None:
+        """Maintain the connection until cancelled; containers do not depend on it."""
+        self._since = asyncio.get_running_loop().time()
+        while True:
+            try:
+                settings = self.settings()
+            except (EdgeError, OSError) as error:
+                self.state = str(error)
+                self.agent.emit_event("failed", "link", str(error))
+                self.refused.set()
+                await self._try_again()
+            else:
+                await self._serve(settings)
+
+    async def _try_again(self) -> None:
+        """Wait for a new certificate, or until the next retry."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SETTINGS_RETRY_INTERVAL):
+                await self._renewed.wait()
+        self._renewed.clear()
+
+    async def _serve(self, settings: connection.MqttSettings) -> None:
+        async with MqttClient(settings, rng=self.rng) as broker:
+            self._broker = broker
+            subscribed = topics.for_node(self._fleet, self._name)
+            if not self.profile.receives_beacons:
+                subscribed = tuple(
+                    e for e in subscribed if e != topics.beacon(self._fleet)
+                )
+            await broker.subscribe(*subscribed)
+            async for event in broker:
+                self._on_event(event)
+
+    def settings(self) -> connection.MqttSettings:
+        """Return the connection settings, from the newest trust and certificate."""
+        device, trust = self.agent.device, self.agent.ledger.trust
+        if trust is None or not trust.hubs:
+            raise ConfigError("cannot connect: the root key has not named a hub yet")
+        self._trust = trust.version
+        parts = urlsplit(trust.hubs[0].broker)
+        certificate = device.certificate.read_bytes()
+        return connection.MqttSettings(
+            host=parts.hostname or "",
+            port=parts.port or BROKER_PORT,
+            through=self._proxy,
+            client_id=device.name,
+            tls=tls.device_context(trust.ca.encode(), certificate, device.identity.tls),
+            check_certificate=device.verify_peer_certificate,
+            will=connection.LastWill(topic=self._status, payload=_state("offline")),
+            keepalive=self.profile.keepalive,
+        )
+
+    @property
+    def needs_reconnect(self) -> bool:
+        """Return whether the trust document changed, or another route should be tried.
+
+        While the broker is unreachable, direct attempts alternate with each proxy.
+        """
+        trust = self.agent.ledger.trust
+        is_newer = trust is not None and trust.version != self._trust
+        return self._broker is not None and (is_newer or self._is_stuck)
+
+    @property
+    def _is_stuck(self) -> bool:
+        waited = asyncio.get_running_loop().time() - self._since
+        if self.is_connected:
+            return self._proxy is not None and waited > DIRECT_RETRY_INTERVAL
+        return waited > ROUTE_TIMEOUT and bool(self._proxy or self.proxies())
+
+    def _choose_route(self) -> None:
+        """Alternate between the direct route and the next neighbour's proxy."""
+        if self._is_stuck:
+            proxies = self.proxies()
+            is_direct_due = self._proxy is not None or not proxies
+            self._proxy = None if is_direct_due else proxies[self._tried % len(proxies)]
+            self._tried += not is_direct_due
+            self._since = asyncio.get_running_loop().time()
+
+    async def reconnect(self) -> None:
+        """Connect again, as after the certificate or the hub's address changed.
+
+        Retained messages come again with every new subscription.
+        """
+        self.refused.clear()
+        if self._broker is None:
+            self._renewed.set()
+            return
+        self._choose_route()
+        try:
+            settings = self.settings()
+        except (EdgeError, OSError) as error:
+            self.state = str(error)
+            self.agent.emit_event("failed", "link", str(error))
+            self.refused.set()
+        else:
+            await self._broker.reload(settings)
+
+    async def send_report(self, report: Report) -> bool:
+        """Sign and publish what the hub can read; return whether the broker has it."""
+        report = replace(report, passed_on=self._proxy is not None)
+        compatible = schemas.downgrade_report(report, self._reads)
+        data = documents.sign(compatible, self.agent.device.identity.sign)
+        return await self._publish(
+            topics.report(self._fleet, self._name), data, retain=True
+        )
+
+    async def send_telemetry(self, leaf: str, payload: bytes) -> bool:
+        """Publish metrics; return False if they should be buffered for later.
+
+        A broker that refuses them belongs to an older hub, so they are dropped.
+        """
+        if self._broker is None:
+            return False
+        topic = messages.topic(self._fleet, self._name, leaf)
+        return await self._broker.publish(topic, payload) is not PublishResult.OFFLINE
+
+    async def announce_online(self) -> None:
+        """Publish the online status, and the events logged while offline."""
+        await self._publish(self._status, _state("online"), retain=True)
+        await self.send_events()
+
+    async def send_events(self) -> None:
+        """Send unsent events, oldest first, in the format that the hub accepts."""
+        journal = self.agent.journal
+        topic = topics.event(self._fleet, self._name)
+        for event in journal.unsent()[:EVENT_BATCH_SIZE]:
+            if self._reads_parts is None:
+                return
+            now = self.agent.device.clock()
+            message = to_hub_event(event, now, with_parts=self._reads_parts)
+            if not await self._publish(topic, details.encode(message), retain=False):
+                return
+            journal.mark_sent(event.seq)
+
+    async def send_requested_documents(self) -> None:
+        """Send the documents that the hub lost; it asks again if a message is lost."""
+        streams, self._asked = self._asked, ()
+        store, heads = self.agent.device.store, self.agent.ledger.heads
+        topic = topics.documents(self._fleet, self._name)
+        for bundle in recovery.pack_bundles(streams, heads, store.envelopes):
+            if not await self._publish(topic, bundle, retain=False):
+                self._asked = streams
+                return
+        if streams:
+            text = f"resent {len(streams)} document streams that the hub had lost"
+            self.agent.emit_event("recovery", "hub", text)
+
+    async def publish_mesh(self, topic: str, datagram: bytes) -> bool:
+        """Publish a mesh datagram, with QoS 0 and not retained."""
+        if self._broker is None or not self._broker.is_connected:
+            return False
+        return bool(await self._broker.publish(topic, datagram, qos=0))
+
+    async def publish_call_frame(self, frame: bytes) -> bool:
+        """Publish one frame of a remote call to the operator."""
+        topic = topics.answer(self._fleet, self._name)
+        return await self._publish(topic, frame, retain=False)
+
+    async def announce_offline(self) -> None:
+        """Publish the offline status, so dashboards need not wait for the last will."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SHUTDOWN_TIMEOUT):
+                await self._publish(self._status, _state("offline"), retain=True)
+
+    def _on_event(self, event: Connected | Disconnected | MqttMessage) -> None:
+        match event:
+            case Connected():
+                self.state = "connected"
+                if self._proxy is not None:
+                    self.state += f" through a neighbour at {self._proxy[0]}"
+                self._since = asyncio.get_running_loop().time()
+                self.refused.clear()
+                self.reconnected.set()
+                is_proxied = self._proxy is not None
+                self.on_state(is_connected=True, is_passed_on=is_proxied)
+            case Disconnected():
+                self.state = event.reason
+                self._since = asyncio.get_running_loop().time()
+                self._reads = replace(self._reads, schema=schemas.FIRST_SCHEMA)
+                self._settle_events(reads_parts=None)
+                self.report_due.set()  # update the status file
+                self.on_state(is_connected=False, is_passed_on=False)
+                if event.is_refusal:
+                    self.refused.set()
+            case MqttMessage():
+                self._on_message(event)
+
+    def _on_message(self, message: MqttMessage) -> None:
+        if "/mesh/" in message.topic:
+            self.on_mesh(message.payload)
+        elif message.topic == topics.call(self._fleet, self._name):
+            self.on_call(message.payload)
+        elif message.topic == topics.soon(self._fleet):
+            self.on_work()
+        elif message.topic == topics.wanted(self._fleet, self._name):
+            self._asked = recovery.requested_streams(message.payload)
+            self.hub_boot_number = max(
+                self.hub_boot_number, recovery.hub_boot_number(message.payload)
+            )
+            if recovery.has_notice(message.payload):
+                self._take_notice(message.payload)
+            self.report_due.set()
+        elif message.topic == topics.reads(self._fleet):
+            self._take_notice(message.payload)
+        else:
+            self._expect_notice()
+            if message.topic in self._deploy_topics:
+                self.on_work()
+            self.receive_documents(message.payload)
+            if message.topic == topics.beacon(self._fleet) and not message.retain:
+                self._compare_clocks()
+
+    def _take_notice(self, payload: bytes) -> None:
+        before, self._reads = self._reads, schemas.decode_notice(payload)
+        if before != self._reads:
+            self.report_due.set()  # the last report used the wrong schema
+        self._settle_events(reads_parts=self._reads.hub > schemas.FIRST_SCHEMA)
+
+    def _expect_notice(self) -> None:
+        """Start the timeout for the hub's schema notice."""
+        if self._reads_parts is None and self._notice_due is None:
+            self._notice_due = asyncio.get_running_loop().call_later(
+                self.notice_timeout, lambda: self._settle_events(reads_parts=False)
+            )
+
+    def _settle_events(self, *, reads_parts: bool | None) -> None:
+        """Set the event format, and release the events that were waiting for it."""
+        if self._notice_due is not None:
+            self._notice_due.cancel()
+        if self._reads_parts is None and self.agent.journal.unsent():
+            self.report_due.set()
+        self._reads_parts, self._notice_due = reads_parts, None
+
+    def _compare_clocks(self) -> None:
+        beacon = self.agent.ledger.beacon
+        if beacon is not None:
+            self.clock_offset = beacon.at - self.agent.device.clock()
+
+    def receive_documents(self, bundle: bytes) -> None:
+        """Pass a bundle of documents from any source to the agent."""
+        newest = self.agent.journal.last_seq
+        has_changed = self.agent.receive(bundle)
+        if has_changed:
+            self.wakeup.request_observation()
+            self.wakeup.site.set()
+        if has_changed or self.agent.journal.last_seq > newest:
+            self.report_due.set()  # refusals are reported too
+
+    async def _publish(self, topic: str, payload: bytes, *, retain: bool) -> bool:
+        if self._broker is None or not self._broker.is_connected:
+            return False
+        return bool(await self._broker.publish(topic, payload, retain=retain))
+
+    @property
+    def _fleet(self) -> FleetName:
+        return FleetName(self.agent.ledger.fleet)
+
+    @property
+    def _name(self) -> NodeName:
+        return NodeName(self.agent.device.name)
+
+    @property
+    def _deploy_topics(self) -> tuple[str, str]:
+        """Return the two topics that announce a deploy; either may come first."""
+        fleet, name = self._fleet, self._name
+        return topics.plan(fleet, name), topics.desired(fleet, name)
+
+    @property
+    def _status(self) -> str:
+        return topics.status(self._fleet, self._name)
+
+
+def _state(state: ConnectionState) -> bytes:
+    return msgspec.json.encode(NodeStatus(state=state))

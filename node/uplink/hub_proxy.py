@@ -1,0 +1,101 @@
+"""A TCP proxy to the hub and broker, for neighbours that cannot reach them.
+
+The mesh's port number forwards to the hub, and the next port to the broker; no other
+destination is possible. TLS is end to end, so the proxy sees no content, and the client
+still verifies the hub's certificate.
+"""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from edge.documents import HubSite
+from node.desired.agent import Agent
+from node.uplink import https, hub_connection
+
+MAX_CONNECTIONS = 128
+"""Two per neighbour, for a site in which only this device has an uplink."""
+CONNECT_TIMEOUT = 5.0  # seconds
+CHUNK_BYTES = 64 * 1024  # bytes
+ResolveTarget = Callable[[HubSite], tuple[str, int]]
+
+
+class HubProxy(Struct, kw_only=True):
+    """Forwards neighbours' TCP connections to the hub and the broker."""
+
+    agent: Agent
+    port: int
+    _connections: int = 0
+
+    async def run(self) -> None:
+        """Serve until cancelled; if a port is in use, log a warning and stop."""
+        try:
+            hub = await self._listen(_hub, self.port)
+            broker = await self._listen(_broker, self.port + 1)
+        except OSError as error:
+            problem = f"cannot proxy neighbours to the hub: {error}"
+            self.agent.emit_event("weak", "network", problem)
+            return
+        async with hub, broker:
+            await asyncio.Event().wait()
+
+    async def _listen(self, target: ResolveTarget, port: int) -> asyncio.Server:
+        async def serve(
+            reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        ) -> None:
+            with suppress(OSError):  # TimeoutError is one
+                await self._forward(reader, writer, target)
+            writer.close()
+
+        return await asyncio.start_server(serve, port=port)
+
+    async def _forward(
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        target: ResolveTarget,
+    ) -> None:
+        """Connect to the hub and pass bytes both ways until either side ends."""
+        trust = self.agent.ledger.trust
+        if trust is None or not trust.hubs or self._connections >= MAX_CONNECTIONS:
+            return
+        self._connections += 1
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT):
+                hub_reader, hub_writer = await asyncio.open_connection(
+                    *target(trust.hubs[0])
+                )
+            for each in (writer, hub_writer):
+                plain = each.get_extra_info("socket")
+                plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            try:
+                async with asyncio.TaskGroup() as both:
+                    both.create_task(_copy(reader, hub_writer))
+                    both.create_task(_copy(hub_reader, writer))
+            except* (OSError, EOFError):
+                pass
+            finally:
+                hub_writer.close()
+        finally:
+            self._connections -= 1
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while chunk := await reader.read(CHUNK_BYTES):
+        writer.write(chunk)
+        await writer.drain()
+    raise EOFError("one side closed the connection")
+
+
+def _hub(site: HubSite) -> tuple[str, int]:
+    parts = urlsplit(site.url)
+    return parts.hostname or "", parts.port or https.DEFAULT_PORT
+
+
+def _broker(site: HubSite) -> tuple[str, int]:
+    parts = urlsplit(site.broker)
+    return parts.hostname or "", parts.port or hub_connection.BROKER_PORT

@@ -1,0 +1,150 @@
+"""The pure state machine that fetches newer documents from one neighbour at a time.
+
+One request is open at a time, and is repeated until it is answered. A neighbour that
+does not answer, such as one of the first release, is skipped for a while. Fetched
+documents are verified like those from the broker.
+"""
+
+from collections.abc import Callable, Iterable
+from random import Random
+
+from msgspec import Struct, field
+
+from edge import envelope
+from edge.documents import kinds
+from node.uplink.neighbours import messages
+from node.uplink.neighbours.messages import (
+    ChunkReply,
+    ChunkRequest,
+    CompareReply,
+    CompareRequest,
+    StreamVersions,
+)
+
+SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
+"""Seconds between idle rounds. They also run with a hub, which may be outdated."""
+ROUND_TIMEOUT = 300.0
+"""Seconds allowed for one neighbour; another may be faster or more honest."""
+REPLY_TIMEOUT = 1.0
+"""Seconds before a request is repeated."""
+MAX_TRIES = 4
+REQUEST_INTERVAL = 0.02
+"""Seconds between requests; a peer accepts 150 datagrams/s, heartbeats included."""
+NEVER = float("inf")
+OutgoingRequest = tuple[str, CompareRequest | ChunkRequest]
+
+
+class SyncClient(Struct, kw_only=True):
+    """Requests newer documents; ``held`` returns the stored version of each stream."""
+
+    rng: Random
+    held: Callable[[], StreamVersions]
+    wake_at: float = NEVER
+    """When to call `poll` next."""
+    _peer: str = ""
+    _silent: set[str] = field(default_factory=set)
+    """Neighbours that did not answer; skipped until no other is left."""
+    _asked: StreamVersions = ()
+    _asked_at: float = -NEVER
+    _ends_at: float = NEVER
+    _request: CompareRequest | ChunkRequest | None = None
+    _tries: int = 0
+    _number: int = 0
+    _pages: list[StreamVersions] = field(default_factory=list)
+    _wanted: list[str] = field(default_factory=list)
+    _content: bytearray = field(default_factory=bytearray)
+    _mark: bytes = b""
+
+    @property
+    def is_busy(self) -> bool:
+        """Return whether a request is open."""
+        return self._request is not None
+
+    def start_round(
+        self, neighbours: Iterable[str], now: float, *, has_hub: bool = False
+    ) -> OutgoingRequest | None:
+        """Start a round with a random neighbour, unless one is running or not yet due.
+
+        Without a hub, having received new documents makes another round due at once.
+        """
+        candidates = sorted(neighbours)
+        is_due = now >= self._asked_at + (
+            SYNC_INTERVAL_WITH_HUB if has_hub else SYNC_INTERVAL
+        )
+        if self.is_busy or not candidates or (has_hub and not is_due):
+            return None
+        versions = self.held()
+        if versions == self._asked and not is_due:
+            return None
+        self._asked, self._asked_at = versions, now
+        others = [each for each in candidates if each not in self._silent]
+        if not others:
+            self._silent.clear()
+            return None
+        self._peer, self._ends_at = self.rng.choice(others), now + ROUND_TIMEOUT
+        self._pages, self._wanted = [*messages.paginate(versions)], []
+        self._content.clear()
+        self._ask_next()
+        return self._send(now)
+
+    def poll(self, now: float) -> OutgoingRequest | None:
+        """Return the request to send or repeat; give up after too many tries."""
+        if self._tries == MAX_TRIES or now >= self._ends_at:
+            self._silent.add(self._peer)
+            self._request, self._asked_at, self.wake_at = None, -NEVER, NEVER
+            return None
+        return self._send(now)
+
+    def receive(
+        self, device: str, answer: CompareReply | ChunkReply, now: float
+    ) -> bytes:
+        """Process a reply; return the bundle once it is complete, or else b""."""
+        request, bundle = self._request, b""
+        if request is None or (device, answer.number) != (self._peer, request.number):
+            return b""
+        if isinstance(answer, CompareReply) and isinstance(request, CompareRequest):
+            asked = {stream for stream, _ in request.held}
+            newer = asked.intersection(answer.streams)
+            self._wanted = kinds.in_verification_order([*self._wanted, *newer])
+        elif isinstance(answer, ChunkReply) and isinstance(request, ChunkRequest):
+            bundle = self._add(request, answer)
+        else:
+            return b""
+        self._ask_next()
+        self.wake_at = now + REQUEST_INTERVAL if self._request else NEVER
+        return bundle
+
+    def _add(self, request: ChunkRequest, chunk: ChunkReply) -> bytes:
+        """Append a chunk; restart the download if the bundle has changed."""
+        if request.offset and chunk.mark != self._mark:
+            self._content.clear()
+            return b""
+        self._mark = chunk.mark
+        self._content += chunk.data
+        is_last = len(chunk.data) < messages.CHUNK_BYTES
+        if not is_last and len(self._content) < envelope.BUNDLE_MAX:
+            return b""
+        bundle = bytes(self._content)
+        self._content.clear()
+        self._wanted.pop(0)
+        return bundle
+
+    def _ask_next(self) -> None:
+        """Choose the round's next request, or None when it is complete."""
+        self._number, self._tries = self._number + 1, 0
+        if self._pages:
+            self._request = CompareRequest(self._number, self._pages.pop(0))
+        elif self._wanted:
+            stream = self._wanted[0]
+            above = dict(self._asked)[stream]
+            offset = len(self._content)
+            self._request = ChunkRequest(self._number, stream, above, offset)
+        else:
+            self._request = None
+
+    def _send(self, now: float) -> OutgoingRequest | None:
+        if self._request is None:
+            return None
+        self._tries += 1
+        self.wake_at = now + REPLY_TIMEOUT
+        return self._peer, self._request

@@ -1,0 +1,156 @@
+"""Decides which documents a neighbour may fetch, and which this device asks for.
+
+A neighbour gets only what the hub sends to the whole site, and deployments that may run
+on it. So a stolen device learns no more than the broker would give it. Secrets and
+assignments are specific to one device and are never shared.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator
+from collections.abc import Set as AbstractSet
+
+from edge import documents, envelope, placement
+from edge.documents import Deployment, Plan
+from edge.errors import WireError
+from edge.names import SiteName, deployment_of
+from edge.trust import Ledger
+from node.desired import inventory
+from node.uplink import recovery
+from node.uplink.neighbours.messages import (
+    CHUNK_BYTES,
+    MARK_BYTES,
+    ChunkReply,
+    ChunkRequest,
+    StreamVersions,
+)
+
+ReadEnvelopes = Callable[[str], tuple[bytes, ...]]
+"""Returns a stream's stored envelopes, oldest first."""
+FLEET_WIDE_STREAMS = ("trust", "revocation")
+DEPLOYMENT_KINDS = frozenset({"deployment", "control"})
+
+
+def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
+    """Return the streams to keep up to date, each with its stored version.
+
+    ``missing`` are streams whose newest document is damaged, and so is wanted again.
+    """
+    site = ledger.site_of(ledger.me)
+    streams = {
+        *FLEET_WIDE_STREAMS,
+        f"plan/{site}",
+        f"voters/{site}",
+        f"node/{ledger.me}",
+    }
+    streams |= {
+        each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS
+    }
+    if ledger.plan is not None:
+        streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
+        streams |= set(_outdated_members(ledger.plan, ledger))
+    return tuple((each, _above(each, ledger, missing)) for each in sorted(streams))
+
+
+def newer_streams(
+    requested: StreamVersions, ledger: Ledger, missing: AbstractSet[str], neighbour: str
+) -> tuple[str, ...]:
+    """Return the streams that are newer here and that the neighbour may fetch."""
+    return tuple(
+        stream
+        for stream, above in requested
+        if (head := ledger.head(stream)) is not None
+        and head.digest
+        and head.counter > above
+        and stream not in missing
+        and may_fetch(neighbour, stream, ledger)
+    )
+
+
+def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
+    """Return whether a neighbour may fetch a stream."""
+    kind, _, about = stream.partition("/")
+    site = ledger.site_of(ledger.me)
+    if site != ledger.site_of(neighbour) or ledger.is_revoked(neighbour):
+        return False
+    if kind in {"plan", "voters"}:
+        return about == site
+    if kind in DEPLOYMENT_KINDS:
+        return _may_run(neighbour, about, ledger)
+    return stream in FLEET_WIDE_STREAMS or kind in {"member", "node"}
+
+
+def build_bundle(
+    request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes
+) -> bytes:
+    """Bundle a stream's newer documents with those needed to verify them.
+
+    The bundle is limited to one broker message; the rest comes in a later round.
+    """
+    kind, _, device = request.stream.partition("/")
+    streams = [request.stream]
+    if kind == "member" and device in ledger.members:
+        voucher = ledger.members[device].member.voucher
+        streams = [f"voucher/{voucher}", request.stream, f"node/{device}"]
+
+    def wanted(stream: str) -> tuple[bytes, ...]:
+        above = request.above if stream == request.stream else ()
+        return tuple(each for each in envelopes(stream) if _counter(each) > above)
+
+    return next(recovery.pack_bundles(streams, ledger.heads, wanted), b"")
+
+
+def chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
+    """Return the requested chunk of a bundle."""
+    mark = hashlib.blake2b(content, digest_size=MARK_BYTES).digest()
+    data = content[request.offset : request.offset + CHUNK_BYTES]
+    return ChunkReply(request.number, mark, data)
+
+
+def _planned(plan: Plan) -> frozenset[str]:
+    return frozenset(deployment_of(each.slot) for each in plan.slots)
+
+
+def _outdated_members(plan: Plan, ledger: Ledger) -> Iterator[str]:
+    """Yield the streams of neighbours whose documents are missing or outdated."""
+    for each in plan.members:
+        if not inventory.has_member_documents(each, ledger):
+            yield f"member/{each.device}"
+
+
+def _above(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> tuple[int, ...]:
+    head = ledger.head(stream)
+    if head is None or stream.startswith("member/"):
+        return ()
+    *before, last = head.counter
+    return (*before, max(0, last - 1)) if stream in missing else head.counter
+
+
+def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
+    """Return whether a deployment was removed, can fail over, or suits the device."""
+    deployment = ledger.deployments.get(name)
+    if deployment is None:
+        return ledger.has_ended(name)
+    if ledger.plan is not None and name in _planned(ledger.plan):
+        return True
+    return _is_for(neighbour, deployment, ledger)
+
+
+def _is_for(device: str, deployment: Deployment, ledger: Ledger) -> bool:
+    approval, plan = ledger.word_on(device), ledger.plan
+    site, labels = (approval.site, dict(approval.labels)) if approval else ("", {})
+    for each in plan.members if plan else ():
+        if each.device == device and each.facts is not None:
+            labels |= placement.facts_labels(each.facts)
+    return any(
+        placement.eligible(each, site=SiteName(site), labels=labels) is None
+        for each in deployment.workloads
+    )
+
+
+def _counter(data: bytes) -> tuple[int, ...]:
+    """Return a document's counter, or the lowest possible one if it is damaged."""
+    try:
+        sealed = envelope.decode(data)
+        return documents.parse(sealed.payload_type, sealed.body).counter
+    except WireError:
+        return ()

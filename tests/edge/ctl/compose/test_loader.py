@@ -1,0 +1,146 @@
+"""A Compose file on this machine, as the manifest that it becomes."""
+
+import pytest
+
+from edge import manifest
+from edge.ctl.compose.selection import DEFAULT_OPTIONS
+from edge.ctl.deploy import manifests
+from edge.errors import ManifestError
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    """Where a person is, with a Compose file and what belongs to it."""
+    made = tmp_path / "My Home"
+    (made / "conf").mkdir(parents=True)
+    (made / "conf/a").write_text("a")
+    (made / ".env").write_text("TAG=3")
+    monkeypatch.chdir(tmp_path)
+    return made
+
+
+@pytest.mark.parametrize(
+    ("file", "name"),
+    [
+        ("compose.yaml", "my-home"),
+        ("docker-compose-v7.yml", "my-home"),
+        ("radio.yaml", "radio"),
+    ],
+)
+def test_a_file_is_taken_with_what_is_beside_it(folder, file, name):
+    """From wherever a person calls it; its name is the deployment's, if it says one."""
+    text = "services: {web: {image: 'a.b/c:${TAG}', volumes: ['./conf:/conf:ro']}}"
+    (folder / file).write_text(text)
+    found = manifests.load_manifest((folder / file).relative_to(folder.parent))
+    (draft,) = found.workloads
+    assert (found.name, draft.image) == (name, "a.b/c:3")
+    assert draft.template.files == {"/conf/a": "a"}
+
+
+def test_faults_that_show_later_have_their_lines(folder):
+    """A registry or a device finds them, when the file was read long ago."""
+    path = folder / "compose.yaml"
+    path.write_text("services:\n  web:\n    image: a.b/c\n    ports: ['80:80']\n")
+    found = manifests.load_manifest(path)
+    error = manifest.image_error(found, "a.b/c", "cannot find it")
+    assert str(error) == f"{path}:3: services.web.image: cannot find it"
+    error = manifest.port_error(found, "web", "cannot use it")
+    assert str(error) == f"{path}:4: services.web.ports: cannot use it"
+
+
+def test_a_missing_file_has_its_line(folder):
+    """As everything else that is wrong."""
+    path = folder / "compose.yaml"
+    path.write_text("services:\n  w:\n    image: a.b/c\n    volumes: ['./x.ini:/x']\n")
+    with pytest.raises(
+        ManifestError, match=r"yaml:4: services\.w\..*cannot read x\.ini"
+    ):
+        manifests.load_manifest(path)
+
+
+def test_another_file_that_compose_would_add_is_named(folder, capsys):
+    """What it says is missing, and nobody would know."""
+    for name in ("compose.yaml", "compose.override.yaml"):
+        (folder / name).write_text("services: {web: {image: a.b/c}}")
+    manifests.load_manifest(folder / "compose.yaml")
+    assert "compose.override.yaml is ignored" in capsys.readouterr().err
+    (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
+    (told,) = manifests.convert_compose(
+        folder / "compose.yaml", DEFAULT_OPTIONS
+    ).notices
+    assert "compose.override.yml is ignored" in told
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'volumes: ["./a\\0b:/x"]',
+        f"volumes: ['./{'a' * 300}:/x']",
+        "volumes: ['./circle:/x']",
+        "volumes: ['../a.conf:/x/a.conf']",
+        'env_file: "a\\0"',
+        "x-edge: {secrets: a}",
+    ],
+)
+def test_what_nobody_can_read_has_its_line(folder, line):
+    """It is a fault of the file, and no defect of edgectl."""
+    (folder / "circle").symlink_to("circle")
+    path = folder / "compose.yaml"
+    path.write_text(f"services:\n  w:\n    image: a.b/c\n    {line}\n")
+    with pytest.raises(ManifestError, match=r"yaml:4: services\.w\."):
+        manifests.load_manifest(path)
+
+
+def test_a_folder_outside_is_a_volume_that_a_person_fills(folder, capsys):
+    """Nothing is read there, and nothing of it signed."""
+    path = folder / "compose.yaml"
+    path.write_text("services: {w: {image: a.b/c, volumes: ['../data:/x:ro']}}")
+    (draft,) = manifests.load_manifest(path).workloads
+    assert [each.source for each in draft.template.volumes] == ["data"]
+    assert f"edgectl cp {folder.parent}/data/. " in capsys.readouterr().err
+
+
+ENV = "MODE=production\n"
+SERVICES = "services: {base: {image: a.b/c, environment: {MODE: production}}}\n"
+WEB = "services: {web: {image: a.b/c, %s}}"
+REFERENCES = [
+    ("a.env", ENV, WEB % "env_file: a.env"),
+    ("a.env", ENV, WEB % "env_file: [{path: a.env, required: false}]"),
+    (".env", ENV, WEB % "environment: {MODE: '${MODE:-test}'}"),
+    ("a.yaml", SERVICES, "include: [a.yaml]"),
+    ("a.yaml", SERVICES, WEB % "extends: {file: a.yaml, service: base}"),
+]
+"""A file's name, its last line, and a Compose file that depends on that line."""
+
+
+def padded(last_line, size):
+    """Return a text in which the line follows ``size`` bytes of comments."""
+    return f"#{'.' * 62}\n" * (size // 64) + last_line
+
+
+@pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
+def test_a_large_referenced_file_is_read_to_its_end(folder, name, last_line, text):
+    """A file that is cut short loses variables, volumes or whole services."""
+    (folder / name).write_text(padded(last_line, 100_000))
+    (folder / "compose.yaml").write_text(text)
+    (draft,) = manifests.load_manifest(folder / "compose.yaml").workloads
+    assert draft.template.env == {"MODE": "production"}
+
+
+@pytest.mark.parametrize(("name", "last_line", "text"), REFERENCES)
+def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
+    """An optional file may be missing, but it is not skipped for its size."""
+    (folder / name).write_text(padded(last_line, manifests.MAX_FILE_BYTES))
+    (folder / "compose.yaml").write_text(text)
+    with pytest.raises(ManifestError, match=f"{name}.*{manifests.MAX_FILE_BYTES}"):
+        manifests.load_manifest(folder / "compose.yaml")
+
+
+@pytest.mark.parametrize("section", ["configs", "secrets"])
+def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section):
+    """The error names the line, before anything is signed."""
+    (folder / "big").write_text(padded(ENV, 100_000))
+    text = WEB % f"{section}: [a]" + f"\n{section}: {{a: {{file: big}}}}"
+    (folder / "compose.yaml").write_text(text)
+    with pytest.raises(ManifestError, match=r"compose\.yaml:1: .*big"):
+        manifests.load_manifest(folder / "compose.yaml")

@@ -1,0 +1,20 @@
+"""Parts of a table, put together."""
+
+from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
+from edge.ctl.compose.models import APPEND, ManifestField, build_table
+
+ONE, TWO = (YamlCursor(node=ScalarNode(text=text)) for text in "ab")
+
+
+def test_parts_make_a_table_that_knows_its_origins():
+    """Lists grow, and a later value replaces an earlier one."""
+    parts = [
+        ManifestField(("a", APPEND), 1, ONE),
+        ManifestField(("a", APPEND), 2, TWO),
+        ManifestField(("b", "c"), 1, ONE),
+        ManifestField(("b", "c"), 2, TWO),
+    ]
+    table, places = build_table(parts)
+    assert table == {"a": [1, 2], "b": {"c": 2}}
+    assert places["a", 1] is TWO is places["b", "c"]
+    assert places["a",] is ONE

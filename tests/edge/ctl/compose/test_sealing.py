@@ -1,0 +1,202 @@
+"""Credentials in a Compose project are sealed, or reported where they cannot be."""
+
+import json
+
+import pytest
+
+from tests.support.composed import converted, parse
+
+MARKER = "m4rker-Value"
+PEM = f"-----BEGIN EC PRIVATE KEY-----\n{MARKER}\n-----END EC PRIVATE KEY-----\n"
+
+
+def project(web, files=(), **top):
+    """Convert a project with one service; the result has to be a valid manifest."""
+    document = {"services": {"web": {"image": "a.b/c", **web}}, **top}
+    found = converted(json.dumps(document), files)
+    parse(found)
+    return found
+
+
+def sealed(found, files=()):
+    """Return variable or path → value for the secrets of the service."""
+    texts = {e.name: dict(files)[e.file] if e.file else e.text for e in found.secrets}
+    secrets = found.content["workload"]["web"].get("secrets", {})
+    return {target: texts[name] for name, target in secrets.items()}
+
+
+def signed(found, files=()):
+    """Return everything that is signed in plain text."""
+    names = found.content["workload"]["web"].get("files", {}).values()
+    texts = {**dict(files), **found.files}
+    return json.dumps([found.content, found.files, [texts[name] for name in names]])
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("TS_AUTHKEY", "APP_MASTERKEY", "MASTERKEY", "ENCRYPTIONKEY", "signingKeyHex"),
+        *("TOKEN_URL", "SECRET_URL", "ADMIN_PW", "WIFI_PSK", "APP_SALT"),
+    ],
+)
+def test_a_variable_named_like_a_credential_is_sealed(name):
+    """The program finds it under the same name."""
+    found = project({"environment": {name: MARKER}})
+    assert sealed(found) == {f"${name}": MARKER}
+    assert MARKER not in signed(found)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        f"host=db password={MARKER}",
+        f"Server=db;Pwd={MARKER};",
+        f"shop:{MARKER}@tcp(db:3306)/shop",
+        f"https://example.org/hook?access_token={MARKER}",
+        f"-Xmx1g -Dspring.datasource.password={MARKER}",
+        f'{{"user": "me", "password": "{MARKER}"}}',
+        f"--requirepass {MARKER}",
+        PEM.strip(),
+    ],
+)
+def test_a_variable_with_a_credential_inside_is_sealed(value):
+    """Its name gives no hint."""
+    assert sealed(project({"environment": {"OPTIONS": value}})) == {"$OPTIONS": value}
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("ADMIN_PW", ""),
+        ("KEYBOARD", "german"),
+        ("KEYCLOAK_HOST", "login"),
+        ("MONKEY", "island"),
+        ("PWM_CHANNEL", "left"),
+        ("ALLOW_EMPTY_PASSWORD", "yes"),
+        ("TOKEN_TTL", "60"),
+        ("DB_PASSWORD_FILE", "/secrets/db"),
+        ("HOSTKEY", "/etc/ssh/host"),
+        ("DATA", "${PWD}/data"),
+    ],
+)
+def test_an_ordinary_variable_is_neither_sealed_nor_reported(name, value):
+    """An empty value cannot be a secret at all."""
+    found = project({"environment": {name: value}}, {".env": "PWD=/home/me"})
+    assert not sealed(found)
+    assert not found.notices
+
+
+@pytest.mark.parametrize("password", [MARKER, "x7"])
+@pytest.mark.parametrize("own", [{}, {"DB_PASSWORD": "${DB_PASSWORD}"}])
+def test_an_interpolated_password_is_sealed_wherever_it_goes(password, own):
+    """Even a short one, and one that no variable of the service is named after."""
+    web = {
+        "environment": {**own, "ADMIN": "${DB_PASSWORD}", "LOGIN": "me/$DB_PASSWORD"},
+        "configs": [{"source": "app", "target": "/etc/app.conf"}],
+    }
+    configs = {"app": {"content": "login me ${DB_PASSWORD}\n"}}
+    found = project(web, {".env": f"DB_PASSWORD={password}"}, configs=configs)
+    assert password not in signed(found)
+    assert sealed(found)["$LOGIN"] == f"me/{password}"
+    assert sealed(found)["/etc/app.conf"] == f"login me {password}\n"
+
+
+def test_a_copy_of_a_secret_is_sealed_in_other_services_and_files():
+    """The value is recognised without interpolation."""
+    files = {"pw": f"{MARKER}\n", "a.env": f"A=me:{MARKER}", "a.cfg": f"a b {MARKER}"}
+    services = {
+        "db": {"image": "a.b/c", "secrets": ["pw"]},
+        "web": {"image": "a.b/c", "env_file": "a.env", "volumes": ["./a.cfg:/a.cfg"]},
+    }
+    found = project({}, files, services=services, secrets={"pw": {"file": "pw"}})
+    assert sealed(found, files).keys() == {"$A", "/a.cfg"}
+
+
+@pytest.mark.parametrize(
+    ("name", "target", "text"),
+    [
+        (".env", "/app/.env", f"ANYTHING={MARKER}\n"),
+        ("production.env", "/settings", f"ANYTHING={MARKER}\n"),
+        ("privkey.pem", "/tls/privkey.pem", PEM),
+        ("cookie.key", "/etc/cookie.key", MARKER),
+        ("redis.conf", "/etc/redis.conf", f"port 6379\nrequirepass {MARKER}\n"),
+        ("app.yaml", "/data/app.yaml", f"mqtt:\n  password: '{MARKER}'\n"),
+        ("wg0.conf", "/etc/wireguard/wg0.conf", f"PrivateKey = {MARKER}\n"),
+    ],
+)
+def test_a_mounted_file_with_credentials_is_sealed(name, target, text):
+    """At the same path, also inside a volume."""
+    files = {name: text}
+    found = project({"volumes": ["data:/data", f"./{name}:{target}:ro"]}, files)
+    assert sealed(found, files) == {target: text}
+    assert MARKER not in signed(found, files)
+
+
+def test_only_the_key_of_a_mounted_folder_is_sealed():
+    """Its neighbours stay signed files."""
+    files = {"tls/key.pem": PEM, "tls/cert.pem": "-----BEGIN CERTIFICATE-----"}
+    found = project({"volumes": ["./tls:/tls:ro"]}, files)
+    assert sealed(found, files) == {"/tls/key.pem": PEM}
+    assert list(found.content["workload"]["web"]["files"]) == ["/tls/cert.pem"]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        (".env", ""),
+        ("passwd", "root:x:0:0:root:/:/bin/sh\n"),
+        ("nginx.conf", "proxy_pass http://app;\nssl_certificate_key /tls/key.pem;\n"),
+        ("mosquitto.conf", "# password secret\npassword_file /mosquitto/users\n"),
+        ("app.yaml", "token: ${TOKEN}\npassword: !secret db\nkey: name\nsecret:\n"),
+    ],
+)
+def test_an_ordinary_file_stays_signed(name, text):
+    """Paths, placeholders and comments are no credentials."""
+    found = project({"volumes": [f"./{name}:/etc/{name}:ro"]}, {name: text})
+    assert not sealed(found)
+    assert not found.notices
+
+
+@pytest.mark.parametrize(
+    ("web", "named"),
+    [
+        ({"environment": {"spring.datasource.password": MARKER}}, "spring.datasource"),
+        ({"environment": {"IDENTITY": PEM}}, "IDENTITY"),
+        ({"environment": {"AWS_ACCESS_KEY_ID": MARKER}}, "AWS_ACCESS_KEY_ID"),
+        ({"x-edge": {"env": {"ADMIN_PW": MARKER}}}, "ADMIN_PW"),
+        ({"volumes": ["./site.conf:/site.conf:ro"]}, "/site.conf"),
+        ({"command": ["redis-server", "--requirepass", MARKER]}, "command"),
+        (
+            {
+                "environment": {"ADMIN_PW": MARKER},
+                "x-edge": {"require": {"fact.arch": "arm64"}},
+            },
+            "ADMIN_PW",
+        ),
+    ],
+)
+def test_what_cannot_be_sealed_is_accepted_and_reported(web, named):
+    """The remark names it, and does not repeat the value."""
+    files = {"site.conf": f"site = @{{site}}\npassword = {MARKER}\n"}
+    found = project(web, files)
+    (remark,) = found.notices
+    assert MARKER in signed(found, files)
+    assert named in remark
+    assert MARKER not in remark
+
+
+def test_credentials_beyond_the_limit_of_secrets_are_reported():
+    """A service with many of them is still accepted."""
+    found = project({"environment": {f"A{n}_PW": f"value{n}" for n in range(70)}})
+    assert (len(sealed(found)), len(found.notices)) == (64, 6)
+
+
+def test_new_secrets_never_take_the_name_of_another():
+    """That would overwrite a value which somebody set with `edgectl secret set`."""
+    long = "A" * 70
+    values = {"A_PW": "one", "a_pw": "two", f"{long}1_PW": "3rd", f"{long}2_PW": "4th"}
+    web = {"environment": values, "x-edge": {"secrets": {"web-a-pw": "$$OTHER"}}}
+    found = project(web)
+    secrets = found.content["workload"]["web"]["secrets"]
+    assert secrets["web-a-pw"] == "$OTHER"
+    assert {secrets[each.name][1:]: each.text for each in found.secrets} == values

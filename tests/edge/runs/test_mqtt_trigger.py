@@ -1,0 +1,43 @@
+"""Where messages come from, as people write it."""
+
+import pytest
+
+from edge.runs import mqtt_trigger
+from edge.runs.mqtt_trigger import MessageSource
+
+
+@pytest.mark.parametrize(
+    ("text", "source"),
+    [
+        ("mqtt://broker/press/+/done", MessageSource("broker", 1883, "press/+/done")),
+        ("mqtt://10.0.0.1:8883/a", MessageSource("10.0.0.1", 8883, "a")),
+        ("mqtt://broker/a%20b/#", MessageSource("broker", 1883, "a b/#")),
+        ("mqtt://broker/#", MessageSource("broker", 1883, "#")),
+        ("mqtt://broker//a", MessageSource("broker", 1883, "/a")),
+    ],
+)
+def test_a_source_is_a_broker_and_a_filter(text, source):
+    """With MQTT's own wildcards."""
+    assert mqtt_trigger.parse_source(text) == source
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("broker/press", "cannot subscribe to"),
+        ("http://broker/press", "cannot subscribe to"),
+        ("mqtt://broker", "it must have 1 to"),
+        ("mqtt://broker/", "it must have 1 to"),
+        ("mqtt://broker/a+/b", "+ must be a whole level"),
+        ("mqtt://broker/a%23/b", "# must be the whole last"),
+        ("mqtt://broker/a#", "# must be the whole last"),
+        ("mqtt://me:secret@broker/a", "cannot use credentials"),
+        ("mqtt://broker:x/a", "cannot read"),
+        (f"mqtt://broker/{'a' * 2000}", "it must have 1 to"),
+    ],
+)
+def test_what_is_no_source_is_refused_with_an_example(text, said):
+    """Before it is signed."""
+    with pytest.raises(ValueError, match="mqtt://broker/press") as caught:
+        mqtt_trigger.parse_source(text)
+    assert said in str(caught.value)

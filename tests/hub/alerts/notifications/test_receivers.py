@@ -1,0 +1,57 @@
+import pytest
+
+from edge.errors import ConfigError
+from hub.alerts.notifications import receivers
+from hub.alerts.notifications.receivers import Email, Webhook
+
+SECRET = "whsec_" + "A" * 32
+GOOD = f"""
+[webhook.ops]
+url = "https://hooks.example.org/a?b=c"
+secret = "{SECRET}"
+[email.duty]
+server = "smtps://mail.example.org"
+from = "tutti@example.org"
+to = ["duty@example.org"]
+"""
+
+
+def test_ways_have_names() -> None:
+    """Those of their tables."""
+    found = receivers.parse(GOOD.encode(), "alerts.toml")
+    assert list(found) == ["webhook.ops", "email.duty"]
+    hook, mail = found.values()
+    assert isinstance(hook, Webhook)
+    assert len(hook.key) == 24
+    assert isinstance(mail, Email)
+    assert receivers.split_url(mail.server)[1] == 465
+    assert receivers.parse(b"", "alerts.toml") == {}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "problem"),
+    [
+        ("url", "urll", "unknown field `urll`"),
+        ("https:", "ftp:", "webhook.ops in alerts.toml: url is not a valid URL"),
+        ("https://", "https://me:pw@", "must not contain a login"),
+        (SECRET, "hunter2", "invalid secret"),
+        ("smtps:", "http:", "server is not a valid URL"),
+        ('["duty@example.org"]', "[]", "length >= 1"),
+        ("duty@example.org", "a@b\\nBcc: c@d", "is not an email address"),
+        ("[email.duty]", "[email.duty", "cannot use alerts.toml"),
+        (
+            "server =",
+            'password = "hunter2"\nserver =',
+            "password is set but user is not",
+        ),
+    ],
+)
+def test_a_bad_file_is_named_with_its_place(
+    before: str, after: str, problem: str
+) -> None:
+    """And its secrets are not repeated: the sentence stands in a log."""
+    with pytest.raises(ConfigError) as caught:
+        receivers.parse(GOOD.replace(before, after).encode(), "alerts.toml")
+    assert problem in str(caught.value)
+    assert "hunter2" not in str(caught.value)
+    assert "alerts.toml" in str(caught.value)

@@ -1,0 +1,32 @@
+from pathlib import Path
+
+from hub.api.routes import Api, ApiInfo
+from hub.dashboard.service import DashboardService
+from hub.settings import Settings
+from tests.support import desks
+from tests.support.builders import Device
+from tests.support.operators import Operator
+
+WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+
+
+async def test_a_running_hub_shows_its_fleet(tmp_path: Path) -> None:
+    """Pages, and their styles and scripts; what changes on them is told as well."""
+    desks.make(tmp_path)
+    async with desks.open_desk(tmp_path) as desk:
+        await desks.founded(desk, Device("n1"))
+        operator = Operator(desk, Api(desk, WORD))
+        front = DashboardService(desk, operator.api, WORD)
+        await operator.log_in()
+        page = (await operator.get("/")).body.decode()
+        assert "n1" in page
+        assert 'data-live="/live/"' in page
+        files = {part.partition('"')[0] for part in page.split('"/static/')[1:]}
+        assert {"tutti.css", "tutti.js"} <= files
+        for name in files:
+            assert (await operator.get(f"/static/{name}")).status == 200
+        operator.api.poll.close()
+        assert b"event: part" in (await operator.get("/live/")).body
+        await front.serve_shared(
+            Settings(), print
+        )  # without an address there is no more

@@ -1,0 +1,64 @@
+"""What rests outside its hours."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from edge.model import Hours
+from node.desired import active_hours
+from tests.support.replicas import a_replica, a_workload
+
+SHOP = Hours(opens="0 8 * * 1-6", lasts=12 * 3600.0, zone="Europe/Berlin")
+OPEN = a_replica(workload=a_workload(hours=SHOP))
+
+
+def at(text: str) -> float:
+    """Return a time in UTC; 18 December 2026 is a Friday, Berlin an hour ahead."""
+    return datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp()
+
+
+def rests(now: float, *, has_clock: bool = True, is_running: bool = False) -> str:
+    """Return why the shop rests at a time."""
+    running = {OPEN.slot} if is_running else set()
+    (found,) = active_hours.mark_paused([OPEN], now, running, has_clock=has_clock)
+    return found.pause_reason
+
+
+@pytest.mark.parametrize(
+    ("now", "said"),
+    [
+        ("2026-12-18T06:59", "paused until 2026-12-18 08:00"),
+        ("2026-12-18T07:00", ""),
+        ("2026-12-18T18:59", ""),
+        ("2026-12-18T19:00", "paused until 2026-12-19 08:00"),
+        ("2026-12-19T19:00", "paused until 2026-12-21 08:00"),
+    ],
+)
+def test_a_shop_rests_outside_of_its_hours(now, said):
+    """In its own zone; on Sunday all day."""
+    assert rests(at(now)) == said
+
+
+def test_without_a_clock_all_stays_as_it_is():
+    """What runs runs on, what rests is not started."""
+    assert rests(0.0, has_clock=False, is_running=True) == ""
+    assert rests(0.0, has_clock=False) == "waiting for clock sync"
+
+
+def test_others_run_always():
+    """And wake nobody."""
+    always = a_replica()
+    assert active_hours.mark_paused([always], 0.0, frozenset(), has_clock=True) == (
+        always,
+    )
+    assert active_hours.next_change_at([always], 0.0) is None
+
+
+def test_a_device_is_woken_when_hours_begin_and_end():
+    """And not in between."""
+    assert active_hours.next_change_at([OPEN], at("2026-12-18T06:00")) == at(
+        "2026-12-18T07:00"
+    )
+    assert active_hours.next_change_at([OPEN], at("2026-12-18T09:00")) == at(
+        "2026-12-18T19:00"
+    )

@@ -1,0 +1,253 @@
+"""Work that ends, on a device whose containers are a picture: made, started, kept."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge.errors import ConfigError
+from edge.model import ReplicaStatus, Run
+from edge.names import Slot
+from node.containers.actions import (
+    Create,
+    ProvideSecrets,
+    Pull,
+    Remove,
+    Start,
+    Stop,
+    WipeSecrets,
+)
+from node.containers.replica import Replica
+from node.reconcile import job_step, outcome, planner, start_order
+from node.runs.scheduler import JobScheduler
+from tests.support.planning import Device, kinds
+from tests.support.replicas import (
+    PodmanModel,
+    a_container,
+    a_port,
+    a_replica,
+    a_workload,
+    exited,
+    image,
+    image_id,
+)
+
+WALL = 1_800_000_000.0
+
+
+class JobDevice(Device):
+    """A device with the records of its jobs in a folder."""
+
+    def __init__(self, folder) -> None:
+        super().__init__(PodmanModel())
+        self.model.images = {image_id(1), image_id(2)}
+        self.statuses: tuple[ReplicaStatus, ...] = ()
+        self.is_woken = False
+        self.runs = JobScheduler(
+            folder=folder,
+            node="n1",
+            outputs_folder=str(folder / "handed"),
+            wall=lambda: WALL + self.now,
+            floor=lambda: 0.0,
+            clock=lambda: self.now,
+            emit_event=lambda *_, **__: None,
+            wake_reconciler=lambda: setattr(self, "is_woken", True),
+            record_note=lambda *_: None,
+        )
+
+    def look(self, *wanted: Replica) -> planner.ReconcilePlan:
+        """Plan once, as the daemon does."""
+        here = self.model.sighting.containers
+        jobs = self.runs.advance(wanted, here, frozenset(), self.history)
+        ready = start_order.wait_for_needs(jobs, self.statuses)
+        plan = self.plan(ready, jobs=self.runs.states)
+        self.statuses = plan.statuses
+        return plan
+
+    def work(self, *wanted: Replica) -> planner.ReconcilePlan:
+        """Perform plans until one is empty; return that."""
+        for _ in range(20):
+            self.is_woken, before = False, self.statuses
+            plan = self.look(*wanted)
+            if not (plan.actions or self.is_woken or plan.statuses != before):
+                return plan
+            for chain in plan.chains:
+                for action in chain.actions:
+                    if isinstance(action, Start):
+                        self.runs.mark_started(action.slot, action.version)
+                    self.model.perform(action)
+                self.history = outcome.chain_succeeded(self.history, chain, self.now)
+        raise AssertionError(f"did not converge: {plan.actions}")
+
+    def end(self, code: int = 0) -> None:
+        """Have what runs end with a code."""
+        (one,) = self.model.running("web/web.1")
+        self.model.add(exited(one, code, exited_at=one.started_at + 3))
+
+
+def job(run: Run | None = None, **changes) -> Replica:
+    """Return a job that an operator signed."""
+    changes = {"run": run or Run(), **changes}
+    return a_replica(workload=a_workload(**changes))
+
+
+@pytest.fixture
+def device(tmp_path) -> JobDevice:
+    """A device with images, and nothing that runs."""
+    return JobDevice(tmp_path)
+
+
+def test_a_job_is_started_once_and_its_container_stays(device):
+    """For its log; the next version removes it."""
+    assert kinds(device.look(job())) == [Create, Start]
+    device.work(job())
+    device.end()
+    plan = device.work(job())
+    (status,) = plan.statuses
+    assert (status.state, status.healthy, status.ended) == ("done", True, 1)
+    assert len(device.model.containers) == 1
+    device.work(replace(job(), version=2))
+    (one,) = device.model.containers.values()
+    assert one.version == 2
+
+
+def test_a_run_ends_in_its_own_version(device):
+    """What replaces it waits for its end."""
+    device.work(job())
+    newer = replace(job(env={"A": "2"}), version=2)
+    assert device.work(newer).statuses[0].state == "running"
+    device.end()
+    assert kinds(device.look(newer)) == [Remove, Create, Start] or kinds(
+        device.look(newer)
+    ) == [Create, Start, Remove]
+
+
+def test_what_takes_too_long_is_stopped(device):
+    """As it wants to be."""
+    asked = job(Run(timeout=60.0))
+    device.work(asked)
+    device.now += 60
+    (stop,) = device.look(asked).actions
+    assert isinstance(stop, Stop)
+    assert not stop.is_immediate
+
+
+def test_a_job_between_its_runs_has_its_image_here_and_no_secrets(device):
+    """An image that is missing is fetched long before it is needed."""
+    asked = replace(job(Run(called=True), secrets={"t": "/run/secrets/t"}), secrets="p")
+    device.model.images.clear()
+    assert kinds(device.look(asked)) == [Pull]
+    assert device.work(asked).statuses[0].state == "ready"
+    device.runs.trigger("web/web.1")
+    assert kinds(device.look(asked)) == [Create, ProvideSecrets, Start]
+    device.work(asked)
+    device.end()
+    assert kinds(device.look(asked)) == [WipeSecrets]
+
+
+def test_a_job_waits_for_what_it_lacks(device):
+    """Its secret, a port that a neighbour has, an image for this device."""
+    without = replace(job(), waits_for="waiting for secret web/t")
+    assert device.look(without).statuses[0].reason == "waiting for secret web/t"
+    neighbour = a_replica("db/db.1", workload=a_workload(ports=(a_port(80),)))
+    device.model.add(a_container(neighbour))
+    blocked = device.look(neighbour, job(ports=(a_port(80),)))
+    assert "in use by db/db.1" in blocked.statuses[-1].reason
+    other = image()
+    platform = replace(other.platforms[0], architecture="riscv64")
+    foreign = job(image=replace(other, platforms=(platform,)))
+    assert "not signed for amd64" in device.look(foreign).statuses[0].reason
+
+
+def test_a_service_that_becomes_a_job_is_stopped_first(device):
+    """Never two of one slot at once."""
+    device.work(a_replica())
+    assert kinds(device.look(replace(job(), version=2)))[-3:] == [Stop, Start, Remove]
+
+
+def test_a_trial_hears_of_a_job_that_failed():
+    """One that runs has its own time-out."""
+    status = ReplicaStatus(
+        slot="a/b.1", deployment="a", workload="b", version=1, state="failed"
+    )
+    assert job_step.health_sample(status).is_unhealthy
+    running = job_step.health_sample(replace(status, state="running"))
+    assert (running.is_unhealthy, running.has_begun) == (False, False)
+
+
+def evening(*needs: str, name: str = "web", run: Run | None = None) -> Replica:
+    """Return a job of a deployment that waits for others of it."""
+    made = a_workload(name=name, run=run or Run(), needs=needs)
+    before = tuple(each.partition(":")[0] for each in needs)
+    return a_replica(f"web/{name}.1", workload=made, inputs=before)
+
+
+def test_steps_follow_each_other_in_one_run(device):
+    """The next run begins when the last step is over."""
+    collect = evening(run=Run(called=True))
+    flow = [collect, evening("web", name="send"), evening("send:failed", name="mail")]
+    device.work(*flow)
+    assert not device.model.containers
+    device.runs.trigger("web/web.1")
+    device.work(*flow)
+    device.end()
+    device.work(*flow)
+    (sending,) = device.model.running("web/send.1")
+    assert sending.attempt.run == "web/send@2027-01-15T08:16:40Z"
+    with pytest.raises(ConfigError, match="has not finished"):
+        device.runs.trigger("web/web.1")
+    device.model.add(exited(sending, 3, exited_at=9))
+    plan = device.work(*flow)
+    (mailing,) = device.model.running("web/mail.1")
+    assert mailing.attempt.run.endswith("@2027-01-15T08:16:40Z")
+    assert [each.state for each in plan.statuses] == ["running", "failed", "ready"]
+
+
+def test_a_service_waits_for_its_migration(device):
+    """And for its database; what runs of an older version is left alone until then."""
+    migrate = evening(name="migrate")
+    web = a_replica(workload=a_workload(needs=("migrate",)))
+    plan = device.work(migrate, web)
+    assert plan.statuses[-1].reason == "waiting for migrate"
+    (running,) = device.model.running("web/migrate.1")
+    device.model.add(exited(running, 0, exited_at=9))
+    device.work(migrate, web)
+    device.work(migrate, web)
+    assert device.model.running("web/web.1")
+
+
+def test_two_replicas_of_a_job_may_share_a_device(device):
+    """Each has its own run."""
+    one, other = job(), replace(job(), slot=Slot("web/web.2"))
+    device.work(one, other)
+    assert (
+        len(device.model.running("web/web.1") + device.model.running("web/web.2")) == 2
+    )
+
+
+def test_a_job_of_each_version_can_be_called_as_well(device):
+    """Once more, in the same version."""
+    device.work(job())
+    device.end()
+    device.work(job())
+    device.runs.trigger("web/web.1")
+    device.work(job())
+    (running,) = device.model.running("web/web.1")
+    assert running.attempt.run == "web/web@2027-01-15T08:16:40Z"
+
+
+def test_a_step_waits_for_a_job_that_has_no_place_here(device):
+    """An alarm without its cause would be a false one."""
+    plan = device.work(evening("collect:failed", name="alarm"))
+    assert not device.model.containers
+    assert plan.statuses[0].reason == "waiting for earlier steps"
+
+
+def test_a_version_that_came_back_is_as_it_was(device):
+    """Whatever became of the one after it."""
+    two, three = replace(job(), version=2), replace(job(env={"A": "1"}), version=3)
+    device.work(two)
+    device.end(0)
+    device.work(two)
+    device.work(three)
+    device.end(1)
+    assert device.work(three).statuses[0].state == "failed"
+    assert device.work(two).statuses[0].state == "done"

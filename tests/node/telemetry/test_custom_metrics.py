@@ -1,0 +1,75 @@
+"""What workloads send, and the sentences they get for it."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from node.telemetry import custom_metrics
+from node.telemetry.custom_metrics import MetricsRejection
+
+CURL = (
+    b"POST / HTTP/1.1\r\nHost: tutti\r\nUser-Agent: curl/7.88.1\r\nAccept: */*\r\n"
+    b"Content-Length: 17\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\n"
+)
+
+
+def test_curl_is_understood():
+    """However its request arrives."""
+    whole = CURL + b'{"water_c": 21.5}'
+    assert custom_metrics.parse_body(whole) == b'{"water_c": 21.5}'
+    assert all(
+        custom_metrics.parse_body(whole[:end]) is None for end in range(len(whole))
+    )
+
+
+@pytest.mark.parametrize(
+    ("request_", "status"),
+    [
+        (b"GET / HTTP/1.1\r\n\r\n", "405"),
+        (b"\r\n\r\n", "405"),
+        (b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "411"),
+        (b"POST / HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n", "413"),
+        (b"x" * 9000, "413"),
+    ],
+)
+def test_other_requests_are_told_what_is_missing(request_, status):
+    """With the status that libraries know."""
+    refused = custom_metrics.parse_body(request_)
+    assert refused.response.startswith(f"HTTP/1.1 {status} ".encode())
+
+
+def test_names_get_a_mark_of_their_own():
+    """No later key of ours is one of theirs."""
+    assert custom_metrics.parse_metrics(b'{"cpu_percent": 1}') == {
+        "app_cpu_percent": 1.0
+    }
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (b"21.5", "send numbers"),
+        (b'{"a": "x"}', "send numbers"),
+        (b'{"a": NaN}', "send numbers"),
+        (b'{"a": {"b": 1}}', "send numbers"),
+        (b"[" * 5000, "send numbers"),
+        (b'{"a": 1e300}', "larger than 2^53"),
+        (b'{"Temp C": 1}', "begin with a letter"),
+        (b'{"<script>": 1}', "begin with a letter"),
+        (b'{"\\u001b[31m": 1}', r"'\x1b[31m'"),
+        (b'{"queue_max": 1}', "reserved for min and max"),
+        (str({f"a{n}": 1 for n in range(33)}).replace("'", '"').encode(), "too many"),
+    ],
+)
+def test_what_is_wrong_is_said_in_a_sentence(text, problem):
+    """To whoever writes the workload."""
+    refused = custom_metrics.parse_metrics(text)
+    assert isinstance(refused, MetricsRejection)
+    assert problem in refused.problem
+
+
+@given(st.binary(max_size=300))
+def test_nothing_raises(data):
+    """Whatever runs in the container."""
+    custom_metrics.parse_body(data)
+    custom_metrics.parse_metrics(data)
