@@ -84,15 +84,10 @@ def sign(payload_type: str, payload: bytes, keys: Sequence[sealing.Signer]) -> b
     """Return the encoded envelope of ``payload`` signed with each key, in order."""
     signed = pre_authentication(payload_type, payload)
     signatures = tuple(
-        Signature(keyid=key.public, sig=sealing.to_text(key.sign(signed)))
-        for key in keys
+        Signature(keyid=key.public, sig=sealing.to_text(key.sign(signed))) for key in keys
     )
     return encode(
-        Envelope(
-            payload_type=payload_type,
-            payload=sealing.to_text(payload),
-            signatures=signatures,
-        )
+        Envelope(payload_type=payload_type, payload=sealing.to_text(payload), signatures=signatures)
     )
 
 

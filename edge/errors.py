@@ -35,9 +35,7 @@ class ManifestError(EdgeError):
     ``line`` are set where known (``line`` counts from 1, and is 0 when unknown).
     """
 
-    def __init__(
-        self, problem: str, *, path: str = "", file: str = "", line: int = 0
-    ) -> None:
+    def __init__(self, problem: str, *, path: str = "", file: str = "", line: int = 0) -> None:
         """Store the parts separately, so that callers can add the file name."""
         super().__init__(problem)
         self.problem = problem

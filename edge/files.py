@@ -62,9 +62,7 @@ def create(path: Path, content: bytes) -> None:
         raise StoreError(f"{problem}; remove it, or choose another name") from error
     except OSError as error:
         problem = f"cannot write {path}: {error.strerror}"
-        raise StoreError(
-            f"{problem}; choose another location, or free space"
-        ) from error
+        raise StoreError(f"{problem}; choose another location, or free space") from error
 
 
 def read(path: Path, *, at_most: int) -> bytes | None:
@@ -114,9 +112,7 @@ def check_format(folder: Path, supported: int, program: str) -> None:
         raise newer_format_error(folder, stored.decode(), supported, program)
 
 
-def newer_format_error(
-    path: Path | str, found: str, reads: object, program: str
-) -> StoreError:
+def newer_format_error(path: Path | str, found: str, reads: object, program: str) -> StoreError:
     """Return the error for state that a newer release wrote."""
     problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
     advice = "install the newer release again, or restore a backup from before it"
@@ -190,10 +186,7 @@ def rename_no_replace(
 
 
 def _replace(
-    path: Path,
-    content: bytes,
-    mode: int,
-    move: Callable[[Path, Path], object] = Path.replace,
+    path: Path, content: bytes, mode: int, move: Callable[[Path, Path], object] = Path.replace
 ) -> None:
     # Not `tempfile`: importing it costs 10 ms and a megabyte.
     random = os.urandom(RANDOM_BYTES).hex()

@@ -117,9 +117,7 @@ def _check(join: JoinFile, terms: Voucher) -> None:
 def _fleet(value: object) -> str:
     text = _text(value, "fleet")
     if not names.is_name(text):
-        raise _unusable(
-            f"its fleet {text[:80]!r} is not a valid name ({names.NAME_RULE})"
-        )
+        raise _unusable(f"its fleet {text[:80]!r} is not a valid name ({names.NAME_RULE})")
     return text
 
 

@@ -27,19 +27,13 @@ KeyText = Annotated[str, Meta(pattern=rf"\A{KEY_SPELLING}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
 # ``.`` precedes a replica number, ``@`` a device name and ``~`` a site name.
 SlotName = Annotated[
-    str,
-    Meta(
-        pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9-]{1,63}(\.[1-9][0-9]{0,4}|[@~][a-z0-9-]{1,63})\Z"
-    ),
+    str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9-]{1,63}(\.[1-9][0-9]{0,4}|[@~][a-z0-9-]{1,63})\Z")
 ]
 HOST_SPELLING = r"\A[A-Za-z0-9.:_-]*\Z"
 HostText = Annotated[str, Meta(pattern=HOST_SPELLING, max_length=253)]
 """A bare host name or address, safe to write into configuration files."""
 ServiceName = Annotated[
-    str,
-    Meta(
-        pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z"
-    ),
+    str, Meta(pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 ]
 """A workload's service name, as other deployments use it: ``shop/db``."""
 Text = Annotated[str, Meta(max_length=4096)]

@@ -84,14 +84,10 @@ def parse(text: str) -> NetworkFile:
     try:
         table = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise _unusable(
-            "file", f"damaged ({explain_toml_error(text, error)})"
-        ) from error
+        raise _unusable("file", f"damaged ({explain_toml_error(text, error)})") from error
     except RecursionError as error:
         raise _unusable("file", f"damaged ({error})") from error
-    _reject_unknown(
-        table, "", "hostname", "ntp", "insecure_registries", "ethernet", "wifi"
-    )
+    _reject_unknown(table, "", "hostname", "ntp", "insecure_registries", "ethernet", "wifi")
     return NetworkFile(
         hostname=_hostname(table),
         ntp=_list(table, "ntp", _is_server, "servers: names or addresses"),
@@ -206,9 +202,7 @@ def _table(value: object, key: str) -> Mapping[str, Any]:
 def _reject_unknown(table: Mapping[str, Any], prefix: str, *fields: str) -> None:
     if unknown := sorted(table.keys() - set(fields)):
         known = ", ".join(fields)
-        raise _unusable(
-            f"{prefix}{unknown[0]}", f"unknown field; expected one of {known}"
-        )
+        raise _unusable(f"{prefix}{unknown[0]}", f"unknown field; expected one of {known}")
 
 
 def _unusable(key: str, problem: str) -> ConfigError:

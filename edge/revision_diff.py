@@ -43,9 +43,7 @@ class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
     fields: tuple[FieldDiff, ...] = ()
 
 
-def diff_revisions(
-    before: Deployment | None, after: Deployment
-) -> tuple[SectionDiff, ...]:
+def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[SectionDiff, ...]:
     """Return the changed sections, workloads by name; none for a first deploy."""
     if before is None:
         return ()
@@ -64,9 +62,7 @@ def diff_revisions(
     return tuple(parts)
 
 
-def diff_fields(
-    old: object, new: object, *, is_verbatim: bool = False
-) -> tuple[FieldDiff, ...]:
+def diff_fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple[FieldDiff, ...]:
     """Return the fields that differ between two structs of one type; None is empty.
 
     With ``is_verbatim``, strings are not quoted and files are shown by their content.
@@ -140,9 +136,7 @@ def format_limit(value: Limit) -> str:
     return str(value.count)
 
 
-def _part(
-    name: str, old: Workload | Rollout | None, new: Workload | Rollout | None
-) -> SectionDiff:
+def _part(name: str, old: Workload | Rollout | None, new: Workload | Rollout | None) -> SectionDiff:
     if old is None or new is None:
         kind: DiffKind = "added" if old is None else "removed"
         return SectionDiff(name=name, kind=kind)
@@ -189,9 +183,7 @@ def _entries(value: object) -> Iterator[tuple[str, object]]:
 def _format_value(path: str, value: object) -> str:
     """Format a value in manifest syntax, "" if it is not set."""
     if value is None or value in ((), ""):
-        return (
-            '""' if value == "" and path.partition(".")[0] in KEY_VALUE_TABLES else ""
-        )
+        return '""' if value == "" and path.partition(".")[0] in KEY_VALUE_TABLES else ""
     if path.startswith(FILES_PREFIX):
         return _file(str(value))
     formatter = FORMATTERS_BY_PATH.get(path) or FORMATTERS_BY_TYPE.get(type(value))

@@ -39,9 +39,7 @@ def paths_needing_feature(workload: Workload) -> tuple[str, ...]:
     mounts += workload.files
     readable = readable_paths(workload)
     paths = (each for each in workload.secrets.values() if each.startswith("/"))
-    return tuple(
-        sorted(path for path in paths if path in readable or _hides(path, mounts))
-    )
+    return tuple(sorted(path for path in paths if path in readable or _hides(path, mounts)))
 
 
 def _hides(path: str, mounts: list[str]) -> bool:

@@ -43,9 +43,7 @@ class SettingsReader:
             text = decode_text(content)
             table = tomllib.loads(text)
         except ValueError as error:
-            raise ConfigError(
-                f"cannot use {path}: {explain_toml_error(text, error)}"
-            ) from error
+            raise ConfigError(f"cannot use {path}: {explain_toml_error(text, error)}") from error
         return self._validate(table, str(path))
 
     def read_overrides(
@@ -84,9 +82,7 @@ def update_text(text: str, values: Mapping[str, str]) -> str:
     """Return a settings file with these values set and all other lines unchanged."""
     keys = "|".join(map(re.escape, values))
     unchanged = [
-        line
-        for line in text.splitlines()
-        if not values or not re.match(rf"\s*({keys})\s*=", line)
+        line for line in text.splitlines() if not values or not re.match(rf"\s*({keys})\s*=", line)
     ]
     lines = [f"{key} = {json.dumps(value)}" for key, value in values.items()]
     return "".join(f"{line}\n" for line in (*unchanged, *lines))

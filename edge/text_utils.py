@@ -69,9 +69,7 @@ def pasted_character_hint(text: str, line: int, column: int) -> str:
         return "; remove the backticks of the code block"
     if character.isascii():
         return ""
-    return (
-        f"; {character!r} (U+{ord(character):04X}) is a lookalike character: retype it"
-    )
+    return f"; {character!r} (U+{ord(character):04X}) is a lookalike character: retype it"
 
 
 def _character_at(text: str, line: int, column: int) -> str:
@@ -83,9 +81,7 @@ def replace_unprintable(text: str) -> str:
     """Replace each unprintable character with U+FFFD, keeping the length."""
     if text.isprintable():
         return text
-    return "".join(
-        each if each.isprintable() else REPLACEMENT_CHARACTER for each in text
-    )
+    return "".join(each if each.isprintable() else REPLACEMENT_CHARACTER for each in text)
 
 
 def sanitise_output(text: str) -> str:
@@ -110,9 +106,7 @@ def one_line(text: str, at_most: int = LINE_MAX) -> str:
     return words if len(words) <= at_most else words[: at_most - 1] + ELLIPSIS
 
 
-def join_some(
-    texts: Iterable[str], at_most: int = LIST_ITEMS_SHOWN, separator: str = ", "
-) -> str:
+def join_some(texts: Iterable[str], at_most: int = LIST_ITEMS_SHOWN, separator: str = ", ") -> str:
     """Join the first items and add "and N more", unless only one would be left out."""
     items = list(texts)
     more = len(items) - at_most

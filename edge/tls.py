@@ -37,10 +37,7 @@ SEQUENCE, INTEGER, VERSION = 0x30, 0x02, 0xA0
 # RFC 5280 section 4.1.2.5: two-digit years up to 2049, four digits from then on.
 TIME_FORMATS = {0x17: "%y%m%d%H%M%SZ", 0x18: "%Y%m%d%H%M%SZ"}
 CENTURY_TURN = 2050
-_MONTHS = (
-    *("Jan", "Feb", "Mar", "Apr", "May", "Jun"),
-    *("Jul", "Aug", "Sep", "Oct", "Nov", "Dec"),
-)
+_MONTHS = (*("Jan", "Feb", "Mar", "Apr", "May", "Jun"), *("Jul", "Aug", "Sep", "Oct", "Nov", "Dec"))
 """Month names as OpenSSL prints them."""
 LONG_LENGTH = 0x80  # X.690 section 8.1.3.5: the length follows in so many bytes
 LENGTH_BYTES_MAX = 2  # enough for CERTIFICATE_MAX
@@ -134,9 +131,7 @@ def peer_certificate(host: str, port: int, *, timeout: float) -> bytes:
     Raises `Unreachable`. Pass the result to `pinned_context` with a fingerprint.
     """
     try:
-        return der(
-            ssl.get_server_certificate((host, port), timeout=timeout).encode("ascii")
-        )
+        return der(ssl.get_server_certificate((host, port), timeout=timeout).encode("ascii"))
     except OSError as error:
         problem = f"cannot fetch the certificate of {host}:{port}: {error}"
         raise Unreachable(problem) from error
@@ -230,9 +225,7 @@ def _parse_openssl_time(text: str) -> float:
 
 
 def _validity_error(side: str, verb: str, boundary: float, moment: float) -> TrustError:
-    limit, clock = (
-        datetime.fromtimestamp(at, UTC).isoformat() for at in (boundary, moment)
-    )
+    limit, clock = (datetime.fromtimestamp(at, UTC).isoformat() for at in (boundary, moment))
     problem = f"cannot trust the server: its certificate {verb} {limit}"
     advice = f"the local time is {clock}; check this clock first"
     return TrustError(f"certificate-{side}", f"{problem}, and {advice}")

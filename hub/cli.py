@@ -44,9 +44,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     sys.exit(code)
 
 
-def _check_unknown_variables(
-    problems: Sequence[str], options: argparse.Namespace
-) -> None:
+def _check_unknown_variables(problems: Sequence[str], options: argparse.Namespace) -> None:
     """Reject unknown ``EDGE_HUB_*`` variables; ``run`` only warns about them.
 
     A hub must not stay down after an upgrade because of a variable it used to ignore.
@@ -86,9 +84,7 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
         key = identity.new_key()
         owner = {connect.OWNER_KEY: key.public} if config.database else {}
         files.write(config.state / FILE, settings.render_toml(config).encode())
-        store.commit(
-            WriteBatch(meta={adoption.ROOT_KEY: root, adoption.CODE_KEY: code, **owner})
-        )
+        store.commit(WriteBatch(meta={adoption.ROOT_KEY: root, adoption.CODE_KEY: code, **owner}))
     hub_keys = identity.finish(config.state, key)
     backup.chown_to_owner(config.state)
     return config, _hub_info(config, identity.fingerprint(hub_keys), code)
@@ -143,9 +139,7 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
     with _open_database(config) as store:
         meta = store.meta()
     hub_keys = identity.load(config.state)
-    info = _hub_info(
-        config, identity.fingerprint(hub_keys), meta.get(adoption.CODE_KEY, "")
-    )
+    info = _hub_info(config, identity.fingerprint(hub_keys), meta.get(adoption.CODE_KEY, ""))
     _print_info(
         options,
         config,
@@ -161,9 +155,7 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
     return 0
 
 
-def _list_hubs(
-    options: argparse.Namespace, config: Settings, meta: dict[str, str]
-) -> object:
+def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, str]) -> object:
     """Return the leader and the followers in the chosen output format."""
     import msgspec
 
@@ -217,10 +209,7 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     for name, problem in problems.items() if options.o != "json" else ():
         print(f"{name:20} {problem or 'delivered'}")
     if not problems:
-        print(
-            f"no receivers are configured in {config.state / receivers.FILE}",
-            file=sys.stderr,
-        )
+        print(f"no receivers are configured in {config.state / receivers.FILE}", file=sys.stderr)
     return EXIT_FAILURE if any(problems.values()) else 0
 
 
@@ -285,9 +274,7 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
         raise ConfigError("cannot move the database of a running hub: stop it first")
     with daemon.lock_state_folder(config.state):
         try:
-            old = move_database.move_data(
-                config, target, identity.load(config.state).key.public
-            )
+            old = move_database.move_data(config, target, identity.load(config.state).key.public)
         finally:
             backup.chown_to_owner(config.state)
     print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
@@ -352,11 +339,7 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
     if config.url:
         return config
     api = config.api_address
-    name = (
-        hostname.find_dns_name(local)
-        if local and api.host in settings.WILDCARD_HOSTS
-        else ""
-    )
+    name = hostname.find_dns_name(local) if local and api.host in settings.WILDCARD_HOSTS else ""
     host = name or next(iter(config.listen_addresses(local)), settings.LOOPBACK[0])
     return replace(config, url=f"https://{settings.url_host(host)}:{api.port}")
 
@@ -381,9 +364,7 @@ def _hub_info(config: Settings, fingerprint: str, code: str) -> dict[str, object
     }
 
 
-def _print_info(
-    options: argparse.Namespace, config: Settings, info: dict[str, object]
-) -> None:
+def _print_info(options: argparse.Namespace, config: Settings, info: dict[str, object]) -> None:
     if options.o == "json":
         print(json.dumps(info))
         return

@@ -100,9 +100,7 @@ async def run(settings: Settings) -> None:
             log("restarting with the keys of the hub that this one replaces")
 
 
-async def _run_hub(
-    settings: Settings, stop: asyncio.Event, leadership: Leadership | None
-) -> bool:
+async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadership | None) -> bool:
     """Run the hub until it stops; return whether to restart with a lost hub's keys."""
     # Open the database first: if a newer release wrote it, nothing may be written.
     store = leadership.store if leadership else connect.open_database(settings)
@@ -143,9 +141,7 @@ def install_restored_keys(store: Database, folder: Path) -> None:
         folder, hubkeys.parse(meta[adoption.RESTORED_KEYS]), meta[adoption.RESTORED_CA]
     )
     owner = {connect.OWNER_KEY: identity.load(folder).key.public}
-    store.commit(
-        WriteBatch(meta={adoption.RESTORED_KEYS: "", adoption.RESTORED_CA: "", **owner})
-    )
+    store.commit(WriteBatch(meta={adoption.RESTORED_KEYS: "", adoption.RESTORED_CA: "", **owner}))
 
 
 async def forward_connections(settings: Settings, target: str) -> None:
@@ -182,17 +178,12 @@ def check_clock(state: HubState, now: float) -> None:
     floor = state.ledger.floor - CLOCK_SKEW_MAX
     if now < floor:
         today, latest = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
-        problem = (
-            f"cannot start: the clock shows {today}, but the fleet has seen {latest}"
-        )
+        problem = f"cannot start: the clock shows {today}, but the fleet has seen {latest}"
         raise ConfigError(f"{problem}; set the clock (is NTP running?), then start")
 
 
 async def _serve(
-    settings: Settings,
-    writer: StateWriter,
-    stop: asyncio.Event,
-    leadership: Leadership | None,
+    settings: Settings, writer: StateWriter, stop: asyncio.Event, leadership: Leadership | None
 ) -> None:
     hub_info = ApiInfo(
         url=settings.url,
@@ -205,9 +196,7 @@ async def _serve(
     dashboard = DashboardService(writer, api, hub_info)
     context = identity.server_context(writer.identity)
     address, counters = settings.api_address, writer.backlog.counters
-    listener = (
-        leadership.listener if leadership else server.bind(address.host, address.port)
-    )
+    listener = leadership.listener if leadership else server.bind(address.host, address.port)
     is_hub = leadership.is_hub if leadership else None
     async with server.serving(api.app, listener, context, counters, is_hub=is_hub):
         log(f"serving {settings.url} from {settings.state}")
@@ -216,9 +205,7 @@ async def _serve(
             fingerprint += f":{writer.adoption_code}" if writer.adoption_code else ""
             url = shlex.quote(settings.url)
             log(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
-        link = HubMqttClient(
-            writer=writer, settings=settings, rng=SystemRandom(), log=log
-        )
+        link = HubMqttClient(writer=writer, settings=settings, rng=SystemRandom(), log=log)
         link.check = leadership.heartbeat.confirm_lock if leadership else None
         async with asyncio.TaskGroup() as group:
             tasks = [
@@ -229,9 +216,7 @@ async def _serve(
                     _certificate_loop(writer, settings, context),
                     _announce_mdns(writer, settings),
                     alerts.run(writer, settings.state, log),
-                    storage.save_periodically(
-                        writer.history, settings.state, time.time, log
-                    ),
+                    storage.save_periodically(writer.history, settings.state, time.time, log),
                     link.run(),
                     dashboard.serve_shared(settings, log),
                     relay.run(writer, log),
@@ -306,26 +291,18 @@ async def _certificate_loop(
             async with asyncio.timeout(UPKEEP_INTERVAL):
                 await due.wait()
         due.clear()
-        names = settings.certificate_names(
-            addresses.ranked_addresses(netlink.read_network_state())
-        )
+        names = settings.certificate_names(addresses.ranked_addresses(netlink.read_network_state()))
         names += signed_host_names(writer.state)
-        writer.identity = identity.renew_server_certificate(
-            writer.identity, names, time.time()
-        )
+        writer.identity = identity.renew_server_certificate(writer.identity, names, time.time())
         identity.load_server_certificate(context, writer.identity)
         writer.queue.access_due.set()
-        await _try_step(
-            lambda: writer.database.delete_expired_certificates(time.time())
-        )
+        await _try_step(lambda: writer.database.delete_expired_certificates(time.time()))
 
 
 def signed_host_names(state: HubState) -> tuple[str, ...]:
     """Return this hub's host names and addresses from the trust document."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
-    urls = [
-        url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)
-    ]
+    urls = [url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)]
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))
 
 

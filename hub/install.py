@@ -86,9 +86,7 @@ def _wait_until_listening(settings: Settings) -> None:
             if time.monotonic() < deadline:
                 time.sleep(POLL_INTERVAL)
                 continue
-            log = system.run_command(
-                "journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat"
-            ).strip()
+            log = system.run_command("journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat").strip()
             problem = f"cannot reach the hub at {host}:{api.port}: {log or error}"
             raise Unreachable(f"{problem}; see `journalctl -u {UNIT_NAME}`") from error
         return
@@ -100,9 +98,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> None:
     pending = steps.plan_uninstall(needs, system.inspect(needs))
     purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     if options.dry_run:
-        runner.print_plan(
-            (*pending, *((purge_step,) if purge else ())), as_json=options.as_json
-        )
+        runner.print_plan((*pending, *((purge_step,) if purge else ())), as_json=options.as_json)
         return
     system.require_root("uninstall")
     question = f"Remove the hub's keys in {DEFAULT_STATE_FOLDER}? Without a backup they are lost."

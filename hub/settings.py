@@ -13,13 +13,7 @@ from urllib.parse import urlsplit
 from edge import files
 from edge.errors import ConfigError
 from edge.names import HOST_SPELLING
-from edge.settings import (
-    FILE_MAX,
-    PORT_MAX,
-    SettingsReader,
-    invalid_setting,
-    parse_number,
-)
+from edge.settings import FILE_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
 
 FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
@@ -142,11 +136,7 @@ class Settings:
         address = parse_host_port(self.relay, RELAY_PORT)
         if not re.search(HOST_SPELLING, address.host):
             raise ConfigError(f"cannot use relay = {self.relay!r}: write host:port")
-        return (
-            HostPort(host="", port=address.port)
-            if address.host in WILDCARD_HOSTS
-            else address
-        )
+        return HostPort(host="", port=address.port) if address.host in WILDCARD_HOSTS else address
 
     def listen_addresses(self, local: tuple[str, ...]) -> tuple[str, ...]:
         """Return the ``local`` addresses on which the API listens."""
@@ -165,9 +155,7 @@ class Settings:
 
 
 def load(
-    environment: Mapping[str, str],
-    flags: Mapping[str, object],
-    content: bytes | None = None,
+    environment: Mapping[str, str], flags: Mapping[str, object], content: bytes | None = None
 ) -> Settings:
     """Return the settings; raise `ConfigError` naming the source of a bad one.
 
@@ -340,6 +328,4 @@ def _to_toml(value: object) -> str:
             return str(value)
 
 
-READER = SettingsReader(
-    ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_value
-)
+READER = SettingsReader(ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_value)

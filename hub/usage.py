@@ -12,8 +12,7 @@ from edge import __version__
 
 SETTING_FLAGS = {
     "state": "folder for the keys and database (default: /var/lib/tutti-hub)",
-    "url": "https://host:port at which devices and operators reach the hub; "
-    "prefer a DNS name",
+    "url": "https://host:port at which devices and operators reach the hub; prefer a DNS name",
     "listen": "address, address:port or :port for the API (default: :8443)",
     "broker": "mqtts://host:port at which devices reach the MQTT broker "
     "(default: the built-in broker)",
@@ -26,9 +25,7 @@ SETTING_FLAGS = {
 def parser() -> argparse.ArgumentParser:
     """Return the argument parser of `edge-hub`."""
     top_level = argparse.ArgumentParser(
-        prog="edge-hub",
-        description=__doc__,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        prog="edge-hub", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     top_level.add_argument("--version", action="version", version=__version__)
     commands = top_level.add_subparsers(dest="verb", required=True, metavar="COMMAND")
@@ -84,9 +81,7 @@ def _add_broker(commands: Any) -> Any:  # noqa: ANN401
     broker.add_argument("host", nargs="+", help=help_text).required = False
     products = ("mosquitto", "emqx", "vernemq", "hivemq", "ejabberd")
     help_text = "also write the configuration for this broker"
-    broker.add_argument(
-        "--for", dest="kind", choices=products, default="", help=help_text
-    )
+    broker.add_argument("--for", dest="kind", choices=products, default="", help=help_text)
     return broker
 
 
@@ -105,8 +100,6 @@ def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa:
         "--purge", action="store_true", help="remove the hub's keys and data as well"
     )
     for command in (install, uninstall):
-        command.add_argument(
-            "--dry-run", action="store_true", help="only print the steps"
-        )
+        command.add_argument("--dry-run", action="store_true", help="only print the steps")
         command.add_argument("--yes", action="store_true", help="skip the confirmation")
     return install, uninstall

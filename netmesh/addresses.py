@@ -99,9 +99,7 @@ def best_on_same_interface(state: NetworkState, address: str) -> str:
     For a loopback address, this is the machine's best address.
     """
     interfaces = {each.interface for each in state.addresses if each.address == address}
-    siblings = {
-        each.address for each in state.addresses if each.interface in interfaces
-    }
+    siblings = {each.address for each in state.addresses if each.interface in interfaces}
     candidates = [each for each in ranked_addresses(state) if each in siblings]
     if not candidates and not is_usable(address):
         candidates = list(external_addresses(state))
@@ -127,8 +125,4 @@ def _role(
         return InterfaceRole.GATEWAY
     ports = {each.kind for each in interfaces if each.master == interface.index}
     is_inside = interface.kind == "bridge" and ports <= GUEST_PORT_KINDS
-    return (
-        InterfaceRole.GUEST
-        if is_inside or interface.kind == "dummy"
-        else InterfaceRole.LAN
-    )
+    return InterfaceRole.GUEST if is_inside or interface.kind == "dummy" else InterfaceRole.LAN

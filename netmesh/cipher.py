@@ -49,9 +49,7 @@ class PairCipher:
     def set_roster(self, roster: Roster) -> None:
         """Derive the pairwise keys, reusing those that did not change."""
         before, self._keys = self._keys, {}
-        self._signers = {
-            member.device: member.sign for member in roster.members.values()
-        }
+        self._signers = {member.device: member.sign for member in roster.members.values()}
         for member in roster.members.values():
             known = before.get(member.device)
             if known is not None and known[0] == member.mesh:

@@ -57,9 +57,7 @@ class LinkEstimate(Struct):
         if not self.rtt:
             self.rtt, self.rtt_deviation = seconds, seconds / 2
             return
-        self.rtt_deviation += RTT_DEVIATION_WEIGHT * (
-            abs(seconds - self.rtt) - self.rtt_deviation
-        )
+        self.rtt_deviation += RTT_DEVIATION_WEIGHT * (abs(seconds - self.rtt) - self.rtt_deviation)
         self.rtt += RTT_WEIGHT * (seconds - self.rtt)
 
     def record_miss(self) -> None:

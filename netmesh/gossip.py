@@ -79,9 +79,7 @@ class GossipStore(Struct, kw_only=True):
 
     def set_devices(self, devices: Iterable[str]) -> None:
         """Set the site's devices, and drop the feeds of all others."""
-        self.devices = {
-            wire.id_hash(each): each for each in sorted({*devices, self.me})
-        }
+        self.devices = {wire.id_hash(each): each for each in sorted({*devices, self.me})}
         known = set(self.devices.values())
         self.feeds = {name: feed for name, feed in self.feeds.items() if name in known}
 
@@ -134,9 +132,7 @@ class GossipStore(Struct, kw_only=True):
         batch: list[Gossip] = []
         if not self._pending:
             return ()
-        for key, pending in sorted(
-            self._pending.items(), key=lambda each: -each[1].sends_left
-        ):
+        for key, pending in sorted(self._pending.items(), key=lambda each: -each[1].sends_left):
             length = wire.encoded_size(pending.gossip)
             if length > room or len(batch) == 8:  # noqa: PLR2004 - a datagram is small
                 continue
@@ -175,9 +171,7 @@ class GossipStore(Struct, kw_only=True):
         for start in range(0, len(listed), wire.DIGESTS_MAX):
             yield tuple(listed[start : start + wire.DIGESTS_MAX])
 
-    def differing_entries(
-        self, listed: Iterable[tuple[bytes, int]]
-    ) -> Iterator[GossipEntry]:
+    def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
         """Yield the entries of all feeds whose digest differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
@@ -213,11 +207,7 @@ def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
     from edge import sealing  # noqa: PLC0415 - hubs need it, devices never
 
     entry = wire.decode_entry(beat)
-    if (
-        entry is None
-        or entry.key != HEARTBEAT_KEY
-        or entry.about != wire.id_hash(device)
-    ):
+    if entry is None or entry.key != HEARTBEAT_KEY or entry.about != wire.id_hash(device):
         return None
     message = _message(entry.about, entry.key, entry.sequence, entry.body)
     signature = sealing.to_text(entry.signature)

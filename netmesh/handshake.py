@@ -42,12 +42,8 @@ class HandshakeSender(Struct, kw_only=True):
         for neighbour in missing:
             if now < neighbour.handshake_at:
                 continue
-            neighbour.handshake_at = (
-                now + neighbour.handshake_interval * self.rng.uniform(0.8, 1.2)
-            )
-            neighbour.handshake_interval = min(
-                2 * neighbour.handshake_interval, longest
-            )
+            neighbour.handshake_at = now + neighbour.handshake_interval * self.rng.uniform(0.8, 1.2)
+            neighbour.handshake_interval = min(2 * neighbour.handshake_interval, longest)
             sent += self._send_hello(neighbour, has_broker=has_broker)
         return sent
 

@@ -113,9 +113,7 @@ class Membership:
 
     def __post_init__(self) -> None:
         """Create the components, with an empty roster."""
-        self.gossip = GossipStore(
-            me=self.me.device, cipher=self.cipher, sequence=self.me.sequence
-        )
+        self.gossip = GossipStore(me=self.me.device, cipher=self.cipher, sequence=self.me.sequence)
         self.transport = MeshTransport(
             me=self.me.device,
             rng=self.rng,
@@ -141,9 +139,7 @@ class Membership:
         soonest, greets = self.prober.deadline, self.settings.sends_handshakes
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
-                due_at = (
-                    neighbour.failure_check.last_round_at + neighbour.failure_check.gap
-                )
+                due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
             elif greets and neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
@@ -165,28 +161,19 @@ class Membership:
         self.neighbours.clear()
         self.neighbours.update(ordered)
         self.transport.by_id_hash.clear()
-        self.transport.by_id_hash.update(
-            {n.id_hash: n for n in self.neighbours.values()}
-        )
+        self.transport.by_id_hash.update({n.id_hash: n for n in self.neighbours.values()})
         return [*self.tick(now), VIEW_CHANGED]
 
-    def suggest_address(
-        self, device: str, address: Address, now: float
-    ) -> list[MeshEffect]:
+    def suggest_address(self, device: str, address: Address, now: float) -> list[MeshEffect]:
         """Add an unverified address to try for a member."""
         neighbour = self.neighbours.get(device)
         if neighbour is None or not neighbour.add_suggested_address(address):
             return []
         if not neighbour.is_reachable:
-            neighbour.handshake_at, neighbour.handshake_interval = (
-                now,
-                FIRST_HANDSHAKE_INTERVAL,
-            )
+            neighbour.handshake_at, neighbour.handshake_interval = (now, FIRST_HANDSHAKE_INTERVAL)
         return []
 
-    def receive(
-        self, datagram: bytes, source: Address | None, now: float
-    ) -> list[MeshEffect]:
+    def receive(self, datagram: bytes, source: Address | None, now: float) -> list[MeshEffect]:
         """Process a datagram; ``source`` is None if it came through the broker."""
         route = Route(via="direct", address=source) if source else BROKER_ROUTE
         return self._open(datagram, route, now)
@@ -220,9 +207,7 @@ class Membership:
         neighbour = self.neighbours.get(device)
         if neighbour is None or not neighbour.has_session or len(body) > wire.BODY_MAX:
             return []
-        return [
-            *self.transport.send(neighbour, AppMessage(body), neighbour.route(now), 0)
-        ]
+        return [*self.transport.send(neighbour, AppMessage(body), neighbour.route(now), 0)]
 
     def leave(self, now: float) -> list[MeshEffect]:
         """Announce that this device is leaving, by flag and by gossip."""
@@ -254,9 +239,7 @@ class Membership:
             beat = self.gossip.current_entry(device, HEARTBEAT_KEY)
             peers[device] = neighbour.snapshot(wire.encode_entry(beat) if beat else b"")
             values[device] = MappingProxyType(self.gossip.values_of(device))
-        return MeshView(
-            at=now, peers=MappingProxyType(peers), gossip=MappingProxyType(values)
-        )
+        return MeshView(at=now, peers=MappingProxyType(peers), gossip=MappingProxyType(values))
 
     def _add_member(self, entry: RosterEntry, now: float) -> None:
         known = self.neighbours.get(entry.device)
@@ -286,9 +269,7 @@ class Membership:
             effects += self._handle_gossip(opened.sender, gossip, now)
         return effects
 
-    def _record_contact(
-        self, received: ReceivedDatagram, now: float
-    ) -> list[MeshEffect]:
+    def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshEffect]:
         """Record that a member is alive, whatever its datagram contains."""
         sender, payload = received.sender, received.payload
         before = (sender.state, sender.flags)
@@ -299,42 +280,30 @@ class Membership:
         if sender.failure_check is not None:
             sender.failure_check.reset(now)
         self._update_state(sender, received, now)
-        effects = (
-            self._greet_new_session(sender, received.route, now)
-            if received.is_first
-            else []
-        )
+        effects = self._greet_new_session(sender, received.route, now) if received.is_first else []
         if before != (sender.state, sender.flags):
             effects.append(VIEW_CHANGED)
         return effects
 
-    def _update_state(
-        self, sender: Neighbour, received: ReceivedDatagram, now: float
-    ) -> None:
+    def _update_state(self, sender: Neighbour, received: ReceivedDatagram, now: float) -> None:
         if sender.flags & wire.IS_LEAVING:
             sender.set_state("leaving", "it is leaving", now)
             sender.failure_check = None
             return
         if not sender.is_reachable:
             # Use the route that the datagram took, until another one replies.
-            sender.indirect_route = (
-                None if received.route.via == "direct" else received.route
-            )
+            sender.indirect_route = None if received.route.via == "direct" else received.route
             sender.handshake_interval = FIRST_HANDSHAKE_INTERVAL
             sender.lost_at = now  # it was missing up to this moment
         sender.set_state("alive", "", now)
         if sender.failure_check is not None:
             sender.failure_check.is_suspect = False
 
-    def _greet_new_session(
-        self, sender: Neighbour, route: Route, now: float
-    ) -> list[MeshEffect]:
+    def _greet_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshEffect]:
         """Sync gossip with a member that started a session; it does the same."""
         own = self.gossip.entries_of(self.me.device)
         effects: list[MeshEffect] = [*self.transport.send(sender, GossipOnly(), route)]
-        effects += self.transport.send_gossip(
-            sender, (each for each in own if each.body), now
-        )
+        effects += self.transport.send_gossip(sender, (each for each in own if each.body), now)
         return [*effects, *self._start_sync(sender, now)]
 
     def _handle_body(self, received: ReceivedDatagram, now: float) -> list[MeshEffect]:
@@ -355,9 +324,7 @@ class Membership:
             case AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case SyncRequest():
-                entries = list(self.gossip.differing_entries(body.feeds))[
-                    :SYNC_ENTRIES_MAX
-                ]
+                entries = list(self.gossip.differing_entries(body.feeds))[:SYNC_ENTRIES_MAX]
                 effects += self.transport.send_gossip(sender, entries, now)
             case Hello() | GossipOnly() | _:
                 pass  # the contact has been recorded already
@@ -373,18 +340,14 @@ class Membership:
                 sent += self.transport.send(sender, ack, route, 0)
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
-    def _forward(
-        self, sender: Neighbour, request: Forward, route: Route
-    ) -> list[SendEffect]:
+    def _forward(self, sender: Neighbour, request: Forward, route: Route) -> list[SendEffect]:
         """Forward a datagram, but only to a member that is reachable from here."""
         target = self.transport.by_id_hash.get(request.to)
         if route.via == "peer" or target is None or target is sender:
             return []
         if not target.has_session or not target.is_reachable:
             return []
-        return self.transport.send(
-            target, Forwarded(request.datagram), target.direct_route, 0
-        )
+        return self.transport.send(target, Forwarded(request.datagram), target.direct_route, 0)
 
     def _handle_gossip(
         self, sender: Neighbour, gossip: wire.Gossip, now: float
@@ -407,9 +370,7 @@ class Membership:
             member.set_state("leaving", "it is leaving", now)
             member.failure_check = None
 
-    def _refute(
-        self, sender: Neighbour, suspicion: Suspicion, now: float
-    ) -> list[MeshEffect]:
+    def _refute(self, sender: Neighbour, suspicion: Suspicion, now: float) -> list[MeshEffect]:
         """Refute a suspicion about this device with a higher incarnation number."""
         if suspicion.incarnation < self.transport.incarnation:
             return []
@@ -466,14 +427,10 @@ class Membership:
         sent: list[SendEffect] = []
         chosen = self.rng.sample(others, min(SUSPICION_FANOUT, len(others)))
         for member in chosen:
-            sent += self.transport.send(
-                member, GossipOnly(), member.route(now), 0, (suspicion,)
-            )
+            sent += self.transport.send(member, GossipOnly(), member.route(now), 0, (suspicion,))
         return sent
 
-    def _check_digest(
-        self, sender: Neighbour, digest: int, now: float
-    ) -> list[SendEffect]:
+    def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendEffect]:
         """Sync with a member whose digest differs for longer than gossip takes."""
         if digest == self.gossip.digest:
             sender.differs_since = float("inf")
@@ -490,16 +447,12 @@ class Membership:
             sent += self.transport.send(peer, SyncRequest(page), peer.route(now), 0)
         return sent
 
-    def _broadcast(
-        self, gossip: tuple[wire.Gossip, ...], now: float
-    ) -> list[MeshEffect]:
+    def _broadcast(self, gossip: tuple[wire.Gossip, ...], now: float) -> list[MeshEffect]:
         effects: list[MeshEffect] = []
         for neighbour in self.neighbours.values():
             if neighbour.has_session and neighbour.is_reachable:
                 route = neighbour.route(now)
-                effects += self.transport.send(
-                    neighbour, GossipOnly(), route, 0, gossip
-                )
+                effects += self.transport.send(neighbour, GossipOnly(), route, 0, gossip)
         return effects
 
     def _send_heartbeat(self, now: float) -> list[MeshEffect]:
@@ -513,10 +466,6 @@ class Membership:
             return []
         beat = self.gossip.announce(HEARTBEAT_KEY, b"1")
         sent: list[MeshEffect] = []
-        for forwarder in self.rng.sample(
-            forwarders, min(HEARTBEAT_FORWARDERS, len(forwarders))
-        ):
-            sent += self.transport.send(
-                forwarder, GossipOnly(), forwarder.route(now), 0, (beat,)
-            )
+        for forwarder in self.rng.sample(forwarders, min(HEARTBEAT_FORWARDERS, len(forwarders))):
+            sent += self.transport.send(forwarder, GossipOnly(), forwarder.route(now), 0, (beat,))
         return sent

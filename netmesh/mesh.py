@@ -71,9 +71,7 @@ class Mesh(Struct, kw_only=True):
     """The newest snapshot of the site."""
     refused: Mapping[str, int] = field(default_factory=dict)
     """Counts of rejected datagrams, by reason."""
-    _requests: deque[MeshRequest] = field(
-        default_factory=lambda: deque(maxlen=REQUESTS_MAX)
-    )
+    _requests: deque[MeshRequest] = field(default_factory=lambda: deque(maxlen=REQUESTS_MAX))
     _persistent: dict[str, MeshRequest] = field(default_factory=dict)
     """Requests to replay if the state machine crashes and restarts."""
     _socket: socket.socket | None = None
@@ -120,22 +118,17 @@ class Mesh(Struct, kw_only=True):
 
     def set_roster(self, roster: Roster) -> None:
         """Set the site's members."""
-        self._submit_persistent(
-            "roster", lambda machine, now: machine.set_roster(roster, now)
-        )
+        self._submit_persistent("roster", lambda machine, now: machine.set_roster(roster, now))
 
     def set_links(self, *, hub: bool, broker: bool) -> None:
         """Set whether the hub is reachable, and whether the broker is usable."""
         self._submit_persistent(
-            "links",
-            lambda machine, now: machine.set_links(hub=hub, broker=broker, now=now),
+            "links", lambda machine, now: machine.set_links(hub=hub, broker=broker, now=now)
         )
 
     def announce(self, key: str, body: bytes) -> None:
         """Publish a gossip entry to all current and future members."""
-        self._submit_persistent(
-            f"/{key}", lambda machine, now: machine.announce(key, body, now)
-        )
+        self._submit_persistent(f"/{key}", lambda machine, now: machine.announce(key, body, now))
 
     def withdraw(self, key: str) -> None:
         """Withdraw a gossip entry."""
@@ -180,22 +173,16 @@ class Mesh(Struct, kw_only=True):
             try:
                 self._serve(machine)
             except Exception as error:  # noqa: BLE001 - the mesh must stay responsive
-                self.callbacks.on_error(
-                    f"restarting the mesh after an error: {error!r}"
-                )
+                self.callbacks.on_error(f"restarting the mesh after an error: {error!r}")
                 time.sleep(RESTART_DELAY)
 
     def _new_machine(self) -> Membership:
         """Create a state machine, and replay the persistent requests into it."""
         # Wall-clock milliseconds, so that gossip after a restart is newer than before.
         me = LocalMember(device=self.device, sequence=int(time.time() * 1000))
-        machine = Membership(
-            me, MembershipSettings(), self.cipher, self.rng, boot_time()
-        )
+        machine = Membership(me, MembershipSettings(), self.cipher, self.rng, boot_time())
         self._requests.clear()
-        self._requests.extend(
-            request for _, request in sorted(self._persistent.items())
-        )
+        self._requests.extend(request for _, request in sorted(self._persistent.items()))
         return machine
 
     def _serve(self, machine: Membership) -> None:
@@ -207,9 +194,7 @@ class Mesh(Struct, kw_only=True):
             # A tick usually comes in time to refresh the view, saving a wake-up.
             until = min(machine.deadline, viewed_at + 2 * VIEW_INTERVAL) - boot_time()
             ready = {item for item, _ in waiting.poll(max(0.0, until) * 1000)}
-            if (
-                self._wakeup_pipe[0] in ready
-            ):  # drain first, so no later wake-up is lost
+            if self._wakeup_pipe[0] in ready:  # drain first, so no later wake-up is lost
                 os.read(self._wakeup_pipe[0], 4096)
             effects = self._run_requests(machine)
             if self._open_socket.fileno() in ready:
@@ -244,9 +229,7 @@ class Mesh(Struct, kw_only=True):
             effects += self._requests.popleft()(machine, boot_time())
         return effects
 
-    def _receive_datagrams(
-        self, machine: Membership, incoming: select.poll
-    ) -> list[MeshEffect]:
+    def _receive_datagrams(self, machine: Membership, incoming: select.poll) -> list[MeshEffect]:
         effects: list[MeshEffect] = []
         for _ in range(DATAGRAMS_PER_TICK):
             try:
@@ -254,9 +237,7 @@ class Mesh(Struct, kw_only=True):
             except OSError:  # an ICMP error for an earlier datagram
                 pass
             else:
-                effects += machine.receive(
-                    datagram, _source_address(source), boot_time()
-                )
+                effects += machine.receive(datagram, _source_address(source), boot_time())
             if not incoming.poll(0):  # cheaper than catching BlockingIOError
                 break
         return effects
@@ -274,9 +255,7 @@ class Mesh(Struct, kw_only=True):
                     self.callbacks.send_by_broker(effect.device, effect.datagram)
                 case DeliverMessage() | ViewChanged():
                     pass
-        messages = tuple(
-            (e.device, e.body) for e in effects if isinstance(e, DeliverMessage)
-        )
+        messages = tuple((e.device, e.body) for e in effects if isinstance(e, DeliverMessage))
         if messages:
             self.callbacks.on_messages(messages)
 

@@ -30,9 +30,7 @@ class PeerSession(Struct):
     seen: int = 0
     """One bit for each of the last `REPLAY_WINDOW` counters, the highest in bit 0."""
     past: list[bytes] = field(default_factory=list)
-    bucket: TokenBucket = field(
-        default_factory=lambda: TokenBucket(DATAGRAM_RATE_LIMIT)
-    )
+    bucket: TokenBucket = field(default_factory=lambda: TokenBucket(DATAGRAM_RATE_LIMIT))
     """Limits the rate of the peer's datagrams."""
 
     def is_fresh(self, session: bytes, count: int) -> bool:
@@ -143,9 +141,7 @@ class Neighbour(Struct, kw_only=True):
     @property
     def direct_route(self) -> Route | None:
         """Return the direct route, or None if no address is known."""
-        address = self.address or next(
-            iter(self.known_addresses or self.suggested_addresses), None
-        )
+        address = self.address or next(iter(self.known_addresses or self.suggested_addresses), None)
         if address is None:
             return None
         if self._direct is None or self._direct.address != address:
@@ -156,9 +152,7 @@ class Neighbour(Struct, kw_only=True):
     def candidate_addresses(self) -> tuple[Address, ...]:
         """Return all addresses to try for a handshake, the likeliest first."""
         current = [self.address] if self.address else []
-        return tuple(
-            dict.fromkeys([*current, *self.known_addresses, *self.suggested_addresses])
-        )
+        return tuple(dict.fromkeys([*current, *self.known_addresses, *self.suggested_addresses]))
 
     def route(self, now: float) -> Route | None:
         """Return the route that is most likely to work."""

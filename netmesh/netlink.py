@@ -29,11 +29,7 @@ UINT32 = struct.Struct("=I")
 IFF_UP, IFF_POINTOPOINT, IFF_RUNNING = 0x1, 0x10, 0x40
 IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND = 10, 18, 1
 IFA_ADDRESS, IFA_LOCAL = 1, 2
-IFA_F_SECONDARY, IFA_F_DEPRECATED, IFA_F_UNUSABLE = (
-    0x01,
-    0x20,
-    0x48,
-)  # tentative, or a duplicate
+IFA_F_SECONDARY, IFA_F_DEPRECATED, IFA_F_UNUSABLE = (0x01, 0x20, 0x48)  # tentative, or a duplicate
 RTA_OIF, RTN_UNICAST = 4, 1
 NLA_TYPE_MASK = 0x3FFF
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
@@ -89,9 +85,9 @@ def _gateways() -> Iterator[int]:
 
 def _dump(message_type: int) -> Iterator[bytes]:
     """Yield the body of each message in the kernel's reply."""
-    request = HEADER.pack(
-        HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0
-    ) + bytes(LINK.size)
+    request = HEADER.pack(HEADER.size + LINK.size, message_type, DUMP_FLAGS, 1, 0) + bytes(
+        LINK.size
+    )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
         kernel.settimeout(TIMEOUT)
         kernel.send(request)

@@ -108,10 +108,7 @@ class Prober(Struct, kw_only=True):
         for neighbour in self._pick(now):
             sent += self.probe(neighbour, neighbour.route(now), now)
             is_indirect = neighbour.route(now) is neighbour.indirect_route
-            if (
-                is_indirect
-                and now - neighbour.probed_directly_at >= DIRECT_RETRY_INTERVAL
-            ):
+            if is_indirect and now - neighbour.probed_directly_at >= DIRECT_RETRY_INTERVAL:
                 sent += self.probe(neighbour, neighbour.direct_route, now)
         return sent
 
@@ -124,14 +121,10 @@ class Prober(Struct, kw_only=True):
             return []
         self.next_at = now
         sent = self.probe_next(now)
-        self.next_at += (
-            FOLLOWER_DELAY  # so that the same peer triggers the next probes too
-        )
+        self.next_at += FOLLOWER_DELAY  # so that the same peer triggers the next probes too
         return sent
 
-    def probe(
-        self, target: Neighbour, route: Route | None, now: float
-    ) -> list[SendEffect]:
+    def probe(self, target: Neighbour, route: Route | None, now: float) -> list[SendEffect]:
         """Send one probe to a device on one route."""
         if route is None or not target.has_session:
             return []
@@ -169,9 +162,7 @@ class Prober(Struct, kw_only=True):
             loss = max(target.estimate.loss, self.network.loss)
             wait = target.estimate.timeout()
             gap = max(failure_detector.ROUND_INTERVAL_MIN, wait / 4)
-            target.failure_check = FailureCheck(
-                began_at=now, probing_since=now, loss=loss, gap=gap
-            )
+            target.failure_check = FailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
             return self._probe_round(target, target.failure_check, now)
         return []
 
@@ -253,15 +244,10 @@ class Prober(Struct, kw_only=True):
         is_isolated = now - self._missing_since >= ISOLATED_AFTER
         if is_isolated and self._misses >= ISOLATED_PROBES:
             for neighbour in self.neighbours.values():
-                if (
-                    neighbour.is_reachable
-                    and now - neighbour.answered_at >= ISOLATED_AFTER
-                ):
+                if neighbour.is_reachable and now - neighbour.answered_at >= ISOLATED_AFTER:
                     neighbour.lost_at = now
 
-    def _probe_round(
-        self, target: Neighbour, check: FailureCheck, now: float
-    ) -> list[SendEffect]:
+    def _probe_round(self, target: Neighbour, check: FailureCheck, now: float) -> list[SendEffect]:
         """Send the next round of a failure check, on the paths that are due."""
         number = check.rounds
         check.rounds, check.last_round_at = number + 1, now
@@ -272,9 +258,7 @@ class Prober(Struct, kw_only=True):
         if number % OTHER_ADDRESS_ROUNDS == 1:
             for address in target.known_addresses[:3]:
                 if address != target.address:
-                    sent += self.probe(
-                        target, Route(via="direct", address=address), now
-                    )
+                    sent += self.probe(target, Route(via="direct", address=address), now)
         if self.has_broker and number % BROKER_ROUNDS == 0:
             sent += self.probe(target, BROKER_ROUTE, now)
         return sent
@@ -309,11 +293,7 @@ class Prober(Struct, kw_only=True):
                 self._queue = list(self.neighbours)
                 self.rng.shuffle(self._queue)
             neighbour = self.neighbours.get(self._queue.pop())
-            if (
-                neighbour is not None
-                and neighbour not in picked
-                and self._is_due(neighbour, now)
-            ):
+            if neighbour is not None and neighbour not in picked and self._is_due(neighbour, now):
                 picked.append(neighbour)
             if len(picked) == PROBES_PER_INTERVAL:
                 break

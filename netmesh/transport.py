@@ -16,15 +16,7 @@ from netmesh.cipher import Cipher
 from netmesh.gossip import GossipStore
 from netmesh.neighbour import Neighbour, Route
 from netmesh.view import Address
-from netmesh.wire import (
-    DatagramHeader,
-    Forward,
-    Gossip,
-    GossipOnly,
-    Hello,
-    MessageBody,
-    Payload,
-)
+from netmesh.wire import DatagramHeader, Forward, Gossip, GossipOnly, Hello, MessageBody, Payload
 
 HELLO_REPLY_INTERVAL = 0.2  # seconds between replies to a wrong session id
 PIGGYBACK_BYTES = 420  # gossip added to another message
@@ -97,23 +89,15 @@ class MeshTransport:
             return []
         datagram = self._datagram(to, body, (*gossip, *self.gossip.take(room)))
         if forwarder is not None:
-            return self.send(
-                forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0
-            )
+            return self.send(forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0)
         if route.via == "broker":
             return [SendByBroker(datagram=datagram, device=to.device)]
         if not route.address:
             return []
         is_confirmed = to.failure_check is None and to.is_heard_at(route.address)
-        return [
-            SendDatagram(
-                datagram=datagram, address=route.address, is_confirmed=is_confirmed
-            )
-        ]
+        return [SendDatagram(datagram=datagram, address=route.address, is_confirmed=is_confirmed)]
 
-    def send_gossip(
-        self, to: Neighbour, gossip: Iterable[Gossip], now: float
-    ) -> list[SendEffect]:
+    def send_gossip(self, to: Neighbour, gossip: Iterable[Gossip], now: float) -> list[SendEffect]:
         """Return the effects that send this gossip, in as many datagrams as needed."""
         sent: list[SendEffect] = []
         for batch in _batches(gossip):
@@ -137,13 +121,9 @@ class MeshTransport:
         is_first = sender.session.id != header.session
         if not sender.session.is_fresh(header.session, header.count):
             return self._refuse("replayed")
-        if not sender.session.bucket.take(
-            now
-        ):  # last, so replays cannot drain the bucket
+        if not sender.session.bucket.take(now):  # last, so replays cannot drain the bucket
             return self._refuse("flood")
-        return ReceivedDatagram(
-            sender=sender, payload=payload, route=route, is_first=is_first
-        )
+        return ReceivedDatagram(sender=sender, payload=payload, route=route, is_first=is_first)
 
     def _unseal(self, sender: Neighbour, datagram: bytes) -> Payload | None:
         content = self.cipher.open(sender.device, datagram)
@@ -156,10 +136,7 @@ class MeshTransport:
 
         The datagram may be a replay, so only the time of this reply is recorded.
         """
-        if (
-            now - to.hello_replied_at < HELLO_REPLY_INTERVAL
-            or session in to.session.past
-        ):
+        if now - to.hello_replied_at < HELLO_REPLY_INTERVAL or session in to.session.past:
             return []
         to.hello_replied_at = now
         datagram = self._datagram(to, Hello(), (), session)
@@ -170,9 +147,7 @@ class MeshTransport:
         forwarder = self.neighbours.get(route.device)
         if forwarder is None or not forwarder.has_session:
             return []
-        return self.send(
-            forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0
-        )
+        return self.send(forwarder, Forward(to.id_hash, datagram), forwarder.direct_route, 0)
 
     def _datagram(
         self,
@@ -188,15 +163,11 @@ class MeshTransport:
             body,
             gossip,
         )
-        header = DatagramHeader(
-            hint=wire.id_hash(self.me), session=self.session, count=self.count
-        )
+        header = DatagramHeader(hint=wire.id_hash(self.me), session=self.session, count=self.count)
         self.count += 1
         if self.count == 2**32:
             self.session, self.count = self.rng.randbytes(wire.SESSION_BYTES), 0
-        return self.cipher.seal(
-            to.device, wire.encode_header(header), wire.encode(payload)
-        )
+        return self.cipher.seal(to.device, wire.encode_header(header), wire.encode(payload))
 
     def _refuse(self, reason: str) -> list[SendEffect]:
         self.refused[reason] += 1

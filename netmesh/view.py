@@ -35,9 +35,7 @@ class Roster(Struct, frozen=True, kw_only=True):
     """The members of a site, including this device, by device id."""
 
     site: str = ""
-    members: Mapping[str, RosterEntry] = field(
-        default_factory=lambda: MappingProxyType({})
-    )
+    members: Mapping[str, RosterEntry] = field(default_factory=lambda: MappingProxyType({}))
 
 
 class Peer(Struct, frozen=True, kw_only=True):
@@ -71,9 +69,7 @@ class MeshView(Struct, frozen=True, kw_only=True):
 
     at: float
     peers: Mapping[str, Peer] = field(default_factory=lambda: MappingProxyType({}))
-    gossip: Mapping[str, Mapping[str, bytes]] = field(
-        default_factory=lambda: MappingProxyType({})
-    )
+    gossip: Mapping[str, Mapping[str, bytes]] = field(default_factory=lambda: MappingProxyType({}))
     """Device id → key → body: each peer's newest signed gossip entries."""
 
     @property

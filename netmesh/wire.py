@@ -99,9 +99,7 @@ class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=8):
     feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=DIGESTS_MAX)]
 
 
-MessageBody = (
-    Hello | Ping | Ack | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
-)
+MessageBody = Hello | Ping | Ack | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
 
 
 class Payload(msgspec.Struct, frozen=True, array_like=True):

@@ -69,9 +69,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     sys.exit(code)
 
 
-def _check_unknown_variables(
-    unknown: Sequence[str], options: argparse.Namespace
-) -> None:
+def _check_unknown_variables(unknown: Sequence[str], options: argparse.Namespace) -> None:
     """Reject unknown ``EDGE_NODE_*`` variables in interactive commands; else warn.
 
     A remote device must not stay down after an upgrade over a variable it used to
@@ -86,9 +84,7 @@ def _check_unknown_variables(
 def parser() -> argparse.ArgumentParser:
     """Build the argument parser of `edge-node`."""
     root = argparse.ArgumentParser(
-        prog="edge-node",
-        description=__doc__,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
+        prog="edge-node", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     root.add_argument("--version", action="version", version=__version__)
     commands = root.add_subparsers(required=True, metavar="COMMAND")
@@ -105,22 +101,14 @@ def parser() -> argparse.ArgumentParser:
     )
     status.set_defaults(command=_status)
     events = commands.add_parser("events", help="show this device's event log")
-    events.add_argument(
-        "-n", type=int, default=50, help="number of events to show (default 50)"
-    )
+    events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
     events.set_defaults(command=_events)
     renew = commands.add_parser("renew", help="renew this device's certificate now")
     renew.set_defaults(command=_renew)
-    leave = commands.add_parser(
-        "leave", help="move replicas to neighbours before a shutdown"
-    )
-    leave.add_argument(
-        "--within", type=float, default=60.0, help="timeout in seconds (default 60)"
-    )
+    leave = commands.add_parser("leave", help="move replicas to neighbours before a shutdown")
+    leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
     leave.set_defaults(command=_leave)
-    guard = commands.add_parser(
-        "guard", help="run the lease guard (started by systemd)"
-    )
+    guard = commands.add_parser("guard", help="run the lease guard (started by systemd)")
     guard.set_defaults(command=_guard)
     boot_ok = commands.add_parser(
         "boot-ok", help="wait until this boot is healthy, then mark it as good"
@@ -138,9 +126,7 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
     install.set_defaults(command=_install)
     uninstall = commands.add_parser("uninstall", help="undo the install command")
     uninstall.add_argument(
-        "--purge",
-        action="store_true",
-        help="also remove the device's keys and containers",
+        "--purge", action="store_true", help="also remove the device's keys and containers"
     )
     uninstall.set_defaults(command=_uninstall, join=None)
     for name in ("name", "hub", "uplink"):
@@ -151,18 +137,14 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
         command.add_argument(
             "--dry-run", action="store_true", help="show the steps without running them"
         )
-        command.add_argument(
-            "--yes", action="store_true", help="do not ask for confirmation"
-        )
+        command.add_argument("--yes", action="store_true", help="do not ask for confirmation")
         _add_output(command)
         command.set_defaults(config=None)
 
 
 def _add_output(parser: argparse.ArgumentParser) -> None:
     formats = ("table", "json")
-    parser.add_argument(
-        "-o", choices=formats, default="table", dest="output", help="output format"
-    )
+    parser.add_argument("-o", choices=formats, default="table", dest="output", help="output format")
 
 
 def _add_common(parser: argparse.ArgumentParser) -> None:
@@ -273,9 +255,7 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
     while True:
         known = hub_discovery.configured_urls(config.hub, join.hubs, device.ledger)
         try:
-            url = enrol.enrol(
-                device, join, name, hub_discovery.candidate_urls(join.fleet, known)
-            )
+            url = enrol.enrol(device, join, name, hub_discovery.candidate_urls(join.fleet, known))
         except TemporaryError as error:
             wait = pause * random.uniform(0.5, 1.0)  # noqa: S311 - only spreads load
             _print_error(f"{error}; retrying in {wait:.1f} s")
@@ -303,8 +283,7 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
 def _renew_at_any(device: Device, config: Settings, learned: list[bytes]) -> None:
     last: EdgeError = Unreachable("cannot renew: no hub is known")
     for url in hub_discovery.candidate_urls(
-        device.ledger.fleet,
-        hub_discovery.configured_urls(config.hub, (), device.ledger),
+        device.ledger.fleet, hub_discovery.configured_urls(config.hub, (), device.ledger)
     ):
         try:
             enrol.renew(device, url, learned)
@@ -353,9 +332,7 @@ def _setup(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN40
     given = {each: getattr(options, each, None) for each in names}
     return InstallOptions(
         settings=config,
-        settings_to_save={
-            key: value for key, value in given.items() if value is not None
-        },
+        settings_to_save={key: value for key, value in given.items() if value is not None},
         join=options.join,
         status=config.run / status.STATUS_FILE,
         dry_run=options.dry_run,
@@ -373,10 +350,7 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
         time.sleep(LEAVE_POLL_INTERVAL)
         site = status.read(config.run).get("site_view", {})
         if site.get("handed_over"):
-            print(
-                "edge-node: no movable replicas are left on this device",
-                file=sys.stderr,
-            )
+            print("edge-node: no movable replicas are left on this device", file=sys.stderr)
             return 0
     remaining = [each["slot"] for each in site.get("slots", ()) if each["mine"]]
     problem = f"cannot hand over {', '.join(remaining) or 'everything'} in time"

@@ -92,11 +92,7 @@ class _Daemon:
     def __init__(self, device: Device, settings: Settings) -> None:
         self.device = device
         self.settings = settings
-        self.wakeup, self.report_due, self.unsent = (
-            Wakeup(),
-            asyncio.Event(),
-            asyncio.Event(),
-        )
+        self.wakeup, self.report_due, self.unsent = (Wakeup(), asyncio.Event(), asyncio.Event())
         self.site_changed = asyncio.Event()
         self.counters = _Counters()
         self._has_read_facts = False
@@ -152,9 +148,7 @@ class _Daemon:
             changed=self.wakeup.functions,
         )
         self.telemetry = self._telemetry()
-        self.renewal = CertificateRenewer(
-            agent=self.agent, link=self.link, settings=settings
-        )
+        self.renewal = CertificateRenewer(agent=self.agent, link=self.link, settings=settings)
 
     def _host(self) -> HostConfig:
         state, run = self.settings.state, self.settings.run
@@ -173,9 +167,7 @@ class _Daemon:
         )
 
     def _receive_documents(self, bundle: bytes) -> None:
-        self.link.receive_documents(
-            bundle
-        )  # the connection is created after its callers
+        self.link.receive_documents(bundle)  # the connection is created after its callers
 
     async def serve(self) -> None:
         """Run all tasks until a signal ends them."""
@@ -191,14 +183,10 @@ class _Daemon:
         await self._check_firewall()
         if "pids" in self.host.unlimited:
             self.agent.emit_event(
-                "weak",
-                "kernel",
-                "cannot enforce process limits: no pids cgroup controller",
+                "weak", "kernel", "cannot enforce process limits: no pids cgroup controller"
             )
         self._count_start()
-        self.agent.emit_event(
-            "started", self.device.name, f"start {self.counters.boot}"
-        )
+        self.agent.emit_event("started", self.device.name, f"start {self.counters.boot}")
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(each)
@@ -238,9 +226,7 @@ class _Daemon:
         """
         if self.counters.boot <= self.link.hub_boot_number:
             try:
-                self.counters.boot = self.device.store.next_boot_number(
-                    self.link.hub_boot_number
-                )
+                self.counters.boot = self.device.store.next_boot_number(self.link.hub_boot_number)
             except StoreError as error:
                 self.agent.emit_event("failed", "store", str(error))
         return self.counters.boot > 0
@@ -258,9 +244,7 @@ class _Daemon:
             except EdgeError as error:
                 trouble = str(error)
             else:
-                trouble = podman_checks.find_problem(
-                    info, self.host.architecture, shutil.which
-                )
+                trouble = podman_checks.find_problem(info, self.host.architecture, shutil.which)
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
                 if not warning and (warning := podman_checks.rootless_warning(info)):
                     self.agent.emit_event("weak", "podman", warning)
@@ -285,9 +269,7 @@ class _Daemon:
     async def _check_firewall(self) -> None:
         """Use Podman's network for new containers while a firewall blocks the veths."""
         if self.runtime.veths.is_ready:
-            blocker = firewalls.blocking_firewall(
-                await asyncio.to_thread(nft.list_ruleset)
-            )
+            blocker = firewalls.blocking_firewall(await asyncio.to_thread(nft.list_ruleset))
             self.runtime.veths.is_blocked = bool(blocker)
             if blocker != self.agent.facts.firewall:
                 self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
@@ -295,9 +277,7 @@ class _Daemon:
 
     def _set_image_folder(self, store: Path) -> None:
         """Record the image folder, whose disk is checked before a pull."""
-        if (
-            store.is_dir() and store != self.image_folder
-        ):  # it may be hidden by the sandbox
+        if store.is_dir() and store != self.image_folder:  # it may be hidden by the sandbox
             self.image_folder = store
             self.wakeup.request_plan()
 
@@ -305,9 +285,7 @@ class _Daemon:
         """Keep the status file up to date, independently of the hub connection."""
         while True:
             await _wait_for_either(
-                self.report_due,
-                self.site_changed,
-                self.settings.uplink_profile.report_every,
+                self.report_due, self.site_changed, self.settings.uplink_profile.report_every
             )
             await asyncio.sleep(REPORT_DEBOUNCE)
             is_for_hub = self.report_due.is_set() or not self.site_changed.is_set()
@@ -321,9 +299,7 @@ class _Daemon:
         """Send a report to the hub after every change, and periodically."""
         while True:
             await _wait_for_either(
-                self.unsent,
-                self.link.reconnected,
-                self.settings.uplink_profile.report_every,
+                self.unsent, self.link.reconnected, self.settings.uplink_profile.report_every
             )
             self.unsent.clear()
             if self.link.reconnected.is_set():
@@ -386,9 +362,7 @@ class _Daemon:
         with suppress(EdgeError):  # keep the previous facts
             current = facts.collect_facts(self.image_folder, self.reconciler.own_ports)
             before = self.agent.facts
-            current = structs.replace(
-                current, trouble=before.trouble, firewall=before.firewall
-            )
+            current = structs.replace(current, trouble=before.trouble, firewall=before.firewall)
             self.agent.facts = facts.debounce_disk(before, current)
 
     def _report_facts(self) -> None:
@@ -434,9 +408,7 @@ class _Daemon:
         """
         while True:
             # Aligned with the health checks (`health`), so the device wakes up once.
-            await asyncio.sleep(
-                HOUSEKEEPING_INTERVAL - boot_time() % HOUSEKEEPING_INTERVAL
-            )
+            await asyncio.sleep(HOUSEKEEPING_INTERVAL - boot_time() % HOUSEKEEPING_INTERVAL)
             self._check_hotplug()
             self.runtime.logs.rotate()
             self.agent.check_clock()
@@ -507,9 +479,7 @@ class _Daemon:
             status.write(self.settings.run, self._status())
 
 
-async def _wait_for_either(
-    one: asyncio.Event, other: asyncio.Event | None, within: float
-) -> None:
+async def _wait_for_either(one: asyncio.Event, other: asyncio.Event | None, within: float) -> None:
     """Return when one of the events is set, or after ``within`` seconds."""
     waiting = [asyncio.ensure_future(one.wait())]
     if other is not None:

@@ -12,13 +12,7 @@ from typing import Literal, get_args
 from edge import files
 from edge.errors import ConfigError
 from edge.install import oci_hook
-from edge.settings import (
-    FILE_MAX,
-    PORT_MAX,
-    SettingsReader,
-    invalid_setting,
-    parse_number,
-)
+from edge.settings import FILE_MAX, PORT_MAX, SettingsReader, invalid_setting, parse_number
 
 DEFAULT_FILE = Path("/etc/tutti/node.toml")
 PREFIX = "EDGE_NODE_"

@@ -22,9 +22,7 @@ FILE_MAX = 4 * 1024 * 1024
 EVENTS_FILE = "events.jsonl"
 
 
-def build_status(
-    agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]
-) -> dict[str, Any]:
+def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:
     """Return the daemon's status; ``hub`` describes the hub connection."""
     device, ledger = agent.device_status(), agent.ledger
     trust = ledger.trust
@@ -49,20 +47,13 @@ def build_status(
 def _failed_revisions(agent: Agent) -> list[dict[str, Any]]:
     """Return the revisions that failed during bake time, with their last log lines."""
     bake = agent.rollouts.bake
-    return [
-        {**msgspec.to_builtins(each), "log": bake.last_lines(each)}
-        for each in bake.failures()
-    ]
+    return [{**msgspec.to_builtins(each), "log": bake.last_lines(each)} for each in bake.failures()]
 
 
 def _baking_revisions(agent: Agent) -> list[dict[str, Any]]:
     bake = agent.rollouts.bake
     return [
-        {
-            "slot": slot,
-            "version": watch.version,
-            "healthy_for": bake.criteria[slot].healthy_for,
-        }
+        {"slot": slot, "version": watch.version, "healthy_for": bake.criteria[slot].healthy_for}
         for slot, watch in sorted(bake.state.watched.items())
     ]
 
@@ -196,9 +187,7 @@ def _site(site: dict[str, Any]) -> list[str]:
         why = slot["homeless"] or slot["waits"]
         reason = f": {why}" if why else ""
         holder = slot["holder"] or "unassigned"
-        lines.append(
-            f"owner   {slot['slot']} {holder}, term {slot['term']}{left}{reason}"
-        )
+        lines.append(f"owner   {slot['slot']} {holder}, term {slot['term']}{left}{reason}")
     switches = site.get("switches", {}).items()
     return lines + [f"update  {name}: {why}" for name, why in sorted(switches)]
 

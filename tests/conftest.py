@@ -25,10 +25,7 @@ hypothesis.settings.register_profile("here", deadline=None, print_blob=True)
 # CI tries the same examples each time, so a failure is caused by the change.
 # `./dev night` tries a hundred new ones.
 hypothesis.settings.register_profile(
-    "repeatable",
-    parent=hypothesis.settings.get_profile("here"),
-    derandomize=True,
-    max_examples=30,
+    "repeatable", parent=hypothesis.settings.get_profile("here"), derandomize=True, max_examples=30
 )
 hypothesis.settings.register_profile(
     "quick", parent=hypothesis.settings.get_profile("repeatable"), max_examples=10
@@ -38,9 +35,7 @@ hypothesis.settings.load_profile("repeatable" if "CI" in os.environ else "here")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the option that `tests.support.lab_pool` describes."""
-    parser.addoption(
-        "--share-labs", action="store_true", help="Let test files share their labs."
-    )
+    parser.addoption("--share-labs", action="store_true", help="Let test files share their labs.")
 
 
 @pytest.hookimpl(wrapper=True)

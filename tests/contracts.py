@@ -36,9 +36,7 @@ class PureContract(Contract):
         """Name each import, and the way out."""
         for each in check.metadata["broken"]:
             output.print_error(each)
-        output.print(
-            "Import less, or name the module in tests/layout.toml with its reason."
-        )
+        output.print("Import less, or name the module in tests/layout.toml with its reason.")
 
 
 def is_among(module: str, names: set[str]) -> bool:

@@ -103,9 +103,7 @@ def progress(step: str, output: str) -> str:
     return f"{name} {len(results)}/{total[1]}" + f" ({failed} failed)" * bool(failed)
 
 
-def run_in_parallel(
-    foreground: Sequence[str], background: Sequence[str] = ()
-) -> list[Result]:
+def run_in_parallel(foreground: Sequence[str], background: Sequence[str] = ()) -> list[Result]:
     """Run two lists of steps side by side, and print their progress."""
     started_at = time.monotonic()
     with ThreadPoolExecutor() as pool:

@@ -40,9 +40,7 @@ PARTS = {
     "rollouts": Part(
         10,
         "canary and blue-green rollouts under faults",
-        integration(
-            "staged_deploy rollouts trials blue_green blue_green_site ctl_rollout"
-        ),
+        integration("staged_deploy rollouts trials blue_green blue_green_site ctl_rollout"),
     ),
     "workloads": Part(
         15,
@@ -64,9 +62,7 @@ PARTS = {
     "faults": Part(
         15,
         "damaged devices, outages, and the lab itself",
-        integration(
-            "bad_days bad_devices unattended lab_faults lab_substrate lab_guests"
-        ),
+        integration("bad_days bad_devices unattended lab_faults lab_substrate lab_guests"),
     ),
     "hub": Part(
         15,
@@ -93,9 +89,7 @@ PARTS = {
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
     "debian-12": Part(25, "the package on Debian 12", ("debian-test -k bookworm",)),
-    "debian-13": Part(
-        25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)
-    ),
+    "debian-13": Part(25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)),
     "debian-install": Part(
         30, "docs/install.md on bare Debian machines", integration("bare_debian")
     ),
@@ -112,8 +106,6 @@ PARTS = {
 
 def usage() -> str:
     """Return the list of parts."""
-    rows = (
-        f"{name:<16}{part.minutes:>7}  {part.summary}" for name, part in PARTS.items()
-    )
+    rows = (f"{name:<16}{part.minutes:>7}  {part.summary}" for name, part in PARTS.items())
     header = f"{'PART':<16}MINUTES  CONTENT"
     return "\n".join(("usage: ./dev night PART... | all", "", header, *rows))

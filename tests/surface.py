@@ -235,9 +235,7 @@ def _referenced(value: Any) -> Iterator[Any]:
         yield from (*typing.get_type_hints(value).values(), *value.__bases__)
         for name, member in vars(value).items():
             if not name.startswith("_") or name.endswith("__"):
-                wrapped = (
-                    getattr(member, n, None) for n in ("fget", "func", "__func__")
-                )
+                wrapped = (getattr(member, n, None) for n in ("fget", "func", "__func__"))
                 yield from filter(inspect.isfunction, (member, *wrapped))
     elif _is_ours(value) and hasattr(value, "__wrapped__"):
         yield value.__wrapped__

@@ -25,10 +25,7 @@ PLANTED = {
     ),
     "The floors of node": ("node/containers/vault.py", "import node.failover.claims"),
     "The floors of hub": ("hub/fleet/devices.py", "import hub.store.state"),
-    "The floors of edgectl": (
-        "edge/ctl/output/progress_bar.py",
-        "import edge.ctl.fleet.fleet",
-    ),
+    "The floors of edgectl": ("edge/ctl/output/progress_bar.py", "import edge.ctl.fleet.fleet"),
     "Every third-party library has one home": ("edge/topics.py", "import nacl"),
 }
 
@@ -48,11 +45,7 @@ def verdicts(tmp_path_factory: pytest.TempPathFactory) -> str:
             source.write(f"\n{line}\n")
     linter = str(Path(sys.executable).parent / "lint-imports")
     done = subprocess.run(
-        [linter, "--no-cache", "--no-logo"],
-        cwd=folder,
-        capture_output=True,
-        check=False,
-        text=True,
+        [linter, "--no-cache", "--no-logo"], cwd=folder, capture_output=True, check=False, text=True
     )
     return done.stdout
 

@@ -6,9 +6,7 @@ from pathlib import Path
 from edge.ctl.registry import resolver
 
 ROOT = Path(__file__).parent.parent
-PAGES = sorted(
-    path for path in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "justfile")
-)
+PAGES = sorted(path for path in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "justfile"))
 # In a line of its own, after a prompt, or between backticks.
 ONLY_IN_VENV = re.compile(
     r"^(?:\$ )?(?:just|python -m) .*|`(?:just|python -m) [^`]*`", re.MULTILINE

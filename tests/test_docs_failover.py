@@ -8,20 +8,12 @@ import msgspec
 import pytest
 
 from edge.model import Workload
-from node.lease.protocol import (
-    LeaseDenied,
-    LeaseGranted,
-    LeaseHolder,
-    LeaseRequest,
-    Voter,
-)
+from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseHolder, LeaseRequest, Voter
 from tests.claims import check
 
 ROOT = Path(__file__).parent.parent
 PAGE = (ROOT / "docs/failover.md").read_text()
-FIGURE = re.compile(
-    r"\| (?P<value>\d+\.\d) \| `(?P<module>[\w.]+)\.(?P<name>[A-Z_]+)` \|"
-)
+FIGURE = re.compile(r"\| (?P<value>\d+\.\d) \| `(?P<module>[\w.]+)\.(?P<name>[A-Z_]+)` \|")
 SLOT = "till/till.1"
 
 

@@ -80,9 +80,7 @@ def arguments_of(step: str) -> list[str]:
     return shlex.split(done.stderr, comments=True)
 
 
-@pytest.mark.parametrize(
-    "step", [*everything.FOREGROUND, *everything.BACKGROUND, *NIGHT_STEPS]
-)
+@pytest.mark.parametrize("step", [*everything.FOREGROUND, *everything.BACKGROUND, *NIGHT_STEPS])
 def test_every_step_is_a_recipe_and_its_files_exist(step):
     arguments = arguments_of(step)
     assert arguments
@@ -105,9 +103,7 @@ def runs_all_tests_of(step: str, file: Path) -> bool:
             return False
     paths = [each for each in arguments if each.startswith("tests/")] or ["tests"]
     ignored = [e.partition("=")[2] for e in arguments if e.startswith("--ignore=")]
-    return any(map(file.is_relative_to, paths)) and not any(
-        map(file.is_relative_to, ignored)
-    )
+    return any(map(file.is_relative_to, paths)) and not any(map(file.is_relative_to, ignored))
 
 
 def test_every_long_test_belongs_to_a_part_of_the_night():
@@ -117,8 +113,7 @@ def test_every_long_test_belongs_to_a_part_of_the_night():
         for path in SOURCES
         if path.name.startswith("test_")
         and (
-            path.parent.name in {"chaos", "firmware", "interop"}
-            or "mark.long" in path.read_text()
+            path.parent.name in {"chaos", "firmware", "interop"} or "mark.long" in path.read_text()
         )
     ]
     assert len(files) > 1

@@ -165,8 +165,7 @@ def test_no_program_takes_modules_from_the_folder_it_is_started_in() -> None:
     found = [
         dotted(path)
         for path in SOURCES
-        if path.relative_to(ROOT).parts[0] in PACKAGES
-        and python.search(path.read_text())
+        if path.relative_to(ROOT).parts[0] in PACKAGES and python.search(path.read_text())
     ]
     assert found == []
 

@@ -42,10 +42,7 @@ def commands() -> Iterator[tuple[str, tuple[str, ...]]]:
             for part in re.split(r" && | ; | \| ", line.split("  #")[0]):
                 words = [word for word in part.split() if word not in BEFORE]
                 if words and Path(words[0]).name in OURS:
-                    yield (
-                        place,
-                        (Path(words[0]).name, *shlex.split(part)[-len(words) + 1 :]),
-                    )
+                    yield (place, (Path(words[0]).name, *shlex.split(part)[-len(words) + 1 :]))
     for page in PAGES:
         for found in INLINE.findall(page.read_text()):
             words = re.sub(r"[\[\]]| …", "", found).split()
@@ -99,11 +96,7 @@ def options_of_edgectl(words: list[str]) -> set[str]:
     known = {"--help"}
     for word in words:
         known |= {name for each in command.params for name in each.opts}
-        if (
-            not isinstance(command, click.Group)
-            or word.startswith("-")
-            or word == "COMMAND"
-        ):
+        if not isinstance(command, click.Group) or word.startswith("-") or word == "COMMAND":
             break
         found = command.get_command(context, word)
         assert found is not None, word

@@ -33,15 +33,11 @@ HIGHEST_IN_IMAGE = {
     "edge-firstboot.service": 1.6,
     "edge-wifi@.service": 2.7,
 }
-PROGRAM = re.compile(
-    r"^(ExecStart|ExecStop)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE
-)
+PROGRAM = re.compile(r"^(ExecStart|ExecStop)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE)
 """A command that the machine of this test need not have."""
 
 # The page's tables: | `Directive=value` | exposure without it | …
-ROW = re.compile(
-    r"^\| `(?P<line>[A-Za-z]+=[^`]*)` \| (?P<without>\d+\.\d) \|", re.MULTILINE
-)
+ROW = re.compile(r"^\| `(?P<line>[A-Za-z]+=[^`]*)` \| (?P<without>\d+\.\d) \|", re.MULTILINE)
 
 
 def exposures(texts: Mapping[str, str], folder: Path) -> dict[str, float]:
@@ -50,13 +46,7 @@ def exposures(texts: Mapping[str, str], folder: Path) -> dict[str, float]:
     for key, unit in units.items():
         unit.write_text(texts[key])
     told = subprocess.run(
-        [
-            "systemd-analyze",
-            "security",
-            "--offline=true",
-            "--no-pager",
-            *units.values(),
-        ],
+        ["systemd-analyze", "security", "--offline=true", "--no-pager", *units.values()],
         capture_output=True,
         check=True,
         env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8"},
@@ -80,9 +70,7 @@ def without(line: str, text: str) -> str:
     return text.replace(f"\n{line}\n", "\n")
 
 
-def too_open(
-    units: Mapping[str, Path], highest: Mapping[str, float], to: Path
-) -> set[str]:
+def too_open(units: Mapping[str, Path], highest: Mapping[str, float], to: Path) -> set[str]:
     """Names of the units that are more open than they may be."""
     found = exposures({name: path.read_text() for name, path in units.items()}, to)
     return {name for name, exposure in found.items() if exposure > highest[name]}
@@ -150,17 +138,10 @@ def test_first_boot_may_write_all_its_files() -> None:
     tmpfiles = (IMAGE.parents[1] / "tmpfiles.d/tutti.conf").read_text()
     assert all(f"d {directory} " in tmpfiles for directory in line.split())
     names = (
-        *(
-            network_config.ETHERNET_FILE,
-            network_config.TIMESYNCD_FILE,
-            network_config.WIFI_FILE,
-        ),
+        *(network_config.ETHERNET_FILE, network_config.TIMESYNCD_FILE, network_config.WIFI_FILE),
         *(network_config.REGISTRIES_FILE, network_config.NODE_SETTINGS_FILE),
     )
-    for path in (
-        *(Path("/run", name) for name in names),
-        Path("/", firstboot.CARD_STATUS_FILE),
-    ):
+    for path in (*(Path("/run", name) for name in names), Path("/", firstboot.CARD_STATUS_FILE)):
         assert any(path.is_relative_to(directory) for directory in line.split())
 
 
@@ -181,11 +162,7 @@ def test_systemd_understands_every_line_of_a_device(tmp_path: Path) -> None:
         ["systemd-analyze", "verify", "--man=no", *units],
         capture_output=True,
         check=False,
-        env={
-            "PATH": "/usr/bin:/bin",
-            "LC_ALL": "C.UTF-8",
-            "SYSTEMD_UNIT_PATH": f"{tmp_path}:",
-        },
+        env={"PATH": "/usr/bin:/bin", "LC_ALL": "C.UTF-8", "SYSTEMD_UNIT_PATH": f"{tmp_path}:"},
         text=True,
     )
     ours = [line for line in done.stderr.splitlines() if str(tmp_path) in line]

@@ -12,9 +12,7 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
 
     name: str
     serial: Annotated[str, Meta(description="hexadecimal")]
-    operators: Annotated[
-        tuple[str, ...], Meta(description="the requesters; empty if not recorded")
-    ]
+    operators: Annotated[tuple[str, ...], Meta(description="the requesters; empty if not recorded")]
     issued_at: Timestamp
     ends_at: Timestamp
     is_revoked: bool

@@ -19,9 +19,7 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     text: Annotated[str, Meta(description="a one-sentence summary")]
     advice: Annotated[str, Meta(description="the remedy, often a command")] = ""
     began_at: Timestamp
-    ended_at: Annotated[Timestamp, Meta(description="0 while the alert is active")] = (
-        0.0
-    )
+    ended_at: Annotated[Timestamp, Meta(description="0 while the alert is active")] = 0.0
     subjects: Annotated[
         tuple[str, ...],
         Meta(description=f"affected devices, deployments, …; the first {SUBJECTS_MAX}"),

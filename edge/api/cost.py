@@ -21,16 +21,13 @@ class CostRow(Struct, frozen=True, kw_only=True):
 
     node: str
     site: str
-    measured_for: Annotated[
-        float, Meta(description="seconds covered, at most a day")
-    ] = 0.0
+    measured_for: Annotated[float, Meta(description="seconds covered, at most a day")] = 0.0
     received: float = 0.0
     sent: float = 0.0
     written: Annotated[float, Meta(description="bytes written to disk")] = 0.0
     workloads: tuple[WorkloadCost, ...] = ()
     features: Annotated[
-        dict[str, float],
-        Meta(description="hub traffic in bytes by feature, since `counted_at`"),
+        dict[str, float], Meta(description="hub traffic in bytes by feature, since `counted_at`")
     ] = {}
 
 

@@ -32,9 +32,7 @@ class DeploymentRow(Struct, frozen=True, kw_only=True):
     version: Counter
     workloads: tuple[str, ...] = ()
     expected: Annotated[Counter, Meta(description="replicas assigned to a device")] = 0
-    healthy: Annotated[
-        Counter, Meta(description="replicas that are healthy at this revision")
-    ] = 0
+    healthy: Annotated[Counter, Meta(description="replicas that are healthy at this revision")] = 0
     unplaced: Annotated[Counter, Meta(description="unschedulable replicas")] = 0
 
 
@@ -57,9 +55,7 @@ class UnplacedRow(Struct, frozen=True, kw_only=True):
 
     slot: Annotated[str, Meta(description="empty if no device has the label")] = ""
     workload: str = ""
-    reasons: Annotated[
-        dict[str, str], Meta(description="device → why it cannot run there")
-    ] = {}
+    reasons: Annotated[dict[str, str], Meta(description="device → why it cannot run there")] = {}
     problem: Annotated[str, Meta(description="the reasons in one sentence")] = ""
 
 
@@ -79,8 +75,7 @@ class FailureRow(Struct, frozen=True, kw_only=True):
     node: str
     reason: str = ""
     log: Annotated[
-        SealedTextRow | None,
-        Meta(description="its last log lines, encrypted for operators"),
+        SealedTextRow | None, Meta(description="its last log lines, encrypted for operators")
     ] = None
 
 
@@ -122,8 +117,7 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     state: str = ""
     healthy: bool = False
     proved: Annotated[
-        bool,
-        Meta(description="whether the new revision stayed healthy for its bake time"),
+        bool, Meta(description="whether the new revision stayed healthy for its bake time")
     ] = False
     bad: Annotated[bool, Meta(description="whether the new revision failed")] = False
     online: bool = True
@@ -161,12 +155,9 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     wave: Annotated[Counter, Meta(description="the current wave")] = 0
     waves: Annotated[Counter, Meta(description="number of waves")] = 0
     reason: str = ""
-    since: Annotated[Timestamp, Meta(description="when this phase and wave began")] = (
-        0.0
-    )
+    since: Annotated[Timestamp, Meta(description="when this phase and wave began")] = 0.0
     deadline: Annotated[
-        float | None,
-        Meta(description="when this phase ends, epoch seconds; null for never"),
+        float | None, Meta(description="when this phase ends, epoch seconds; null for never")
     ] = None
     unavailable: Annotated[Counter, Meta(description="replicas that are down")] = 0
     allowed: Annotated[Counter, Meta(description="replicas that may be down")] = 0

@@ -18,19 +18,15 @@ class HubWord(Struct, frozen=True, kw_only=True):
     broker: str
     version: str = ""
     adopted: bool = False
-    asks_for: Annotated[
-        str, Meta(description="what a restored hub requests from devices")
-    ] = ""
+    asks_for: Annotated[str, Meta(description="what a restored hub requests from devices")] = ""
     schema: Annotated[
         Counter, Meta(description="the highest document schema version it supports")
     ] = 1
     learns_names: Annotated[
-        bool,
-        Meta(description="whether it adds the root-signed name to its certificate"),
+        bool, Meta(description="whether it adds the root-signed name to its certificate")
     ] = False
     box: Annotated[
-        str,
-        Meta(description="its keys, sealed to root, until trust contains them; PEM"),
+        str, Meta(description="its keys, sealed to root, until trust contains them; PEM")
     ] = ""
 
 
@@ -38,10 +34,7 @@ class HubRow(Struct, frozen=True, kw_only=True):
     """One of the hubs that share a database."""
 
     address: Annotated[str, Meta(description="where the other hubs reach it")]
-    role: Annotated[
-        str,
-        Meta(description="`leader`, `follower`, or `silent` (connected but hung)"),
-    ]
+    role: Annotated[str, Meta(description="`leader`, `follower`, or `silent` (connected but hung)")]
     since: Timestamp = 0.0
     term: Annotated[Counter, Meta(description="the leader's election term")] = 0
 
@@ -70,9 +63,7 @@ class Result(Struct, frozen=True, kw_only=True):
     kind: str = ""
     stream: str = ""
     digest: str = ""
-    result: Annotated[
-        str, Meta(extra_json_schema={"enum": ["accepted", "known", "refused"]})
-    ]
+    result: Annotated[str, Meta(extra_json_schema={"enum": ["accepted", "known", "refused"]})]
     reason: str = ""
     problem: str = ""
     certificate: Annotated[
@@ -117,23 +108,17 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An entry in the fleet's event log; empty fields are omitted."""
 
     id: Annotated[Counter, Meta(description="increases with each event")] = 0
-    at: Annotated[
-        float, Meta(description="when the hub received it, in seconds since the epoch")
-    ]
+    at: Annotated[float, Meta(description="when the hub received it, in seconds since the epoch")]
     kind: Annotated[str, Meta(description="the event type; see docs/observability.md")]
     subject: str
     text: str
     happened_at: Annotated[
-        Timestamp,
-        Meta(description="by the hub's clock; offline devices report events late"),
+        Timestamp, Meta(description="by the hub's clock; offline devices report events late")
     ] = 0.0
     site: str = ""
-    node: Annotated[
-        str, Meta(description="the acting or affected device; empty for the hub")
-    ] = ""
+    node: Annotated[str, Meta(description="the acting or affected device; empty for the hub")] = ""
     peer: Annotated[
-        str,
-        Meta(description="the other device: the failed one, or the slot's last owner"),
+        str, Meta(description="the other device: the failed one, or the slot's last owner")
     ] = ""
     deployment: str = ""
     slot: Annotated[str, Meta(description="replica slot, such as web/web.2")] = ""
@@ -154,15 +139,9 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "until it was declared dead, by the clock of `node`"
         ),
     ] = 0.0
-    taken_after: Annotated[
-        float, Meta(description="… until the slot was taken over")
-    ] = 0.0
-    served_after: Annotated[
-        float, Meta(description="… until the replica served again")
-    ] = 0.0
-    run: Annotated[
-        str, Meta(description="the name of a job run, the same for all attempts")
-    ] = ""
+    taken_after: Annotated[float, Meta(description="… until the slot was taken over")] = 0.0
+    served_after: Annotated[float, Meta(description="… until the replica served again")] = 0.0
+    run: Annotated[str, Meta(description="the name of a job run, the same for all attempts")] = ""
     outcome: Annotated[
         str,
         Meta(

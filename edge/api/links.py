@@ -19,9 +19,7 @@ class LinkWish(Struct, frozen=True, kw_only=True):
 
     name: Name
     shows: LinkScope = "wall"
-    lasts: Annotated[
-        float, Meta(gt=0, le=LINK_LIFETIME_MAX, description="lifetime in seconds")
-    ]
+    lasts: Annotated[float, Meta(gt=0, le=LINK_LIFETIME_MAX, description="lifetime in seconds")]
 
 
 class LinkMade(Struct, frozen=True, kw_only=True):

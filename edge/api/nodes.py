@@ -60,46 +60,29 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = {}
     last_seen: Timestamp = 0.0
     facts: FactsRow | None = None
-    scheduling: Annotated[str, Meta(description="active, cordoned or drained")] = (
-        "active"
-    )
+    scheduling: Annotated[str, Meta(description="active, cordoned or drained")] = "active"
     approved: bool = True
-    reporting: Annotated[
-        bool, Meta(description="whether it is connected to the hub")
-    ] = True
-    sealed: Annotated[
-        tuple[str, ...], Meta(description="names of the secrets it can read")
-    ] = ()
+    reporting: Annotated[bool, Meta(description="whether it is connected to the hub")] = True
+    sealed: Annotated[tuple[str, ...], Meta(description="names of the secrets it can read")] = ()
     voucher: Annotated[str, Meta(description="the join token it enrolled with")] = ""
     member: Annotated[str, Meta(description="digest of its member document")] = ""
     node_version: Annotated[
         Counter, Meta(description="version of its node document, 0 for none")
     ] = 0
-    held: Annotated[
-        dict[str, Counter], Meta(description="stream → stored document version")
-    ] = {}
+    held: Annotated[dict[str, Counter], Meta(description="stream → stored document version")] = {}
     alarm: Annotated[str, Meta(description="a problem with its identity")] = ""
     reason: Annotated[str, Meta(description="the evidence for its state")] = ""
     joined_at: Annotated[
-        Timestamp,
-        Meta(description="when it joined, by its oldest certificate on record"),
+        Timestamp, Meta(description="when it joined, by its oldest certificate on record")
     ] = 0.0
-    schema: Annotated[
-        Counter, Meta(description="the schema version it supports, 0 if unknown")
-    ] = 0
-    version: Annotated[
-        str, Meta(description="its edge-node version, empty if not reported")
-    ] = ""
+    schema: Annotated[Counter, Meta(description="the schema version it supports, 0 if unknown")] = 0
+    version: Annotated[str, Meta(description="its edge-node version, empty if not reported")] = ""
     # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
-    device_marks: Annotated[
-        str, Meta(description="short hashes of its other names in /dev")
-    ] = ""
+    device_marks: Annotated[str, Meta(description="short hashes of its other names in /dev")] = ""
     unlimited: Annotated[
         tuple[str, ...], Meta(description="resources that its kernel cannot limit")
     ] = ()
-    trouble: Annotated[
-        str, Meta(description="why it cannot run containers; empty if it can")
-    ] = ""
+    trouble: Annotated[str, Meta(description="why it cannot run containers; empty if it can")] = ""
     firewall: Annotated[
         str, Meta(description="the firewall that blocks its containers, if any")
     ] = ""
@@ -112,8 +95,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         Meta(description="replicas that last ran there and are now unassigned"),
     ] = None
     features: Annotated[
-        tuple[str, ...],
-        Meta(description="what its edge-node supports beyond its schema version"),
+        tuple[str, ...], Meta(description="what its edge-node supports beyond its schema version")
     ] = ()
 
 
@@ -132,12 +114,9 @@ class NeighbourRow(Struct, frozen=True, kw_only=True):
     site: str
     state: Annotated[str, Meta(description="unknown, alive, suspect, dead or leaving")]
     path: Annotated[
-        str,
-        Meta(description="`peer` or `broker` if it is reachable only indirectly"),
+        str, Meta(description="`peer` or `broker` if it is reachable only indirectly")
     ] = ""
-    has_hub: Annotated[
-        bool, Meta(description="whether `peer` reports a hub connection")
-    ] = False
+    has_hub: Annotated[bool, Meta(description="whether `peer` reports a hub connection")] = False
     reason: str = ""
     at: Timestamp = 0.0
 
@@ -158,8 +137,7 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     took: Annotated[float, Meta(description="seconds of its last attempt")] = 0.0
     done_at: Timestamp = 0.0
     turn: Annotated[
-        str,
-        Meta(description="a step's state in the newest run: `waiting`, `passed over`"),
+        str, Meta(description="a step's state in the newest run: `waiting`, `passed over`")
     ] = ""
 
 
@@ -190,9 +168,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = ""
     device: Annotated[str, Meta(description="id of the device")] = ""
     wanted: Annotated[Counter, Meta(description="assigned revision, 0: none")] = 0
-    scale: Annotated[
-        str, Meta(description="with autoscaling: the replica count and load")
-    ] = ""
+    scale: Annotated[str, Meta(description="with autoscaling: the replica count and load")] = ""
     job: JobRow | None = None
     data_left_on: Annotated[
         str, Meta(description="a device on which this replica left its data behind")
@@ -215,9 +191,7 @@ class VoucherRow(Struct, frozen=True, kw_only=True):
     used: Annotated[Counter, Meta(description="how many have joined")]
     opens_at: Timestamp
     closes_at: Timestamp
-    approve: Annotated[
-        bool, Meta(description="whether its devices wait for an approval")
-    ] = False
+    approve: Annotated[bool, Meta(description="whether its devices wait for an approval")] = False
     revoked: bool = False
 
 

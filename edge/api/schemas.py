@@ -17,9 +17,7 @@ def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
     """
     types: list[object] = []
     msgspec.to_builtins(description, enc_hook=types.append)
-    components = msgspec.json.schema_components(
-        types, ref_template="#/components/schemas/{name}"
-    )
+    components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     text = msgspec.json.encode(components).replace(b'Row"', b'"')
     # Other languages lack \A and \Z; their ^ and $ have the same meaning.
     text = text.replace(rb'"pattern":"\\A', b'"pattern":"^').replace(rb'\\Z"', b'$"')

@@ -40,8 +40,7 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     at: Annotated[Timestamp, Meta(description="time of its last metrics, 0 for never")]
     latest: dict[str, float] = {}
     speeds: Annotated[
-        dict[str, float],
-        Meta(description="per-second rates of its network counters"),
+        dict[str, float], Meta(description="per-second rates of its network counters")
     ] = {}
 
 

@@ -79,15 +79,11 @@ def _key(fleet: DoctorInput) -> Iterator[Finding]:
     name, ends = fleet.operator, fleet.key_ends_at
     if ends is None:
         text = "this machine's key is not a trusted operator key"
-        yield problem(
-            "key", text, "edgectl operator add, on the machine with the root key"
-        )
+        yield problem("key", text, "edgectl operator add, on the machine with the root key")
     elif diagnosis := health_rules.check_operator_key(name, ends - fleet.now):
         yield (problem if ends <= fleet.now else warning)("key", *diagnosis)
     else:
-        yield passed(
-            "key", f"key of {name} expires in {_format_days(ends - fleet.now)}"
-        )
+        yield passed("key", f"key of {name} expires in {_format_days(ends - fleet.now)}")
 
 
 def _certificate(fleet: DoctorInput) -> Iterator[Finding]:
@@ -137,9 +133,7 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
     messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
     if messages and MQTT5_REQUIRED_MESSAGE in messages[-1]:
-        yield problem(
-            "broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT"
-        )
+        yield problem("broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT")
     elif fleet.broker_problem:
         advice = "start the broker or the hub that runs it; workloads keep running"
         yield problem("broker", fleet.broker_problem, advice)
@@ -185,9 +179,7 @@ def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
             yield warning("devices", f"{_list_names(matching)} {state}", advice)
     for row in fleet.nodes:
         if row.alarm:
-            advice = (
-                f"edgectl node revoke {row.name}, then enrol the genuine device again"
-            )
+            advice = f"edgectl node revoke {row.name}, then enrol the genuine device again"
             yield problem("devices", f"{row.name}: {row.alarm}", advice)
     members = [row for row in fleet.nodes if row.state != "revoked"]
     ready = sum(row.state == "ready" for row in members)
@@ -245,16 +237,12 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         limit = schemas.max_plan_members(row.schema for row in rows)
         if len(rows) <= limit:
             continue
-        old = [
-            row.name for row in rows if schemas.max_plan_members([row.schema]) == limit
-        ]
+        old = [row.name for row in rows if schemas.max_plan_members([row.schema]) == limit]
         excess = f"{len(rows) - limit} of {len(rows)} devices have no neighbours"
         text = f"site {site}: {excess}, so their replicas cannot fail over"
         advice = f"enrol some at another site: {limit} devices is the limit per site"
         if limit < PLAN_MEMBERS_MAX:
-            advice = (
-                f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices"
-            )
+            advice = f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices"
         yield warning("sites", text, advice)
 
 
@@ -276,9 +264,7 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
         text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
-        advice = (
-            f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
-        )
+        advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
         yield problem("replicas", text, extract_advice(row.reason, advice))
     if len(unhealthy) > LISTED_MAX:
         text = f"and {len(unhealthy) - LISTED_MAX} more that are not healthy"
@@ -290,18 +276,14 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:LISTED_MAX]:
-        remove = (
-            f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
-        )
+        remove = f"`edgectl volumes remove {volume.name}` deletes it if it is not needed"
         yield problem("volumes", f"{volume.summary}; {remove}", volume.command)
     if len(fleet.left_behind) > LISTED_MAX:
         text = f"and {len(fleet.left_behind) - LISTED_MAX} more that were left behind"
         yield problem("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
-        advice = (
-            "add the volume to `volumes` in the manifest, or edgectl volumes remove"
-        )
+        advice = "add the volume to `volumes` in the manifest, or edgectl volumes remove"
         yield warning("volumes", text, advice)
 
 
@@ -330,9 +312,7 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
     counts = {
         name: count
         for name, count in fleet.counters.items()
-        if count
-        and name != DROPPED_EVENTS_COUNTER
-        and not name.endswith(f": {REVOKED_REASON}")
+        if count and name != DROPPED_EVENTS_COUNTER and not name.endswith(f": {REVOKED_REASON}")
     }
     if not counts:
         return
@@ -366,9 +346,7 @@ def _voters(fleet: DoctorInput) -> Iterator[Finding]:
             yield problem("voters", text, f"{advice} --set N1,N2,N3")
         elif len(voting.voters) - len(offline) < voting.majority:
             text = f"site {site}: {_list_names(offline)} unreachable"
-            yield warning(
-                "voters", f"{text}, {voting.majority} needed for a lease", advice
-            )
+            yield warning("voters", f"{text}, {voting.majority} needed for a lease", advice)
         for gone in voting.gone:
             text = f"site {site}: voter {gone} is not an approved device of the site"
             yield warning("voters", text, f"{advice} --remove {gone}")

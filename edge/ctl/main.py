@@ -28,118 +28,55 @@ COMMANDS = {
     "hub": (f"{COMMANDS_PACKAGE}.hub:hub", "Add a hub to the fleet, or restore one."),
     "token": (f"{COMMANDS_PACKAGE}.token:token", "Manage join tokens for new devices."),
     "get": (f"{COMMANDS_PACKAGE}.show:get", "List devices or deployments."),
-    "describe": (
-        f"{COMMANDS_PACKAGE}.describe:describe",
-        "Show a device or deployment in detail.",
-    ),
+    "describe": (f"{COMMANDS_PACKAGE}.describe:describe", "Show a device or deployment in detail."),
     "ps": (f"{COMMANDS_PACKAGE}.show:ps", "List replicas."),
-    "plan": (
-        f"{COMMANDS_PACKAGE}.plan:plan",
-        "Preview what deploying a manifest would do.",
-    ),
-    "diff": (
-        f"{COMMANDS_PACKAGE}.plan:diff",
-        "Compare a manifest with what is deployed.",
-    ),
-    "apply": (
-        f"{COMMANDS_PACKAGE}.apply:apply",
-        "Deploy the changed manifests in a folder.",
-    ),
-    "pin": (
-        f"{COMMANDS_PACKAGE}.apply:pin",
-        "Promote images from one folder to another.",
-    ),
+    "plan": (f"{COMMANDS_PACKAGE}.plan:plan", "Preview what deploying a manifest would do."),
+    "diff": (f"{COMMANDS_PACKAGE}.plan:diff", "Compare a manifest with what is deployed."),
+    "apply": (f"{COMMANDS_PACKAGE}.apply:apply", "Deploy the changed manifests in a folder."),
+    "pin": (f"{COMMANDS_PACKAGE}.apply:pin", "Promote images from one folder to another."),
     "show": (f"{COMMANDS_PACKAGE}.apply:show", "Print the manifest of a deployment."),
-    "convert": (
-        f"{COMMANDS_PACKAGE}.convert:convert",
-        "Convert a Compose file to a manifest.",
-    ),
+    "convert": (f"{COMMANDS_PACKAGE}.convert:convert", "Convert a Compose file to a manifest."),
     "deploy": (f"{COMMANDS_PACKAGE}.deploy:deploy", "Sign and deploy a manifest."),
-    "rollout": (
-        f"{COMMANDS_PACKAGE}.rollout:rollout",
-        "Watch, pause or roll back a rollout.",
-    ),
+    "rollout": (f"{COMMANDS_PACKAGE}.rollout:rollout", "Watch, pause or roll back a rollout."),
     "delete": (f"{COMMANDS_PACKAGE}.deploy:delete", "Delete a deployment."),
     "secret": (f"{COMMANDS_PACKAGE}.secret:secret", "Manage encrypted secrets."),
-    "registry": (
-        f"{COMMANDS_PACKAGE}.registry:registry",
-        "Manage registry logins and mirrors.",
-    ),
-    "node": (
-        f"{COMMANDS_PACKAGE}.node:node",
-        "Approve, label, cordon, drain or revoke devices.",
-    ),
+    "registry": (f"{COMMANDS_PACKAGE}.registry:registry", "Manage registry logins and mirrors."),
+    "node": (f"{COMMANDS_PACKAGE}.node:node", "Approve, label, cordon, drain or revoke devices."),
     "site": (f"{COMMANDS_PACKAGE}.site:site", "Manage a site's voters and DNS."),
     "dashboard": (f"{COMMANDS_PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
     "logs": (f"{COMMANDS_PACKAGE}.logs:logs", "Print container logs."),
     "exec": (f"{COMMANDS_PACKAGE}.exec:execute", "Run a command in a container."),
     "cp": (f"{COMMANDS_PACKAGE}.cp:cp", "Copy files to or from a container or volume."),
-    "volumes": (
-        f"{COMMANDS_PACKAGE}.volumes:manage_volumes",
-        "List, remove or reattach volumes.",
-    ),
+    "volumes": (f"{COMMANDS_PACKAGE}.volumes:manage_volumes", "List, remove or reattach volumes."),
     "port-forward": (
         f"{COMMANDS_PACKAGE}.port_forward:port_forward",
         "Forward a local port to a container.",
     ),
-    "top": (
-        f"{COMMANDS_PACKAGE}.top:top",
-        "Show resource usage of devices or replicas.",
-    ),
+    "top": (f"{COMMANDS_PACKAGE}.top:top", "Show resource usage of devices or replicas."),
     "restart": (f"{COMMANDS_PACKAGE}.restart:restart", "Restart containers."),
     "run": (f"{COMMANDS_PACKAGE}.run:run", "Run a job now."),
     "runs": (f"{COMMANDS_PACKAGE}.run:runs", "List job runs and their results."),
-    "events": (
-        f"{COMMANDS_PACKAGE}.events:events",
-        "List events from the hub and devices.",
-    ),
+    "events": (f"{COMMANDS_PACKAGE}.events:events", "List events from the hub and devices."),
     "alerts": (f"{COMMANDS_PACKAGE}.alerts:alerts", "List active alerts."),
-    "maintenance": (
-        f"{COMMANDS_PACKAGE}.maintenance:maintenance",
-        "Silence a site's alerts.",
-    ),
+    "maintenance": (f"{COMMANDS_PACKAGE}.maintenance:maintenance", "Silence a site's alerts."),
     "why": (f"{COMMANDS_PACKAGE}.why:why", "Explain why a replica runs where it does."),
     "net": (f"{COMMANDS_PACKAGE}.net:net", "List services and test connectivity."),
     "cost": (f"{COMMANDS_PACKAGE}.cost:cost", "Show network traffic and disk writes."),
-    "doctor": (
-        f"{COMMANDS_PACKAGE}.doctor:doctor",
-        "Diagnose problems and suggest fixes.",
-    ),
-    "bundle": (
-        f"{COMMANDS_PACKAGE}.bundle:bundle",
-        "Create a support bundle for a bug report.",
-    ),
-    "context": (
-        f"{COMMANDS_PACKAGE}.context:context",
-        "Manage and switch between fleets.",
-    ),
+    "doctor": (f"{COMMANDS_PACKAGE}.doctor:doctor", "Diagnose problems and suggest fixes."),
+    "bundle": (f"{COMMANDS_PACKAGE}.bundle:bundle", "Create a support bundle for a bug report."),
+    "context": (f"{COMMANDS_PACKAGE}.context:context", "Manage and switch between fleets."),
     "key": (f"{COMMANDS_PACKAGE}.key:key", "Create, unlock or lock your operator key."),
-    "operator": (
-        f"{COMMANDS_PACKAGE}.operator:operator",
-        "Manage operators and their access.",
-    ),
-    "trust": (
-        f"{COMMANDS_PACKAGE}.fleet:trust",
-        "Show the keys that the fleet trusts.",
-    ),
+    "operator": (f"{COMMANDS_PACKAGE}.operator:operator", "Manage operators and their access."),
+    "trust": (f"{COMMANDS_PACKAGE}.fleet:trust", "Show the keys that the fleet trusts."),
     "mqtt": (f"{COMMANDS_PACKAGE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
     "integrations": (
         f"{COMMANDS_PACKAGE}.integrations:integrations",
         "Connect Prometheus or Home Assistant.",
     ),
-    "image": (
-        f"{COMMANDS_PACKAGE}.image:image",
-        "Build and flash bootable device images.",
-    ),
-    "simulate": (
-        f"{COMMANDS_PACKAGE}.simulate:simulate",
-        "Test a manifest against failures.",
-    ),
+    "image": (f"{COMMANDS_PACKAGE}.image:image", "Build and flash bootable device images."),
+    "simulate": (f"{COMMANDS_PACKAGE}.simulate:simulate", "Test a manifest against failures."),
     "lab": (f"{COMMANDS_PACKAGE}.lab:lab", "Run a test fleet on this machine."),
-    "completion": (
-        f"{COMMANDS_PACKAGE}.completion:completion",
-        "Print a shell completion script.",
-    ),
+    "completion": (f"{COMMANDS_PACKAGE}.completion:completion", "Print a shell completion script."),
 }
 
 
@@ -194,9 +131,7 @@ class LazyGroup(click.Group):
 
 
 @click.group(
-    cls=LazyGroup,
-    epilog=help_epilog(),
-    context_settings={"help_option_names": ["-h", "--help"]},
+    cls=LazyGroup, epilog=help_epilog(), context_settings={"help_option_names": ["-h", "--help"]}
 )
 @click.version_option(__version__, message="%(version)s")
 @options.output_option
@@ -239,9 +174,7 @@ def run(command: Callable[[], object]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return ExitCode.FAILURE
     except EdgeError as error:
-        _report(
-            error, f"{error}; {HUB_DOWN_HINT}" if isinstance(error, Unreachable) else ""
-        )
+        _report(error, f"{error}; {HUB_DOWN_HINT}" if isinstance(error, Unreachable) else "")
         return exit_code_for(error)
     except Exception as error:  # noqa: BLE001 - report it without a traceback
         defect = f"unexpected error: {type(error).__name__}: {error}; {BUG_HINT}"

@@ -88,9 +88,7 @@ class NameParam(click.ParamType[str]):
         from edge import names  # imported late to keep `--help` fast
 
         if not names.is_name(str(value)):
-            self.fail(
-                f"{value!r} is not a valid name; use {names.NAME_RULE}", param, ctx
-            )
+            self.fail(f"{value!r} is not a valid name; use {names.NAME_RULE}", param, ctx)
         return str(value)
 
 
@@ -141,14 +139,10 @@ def with_global_options(
     @context_option
     @click.pass_context
     @functools.wraps(command)
-    def run(
-        ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs
-    ) -> int | None:
+    def run(ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> int | None:
         parent = ctx.find_object(GlobalOptions) or GlobalOptions()
         opts = GlobalOptions(
-            context=str(name)
-            if (name := kwargs.pop("context_name"))
-            else parent.context,
+            context=str(name) if (name := kwargs.pop("context_name")) else parent.context,
             output=str(kwargs.pop("output_as") or parent.output),
         )
         return command(opts, *args, **kwargs)

@@ -11,22 +11,14 @@ from edge.names import KEY_SPELLING, Name
 Scheduling = Literal["active", "cordoned", "drained"]
 PEM_MAX = 16 * 1024
 Id = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}\Z")]
-Recipient = Annotated[
-    str, Meta(pattern=rf"\A([a-z0-9-]{{1,63}}|operator:{KEY_SPELLING})\Z")
-]
-SecretName = Annotated[
-    str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
-]
+Recipient = Annotated[str, Meta(pattern=rf"\A([a-z0-9-]{{1,63}}|operator:{KEY_SPELLING})\Z")]
+SecretName = Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}/[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
 Parent = Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")]
-Box = Annotated[
-    str, Meta(max_length=160 * 1024)
-]  # a 64 KiB secret, base64-encoded three times
+Box = Annotated[str, Meta(max_length=160 * 1024)]  # a 64 KiB secret, base64-encoded three times
 Ids = Annotated[tuple[Id, ...], Meta(max_length=10_000)]
 Threshold = Annotated[int, Meta(ge=1, le=envelope.SIGNATURES_MAX // 2)]
 """Half of an envelope's signatures: in a rotation, old and new root keys both sign."""
-Subject = Annotated[
-    str, Meta(pattern=r"\A(view\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
-]
+Subject = Annotated[str, Meta(pattern=r"\A(view\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
 
 struct_fields = cache(structs.fields)
 """A cached `msgspec.structs.fields`, which otherwise recomputes them on each call."""

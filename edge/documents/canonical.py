@@ -53,6 +53,4 @@ def _ambiguous(shape: type[msgspec.Struct]) -> tuple[tuple[str, object], ...]:
 def _may_be_ambiguous(hint: Any) -> bool:  # noqa: ANN401 - a type, or a generic of types
     if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         return bool(_ambiguous(hint))
-    return hint is float or any(
-        _may_be_ambiguous(each) for each in typing.get_args(hint)
-    )
+    return hint is float or any(_may_be_ambiguous(each) for each in typing.get_args(hint))

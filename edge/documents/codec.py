@@ -54,10 +54,7 @@ def parse(payload_type: str, body: bytes) -> Document:
         document = msgspec.json.decode(body, type=shape)
     except DECODE_ERRORS as error:
         return _parse_leniently(body, shape, error)
-    if (
-        encode(canonical.canonicalise(document)) != body
-        or type_of(document) != payload_type
-    ):
+    if encode(canonical.canonicalise(document)) != body or type_of(document) != payload_type:
         raise WireError(f"cannot read a {kind_of(shape)}: not canonically encoded")
     return document
 

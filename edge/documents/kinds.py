@@ -28,14 +28,7 @@ from edge.documents.operator_signed import (
     Voucher,
 )
 from edge.documents.root_signed import Trust
-from edge.documents.voices import (
-    Assignment,
-    Beacon,
-    CertificateRequest,
-    Member,
-    Plan,
-    Report,
-)
+from edge.documents.voices import Assignment, Beacon, CertificateRequest, Member, Plan, Report
 
 KEEP_ALL = 0
 RESERVED = ("config", "claim", "grant")

@@ -5,16 +5,7 @@ from typing import Annotated, Literal
 from msgspec import Meta
 
 from edge import model
-from edge.documents.base import (
-    Box,
-    Document,
-    Id,
-    Ids,
-    Parent,
-    Recipient,
-    Scheduling,
-    SecretName,
-)
+from edge.documents.base import Box, Document, Id, Ids, Parent, Recipient, Scheduling, SecretName
 from edge.model import Since
 from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
 from edge.rollout.shapes import Rollout

@@ -115,10 +115,7 @@ def supported_schemas() -> range:
 def required_schema(part: msgspec.Struct) -> tuple[int, str]:
     """Return the schema version that a part needs, and the field that needs it."""
     used = _used((part,), _searches(tuple(FEATURE_SCHEMAS)))
-    return max(
-        ((FEATURE_SCHEMAS[each], each.name) for each in used),
-        default=(FIRST_SCHEMA, ""),
-    )
+    return max(((FEATURE_SCHEMAS[each], each.name) for each in used), default=(FIRST_SCHEMA, ""))
 
 
 def max_plan_members(numbers: Iterable[int]) -> int:
@@ -143,9 +140,7 @@ def encode_capabilities(
 
 def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the features in `Report.schemas` that have no schema version."""
-    return tuple(
-        e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX)
-    )
+    return tuple(e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX))
 
 
 def reported_schema(entries: Iterable[str]) -> int:
@@ -155,9 +150,7 @@ def reported_schema(entries: Iterable[str]) -> int:
 
 @lru_cache(maxsize=RELEASE_CACHE_SIZE)
 def _parse_schema(entries: tuple[str, ...]) -> int:
-    return max(
-        (int(word) for word in entries if word.isdecimal()), default=FIRST_SCHEMA
-    )
+    return max((int(word) for word in entries if word.isdecimal()), default=FIRST_SCHEMA)
 
 
 def reported_release(entries: Iterable[str]) -> str:
@@ -168,9 +161,7 @@ def reported_release(entries: Iterable[str]) -> str:
 @lru_cache(maxsize=RELEASE_CACHE_SIZE)
 def _parse_release(words: tuple[str, ...]) -> str:
     releases = (
-        word.removeprefix(RELEASE_PREFIX)
-        for word in words
-        if word.startswith(RELEASE_PREFIX)
+        word.removeprefix(RELEASE_PREFIX) for word in words if word.startswith(RELEASE_PREFIX)
     )
     return next(releases, "")
 
@@ -247,9 +238,7 @@ def _default(shape: type[msgspec.Struct], name: str) -> object:
 def _defaults(shape: type[msgspec.Struct]) -> dict[str, object]:
     """Return each field's default, or NODEFAULT for a required field."""
     return {
-        each.name: each.default
-        if each.default_factory is NODEFAULT
-        else each.default_factory()
+        each.name: each.default if each.default_factory is NODEFAULT else each.default_factory()
         for each in struct_fields(shape)
     }
 
@@ -270,9 +259,7 @@ class _Searches(dict[type, _Search]):
         shapes = {each.shape for each in self._features}
         inner = tuple(
             field.name
-            for field in (
-                struct_fields(shape) if issubclass(shape, msgspec.Struct) else ()
-            )
+            for field in (struct_fields(shape) if issubclass(shape, msgspec.Struct) else ())
             if any(shapes & _nested_types(each) for each in _structs_in(field.type))
         )
         own = (each for each in self._features if each.shape is shape)

@@ -7,16 +7,7 @@ from msgspec import Meta
 from edge import model
 from edge.documents.base import Document, Id, SecretName, Subject
 from edge.model import Since
-from edge.names import (
-    Counter,
-    HostText,
-    KeyText,
-    Name,
-    Seconds,
-    ServiceName,
-    Short,
-    SlotName,
-)
+from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short, SlotName
 
 PLAN_MEMBERS_MAX_V1 = 100
 """The most devices in a site plan of schema 1; more need schema 2."""
@@ -76,8 +67,7 @@ class Report(Document, frozen=True, tag="report"):
     passed_on: Annotated[bool, Since(6)] = False
     """Whether it reaches the hub through a neighbour's proxy."""
     volumes: Annotated[
-        Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=VOLUMES_MAX)] | None,
-        Since(10),
+        Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=VOLUMES_MAX)] | None, Since(10)
     ] = None
     """None if the device cannot list them. Every reader of schema 10 skips unknown
     fields of a report, so this one needs no number of its own."""

@@ -71,9 +71,7 @@ class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
     kind: Annotated[str, Meta(max_length=KIND_MAX)]
     subject: Short
     text: Annotated[str, Meta(max_length=EVENT_BYTES_MAX)]
-    ago: Annotated[
-        Seconds, Meta(description="seconds between the event and this message")
-    ] = 0.0
+    ago: Annotated[Seconds, Meta(description="seconds between the event and this message")] = 0.0
 
 
 def fields_from_subject(subject: str) -> EventFields:

@@ -20,9 +20,7 @@ class EventKind(Struct, frozen=True):
 
 EVENT_KINDS: Mapping[str, EventKind] = {
     "accepted": EventKind("both", "A signed document was verified and took effect."),
-    "access": EventKind(
-        "hub", "MQTT certificates, metrics tokens or links were revoked."
-    ),
+    "access": EventKind("hub", "MQTT certificates, metrics tokens or links were revoked."),
     "action": EventKind("device", "The device acted on a container or an image."),
     "alarm": EventKind("hub", "Two machines use one key, or a disk was restored."),
     "alert": EventKind("hub", "An alert fired or was resolved."),
@@ -54,9 +52,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "lost": EventKind("hub", "No device supplied the documents a restored hub lacks."),
     "moved": EventKind("device", "A replica moved from one neighbour to another."),
     "orphan": EventKind("device", "A container that Podman lost track of was killed."),
-    "paused": EventKind(
-        "hub", "A restored hub stopped signing until it has recovered."
-    ),
+    "paused": EventKind("hub", "A restored hub stopped signing until it has recovered."),
     "placed": EventKind("hub", "A replica was scheduled on a device, by a named rule."),
     "path": EventKind("hub", "The route to a device, or between two sites, changed."),
     "planned": EventKind("hub", "Sites received a new failover plan."),
@@ -64,9 +60,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "proved": EventKind("device", "A new revision stayed healthy for its bake time."),
     "recovery": EventKind("device", "The device submitted documents the hub had lost."),
     "refused": EventKind("both", "A document or message was rejected."),
-    "remark": EventKind(
-        "device", "Podman printed a message during a successful action."
-    ),
+    "remark": EventKind("device", "Podman printed a message during a successful action."),
     "renewed": EventKind("device", "The device's certificate was renewed."),
     "restarted": EventKind("device", "A container exited and was restarted."),
     "restored": EventKind("hub", "A device reported from an old disk and is resynced."),
@@ -88,9 +82,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "untold": EventKind("hub", "An alert notification could not be delivered."),
     "weak": EventKind("device", "The device's system lacks a security protection."),
     "went back": EventKind("device", "A replica rolled back to an older revision."),
-    "yielded": EventKind(
-        "device", "Two devices ran one replica; the other copy stays."
-    ),
+    "yielded": EventKind("device", "Two devices ran one replica; the other copy stays."),
 }
 
 

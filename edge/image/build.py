@@ -58,14 +58,9 @@ def build(
     with work_directory() as folder:
         (folder / "stage").mkdir()
         parts = debian.build_parts(
-            recipe,
-            options,
-            folder / "stage",
-            scale_progress(report, 0.0, PROGRESS_STAGED),
+            recipe, options, folder / "stage", scale_progress(report, 0.0, PROGRESS_STAGED)
         )
-        return write_image(
-            parts, card, output, scale_progress(report, PROGRESS_STAGED, 1.0)
-        )
+        return write_image(parts, card, output, scale_progress(report, PROGRESS_STAGED, 1.0))
 
 
 def check_output_path(output: Path) -> None:
@@ -117,9 +112,7 @@ def write_image(
         image=output,
         bytes=output.stat().st_size,
         sha256=digest,
-        sidecar_files=tuple(
-            sidecar_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)
-        ),
+        sidecar_files=tuple(sidecar_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)),
     )
 
 
@@ -128,11 +121,7 @@ def write_checksum(image: Path) -> str:
     with image.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     text = f"{digest}  {image.name}\n"
-    files.write(
-        sidecar_path(image, CHECKSUM_SUFFIX),
-        text.encode(),
-        mode=compression.PUBLIC_MODE,
-    )
+    files.write(sidecar_path(image, CHECKSUM_SUFFIX), text.encode(), mode=compression.PUBLIC_MODE)
     return digest
 
 
@@ -159,9 +148,7 @@ def work_directory() -> Iterator[Path]:
             raise ImageError(f"cannot build in {parent}: {error}") from error
 
 
-def scale_progress(
-    report: ProgressCallback, first: float, last: float
-) -> ProgressCallback:
+def scale_progress(report: ProgressCallback, first: float, last: float) -> ProgressCallback:
     """Return a callback that maps a step's progress to ``first``…``last``."""
 
     def report_step(activity: str, fraction: float) -> None:

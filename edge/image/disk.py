@@ -59,12 +59,8 @@ def read_card(image: Path, table: PartitionTable) -> CardContents:
     """
     volume = fat.partition_volume(image, table[gpt.CARD_NAME], 0)
     try:
-        contents = {
-            each: fat.read(volume, each) for each in (card.JOIN_FILE, card.NETWORK_FILE)
-        }
-        texts = {
-            name: decode_text(content or b"") for name, content in contents.items()
-        }
+        contents = {each: fat.read(volume, each) for each in (card.JOIN_FILE, card.NETWORK_FILE)}
+        texts = {name: decode_text(content or b"") for name, content in contents.items()}
     except (ImageError, ValueError) as error:
         problem = f"cannot read partition {gpt.CARD_NAME} of {image}: it is damaged"
         advice = "pass both --join and --network to recreate it"
@@ -111,9 +107,7 @@ def _rewrite_card(raw: Path, change: CardUpdate, now: float) -> CardContents:
         raise ConfigError("cannot set a hub: the image has no join file; pass --join")
     new_card = CardContents(
         join=card.prepare_join_file(join, change.hubs, now) if join else "",
-        network=card.prepare_network_file(
-            network or card.NETWORK_TEMPLATE, change.wifi
-        ),
+        network=card.prepare_network_file(network or card.NETWORK_TEMPLATE, change.wifi),
     )
     assemble.write_card(new_card, raw, table, int(now))
     return new_card

@@ -9,10 +9,7 @@ from dataclasses import dataclass
 
 DEFAULT_MEMORY_MIB = 512
 """The memory of the smallest devices that Tutti supports."""
-QEMU_PROGRAMS: Mapping[str, str] = {
-    "amd64": "qemu-system-x86_64",
-    "arm64": "qemu-system-aarch64",
-}
+QEMU_PROGRAMS: Mapping[str, str] = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
 # q35 has the bus that the watchdog needs. Emulating the standard pointer authentication
 # halves the speed.
 MACHINE_ARGS: Mapping[str, tuple[str, ...]] = {
@@ -62,9 +59,7 @@ class VmFiles:
     console: str
 
 
-def build_command(
-    hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()
-) -> list[str]:
+def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()) -> list[str]:
     """Return the QEMU command, with QMP on its stdin and stdout.
 
     ``prefix`` is a command that enters a namespace first. QEMU is killed when its
@@ -83,10 +78,7 @@ def build_command(
         *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
         *("-netdev", _network(hardware.tap)),
         *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),
-        *(
-            "-smbios",
-            f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}",
-        ),
+        *("-smbios", f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}"),
         *("-device", "i6300esb", "-watchdog-action", "reset"),
         *("-device", "virtio-rng-pci"),
         *("-chardev", f"file,id=console,append=on,path={_escape(state.console)}"),

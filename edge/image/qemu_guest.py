@@ -32,11 +32,7 @@ class QemuGuest:
     """A virtual device that boots from an image."""
 
     def __init__(
-        self,
-        image: Path,
-        folder: Path,
-        hardware: VmHardware,
-        prefix: tuple[str, ...] = (),
+        self, image: Path, folder: Path, hardware: VmHardware, prefix: tuple[str, ...] = ()
     ) -> None:
         """``prefix`` is a command that enters the namespace of ``hardware.tap``."""
         self.folder = folder
@@ -58,10 +54,7 @@ class QemuGuest:
         command = qemu_command.build_command(self.hardware, self._files, self._prefix)
         for program in (command[0], *self._prefix[:1], self._program):
             tools.find_program(program)
-        with (
-            (self.folder / "qmp.log").open("wb") as qmp_log,
-            self._log.open("wb") as log,
-        ):
+        with (self.folder / "qmp.log").open("wb") as qmp_log, self._log.open("wb") as log:
             self._process = subprocess.Popen(
                 command,
                 stdin=subprocess.PIPE,
@@ -118,9 +111,7 @@ class QemuGuest:
                 break
         detail = f"after {seconds:g} s" if self.is_running else "(powered off)"
         problem = f"cannot see {text!r} on the console of {self.folder.name} {detail}"
-        raise ImageError(
-            f"{problem}; last output:\n{self.console()[-MAX_ERROR_CHARS:]}"
-        )
+        raise ImageError(f"{problem}; last output:\n{self.console()[-MAX_ERROR_CHARS:]}")
 
     @property
     def pid(self) -> int:

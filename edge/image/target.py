@@ -7,14 +7,10 @@ from typing import Any
 
 from edge.image.layout.gpt import MIB, SECTOR_BYTES
 
-LSBLK_COLUMNS = (
-    "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
-)
+LSBLK_COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
 WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
 """The lsblk types that are a whole disk rather than a partition."""
-SYSTEM_MOUNTS = frozenset(
-    {"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"}
-)
+SYSTEM_MOUNTS = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
 MIN_STATE_SIZE = 640 * MIB
 """Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
 GIGABYTE = 1e9
@@ -53,9 +49,7 @@ def parse(output: bytes) -> BlockDevice:
         model=f"{model} ({bus})" if model and bus else model or bus,
         is_read_only=bool(device["ro"]),
         sector_size=int(device.get("log-sec") or SECTOR_BYTES),
-        contents=tuple(
-            _describe(each) for each in parts[1:] or parts if _has_content(each)
-        ),
+        contents=tuple(_describe(each) for each in parts[1:] or parts if _has_content(each)),
         mounted=tuple(place for each in parts for place in _mounts(each)),
     )
 

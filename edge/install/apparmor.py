@@ -35,6 +35,4 @@ def loaded_podman_profiles(listing: Path = LOADED_PROFILES_FILE) -> tuple[str, .
     except OSError:
         return ()
     names = (line.rpartition(" (")[0] for line in lines)
-    return tuple(
-        sorted(name for name in names if name.startswith(PODMAN_PROFILE_PREFIX))
-    )
+    return tuple(sorted(name for name in names if name.startswith(PODMAN_PROFILE_PREFIX)))

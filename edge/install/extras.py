@@ -30,9 +30,7 @@ class MissingExtraHandler:
         pass
 
     def __exit__(self, _type: object, error: BaseException | None, _tb: object) -> None:
-        if isinstance(error, Exception) and (
-            advice := explain_import_error(error, self._extra)
-        ):
+        if isinstance(error, Exception) and (advice := explain_import_error(error, self._extra)):
             sys.exit(f"{self._program}: {advice}")
 
 

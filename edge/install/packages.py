@@ -16,10 +16,7 @@ DEVICE_PACKAGES = {
     "conntrack": ("conntrack",),
     "dnsmasq-base": ("dnsmasq",),
     "wireguard-tools": ("wg",),
-    "ca-certificates": (
-        "/etc/ssl/certs/ca-certificates.crt",
-        "/etc/ssl/certs/ca-bundle.crt",
-    ),
+    "ca-certificates": ("/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/certs/ca-bundle.crt"),
 }
 """Netavark comes first, or apt picks another network backend for Podman.
 

@@ -152,18 +152,12 @@ def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the remaining install steps, in order."""
     links = ((path, target) for path, target in sorted(needs.links.items()))
     units = tuple(_unit_steps(needs, state))
-    changed = {
-        each.path if isinstance(each, BackUpUnit) else each.file.path for each in units
-    }
+    changed = {each.path if isinstance(each, BackUpUnit) else each.file.path for each in units}
     services = (*needs.shared_services, *needs.services)
     outdated = {each for each in services if f"{ADMIN_UNIT_DIR}/{each}" in changed}
     return (
         *((InstallPackages(state.missing_packages),) if state.missing_packages else ()),
-        *(
-            WriteFile(each)
-            for each in needs.files
-            if state.files.get(each.path) != each
-        ),
+        *(WriteFile(each) for each in needs.files if state.files.get(each.path) != each),
         *(CreateLink(path, to) for path, to in links if state.links.get(path) != to),
         *units,
         *((ReloadSystemd(),) if units else ()),
@@ -175,9 +169,7 @@ def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     )
 
 
-def _unit_steps(
-    needs: Requirements, state: SystemState
-) -> Iterator[BackUpUnit | WriteFile]:
+def _unit_steps(needs: Requirements, state: SystemState) -> Iterator[BackUpUnit | WriteFile]:
     """Yield steps for outdated unit files. A packaged unit needs no copy."""
     for unit in needs.units:
         path = f"{ADMIN_UNIT_DIR}/{unit.path}"

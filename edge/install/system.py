@@ -132,9 +132,7 @@ def _half_installed(packages: Iterable[str]) -> set[str]:
     if shutil.which("dpkg-query", path=SEARCH_PATH) is None:
         return set()
     row_format = "${db:Status-Status} ${Package}\n"
-    result = _call(
-        "dpkg-query", "-W", "-f", row_format, *packages
-    )  # exit code 1: unknown package
+    result = _call("dpkg-query", "-W", "-f", row_format, *packages)  # exit code 1: unknown package
     rows = (line.split() for line in result.stdout.splitlines())
     return {row[1] for row in rows if row[0] in INTERRUPTED_STATES}
 
@@ -142,11 +140,7 @@ def _half_installed(packages: Iterable[str]) -> set[str]:
 def _exists(name: str) -> bool:
     """Return whether a file with this path or a program with this name exists."""
     search_path = ":".join((SEARCH_PATH, *PODMAN_HELPER_DIRS))
-    return (
-        Path(name).exists()
-        if "/" in name
-        else bool(shutil.which(name, path=search_path))
-    )
+    return Path(name).exists() if "/" in name else bool(shutil.which(name, path=search_path))
 
 
 def _read_file(path: str) -> FileSpec | None:
@@ -165,10 +159,7 @@ def _is_started(unit: str) -> bool:
     is_enabled = _call("systemctl", "is-enabled", unit).returncode == 0
     if not SYSTEMD_RUN_DIR.exists():
         return is_enabled
-    return (
-        is_enabled
-        and _call("systemctl", "is-active", unit).stdout.strip() in ACTIVE_STATES
-    )
+    return is_enabled and _call("systemctl", "is-active", unit).stdout.strip() in ACTIVE_STATES
 
 
 def perform(step: InstallStep) -> None:
@@ -255,11 +246,7 @@ def podman_service(socket: Path) -> Iterator[str]:
     try:
         with log.open("wb") as output:
             service = subprocess.Popen(
-                argv,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                env=_environment(),
+                argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=_environment()
             )
     except OSError as error:
         raise ConfigError(f"cannot run podman: {error.strerror}") from error
@@ -267,9 +254,7 @@ def podman_service(socket: Path) -> Iterator[str]:
         deadline = time.monotonic() + SERVICE_TIMEOUT
         while not socket.exists():
             if service.poll() is not None or time.monotonic() > deadline:
-                why = " ".join(log.read_text(errors="replace").split())[
-                    -MAX_ERROR_CHARS:
-                ]
+                why = " ".join(log.read_text(errors="replace").split())[-MAX_ERROR_CHARS:]
                 raise ConfigError(f"cannot start Podman's service: {why or 'timeout'}")
             time.sleep(0.05)
         yield url

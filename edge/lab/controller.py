@@ -125,9 +125,7 @@ class LabController:
             raise LabError(f"cannot run podman on {name}: only nodes run containers")
         return podman.command(machine)
 
-    def start(
-        self, name: str, title: str, argv: Sequence[str], environ: Mapping[str, str]
-    ) -> int:
+    def start(self, name: str, title: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:
         """Start a detached process on a machine and return its PID.
 
         ``title`` identifies it for `stop_process`, `pid_of` and `log_path`. ``environ``
@@ -137,17 +135,12 @@ class LabController:
         if self.pid_of(name, title) is not None:
             raise LabError(f"cannot start {title} on {name}: it is already running")
         process = processes.start(
-            argv,
-            environ=environ,
-            log=self.log_path(name, title),
-            namespace=machine.namespace_path,
+            argv, environ=environ, log=self.log_path(name, title), namespace=machine.namespace_path
         )
         processes.save_record(self._record(name, title), process)
         return process.pid
 
-    def stop_process(
-        self, name: str, title: str, *, within: float = STOP_TIMEOUT
-    ) -> None:
+    def stop_process(self, name: str, title: str, *, within: float = STOP_TIMEOUT) -> None:
         """Stop a process from `start`, if it is running: SIGTERM, then SIGKILL."""
         path = self._record(name, title)
         process = processes.load_record(path)

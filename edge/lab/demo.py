@@ -72,10 +72,7 @@ class DemoSession:
         self.subnet = f"10.{octet}.0.0/24"
         self.registry = f"10.{octet}.0.1:5000"
         self.addresses = {f"n{each}": f"10.{octet}.0.{10 + each}" for each in (1, 2, 3)}
-        home = {
-            "EDGE_HOME": str(folder / "home"),
-            "EDGE_LAB_HOME": str(folder / "labs"),
-        }
+        home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
         self.environment = {**os.environ, **home}
 
     def edgectl(self, *args: str, stdin: str | None = None) -> str:
@@ -126,9 +123,7 @@ class DemoSession:
 def main() -> None:
     """Run the demo; exit with 0 if every step succeeded."""
     parser = argparse.ArgumentParser(prog="demo", description=__doc__)
-    parser.add_argument(
-        "--octet", type=int, default=DEFAULT_OCTET, help="use 10.OCTET.0.0/24"
-    )
+    parser.add_argument("--octet", type=int, default=DEFAULT_OCTET, help="use 10.OCTET.0.0/24")
     octet = parser.parse_args().octet
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     demo = DemoSession(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)

@@ -226,8 +226,7 @@ class LabLayout:
     def machines(self) -> tuple[LabMachine, ...]:
         """All machines: hub, broker, further servers, nodes."""
         servers = (
-            self._machine(NodeSpec(name=e, site=""), OPTIONAL_SERVERS[e])
-            for e in self.servers
+            self._machine(NodeSpec(name=e, site=""), OPTIONAL_SERVERS[e]) for e in self.servers
         )
         return (self.hub, self.broker, *servers, *self.nodes)
 
@@ -270,11 +269,7 @@ def mac_address(address: IPv4Address) -> str:
 
 
 def plan_lab(
-    name: str,
-    subnet: str,
-    nodes: tuple[NodeSpec, ...],
-    home: Path,
-    servers: tuple[str, ...] = (),
+    name: str, subnet: str, nodes: tuple[NodeSpec, ...], home: Path, servers: tuple[str, ...] = ()
 ) -> LabLayout:
     """Validate a lab's definition and return its layout, or raise `LabError`."""
     check_name(name)
@@ -331,14 +326,11 @@ def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
         raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES}")
     node_sites = [site for site, size in sizes.items() for _ in range(size)]
     return tuple(
-        NodeSpec(name=f"n{number}", site=site)
-        for number, site in enumerate(node_sites, start=1)
+        NodeSpec(name=f"n{number}", site=site) for number, site in enumerate(node_sites, start=1)
     )
 
 
-def parse_servers(
-    hubs: int, database: str | None, broker: str | None
-) -> tuple[str, ...]:
+def parse_servers(hubs: int, database: str | None, broker: str | None) -> tuple[str, ...]:
     """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
     if not 1 <= hubs <= MAX_HUBS:
         raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS}")

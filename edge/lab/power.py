@@ -23,9 +23,7 @@ from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import switch
 from edge.lab.processes import NetnsId
 
-TMPFS_OPTIONS = (
-    "size=64m,mode=0700"  # a device's /run: runroot, sockets, opened secrets
-)
+TMPFS_OPTIONS = "size=64m,mode=0700"  # a device's /run: runroot, sockets, opened secrets
 MOUNTINFO = Path("/proc/self/mountinfo")
 MOUNT_POINT_FIELD = 4  # proc(5): the fifth field, with spaces and such as \\ooo
 OCTAL_ESCAPE = re.compile(rb"\\([0-7]{3})")
@@ -38,9 +36,7 @@ def power_on(lab: LabLayout, machine: LabMachine) -> None:
     machine.run.mkdir(mode=0o700, parents=True, exist_ok=True)
     machine.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     target = str(machine.run)
-    programs.run_command(
-        "mount", "-t", "tmpfs", "-o", TMPFS_OPTIONS, machine.namespace, target
-    )
+    programs.run_command("mount", "-t", "tmpfs", "-o", TMPFS_OPTIONS, machine.namespace, target)
     if machine.has_podman:
         podman.write_config(lab, machine)
     switch.attach(lab, machine)
@@ -139,9 +135,7 @@ def _remove_cgroups(containers: frozenset[str]) -> None:
     deadline = time.monotonic() + CGROUP_TIMEOUT
     while remaining := [path for path in _cgroups(containers) if not _try_remove(path)]:
         if time.monotonic() > deadline:
-            raise LabError(
-                f"cannot remove cgroup {remaining[0]}: a process is still in it"
-            )
+            raise LabError(f"cannot remove cgroup {remaining[0]}: a process is still in it")
         time.sleep(CGROUP_POLL_INTERVAL)
 
 

@@ -27,9 +27,7 @@ PROC = Path("/proc")
 # mistaken for the program. setsid --fork reparents it to init, so no command has to
 # wait for it. --default-signal undoes the shell's ignoring of Ctrl-C in background
 # jobs, which containers would inherit.
-LAUNCH_SCRIPT = (
-    'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
-)
+LAUNCH_SCRIPT = 'exec 3>&1 </dev/null >>"$0" 2>&1; echo $$ >&3; exec env --default-signal "$@" 3>&-'
 NETNS_GLOBS = ("task/*/ns/net", "fd/*")
 CONTAINER_CGROUP = re.compile(r"libpod-([0-9a-f]{64})")
 KILL_TIMEOUT = 5.0  # a killed process is gone in milliseconds unless a disk hangs
@@ -40,9 +38,7 @@ NetnsId = tuple[int, int]
 ProcessFilter = Callable[[int], bool]
 
 
-class ProcessRecord(
-    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
-):
+class ProcessRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Identifies a process. ``started`` is in clock ticks since the boot ``boot``."""
 
     pid: int
@@ -51,11 +47,7 @@ class ProcessRecord(
 
 
 def start(
-    argv: Sequence[str],
-    *,
-    environ: Mapping[str, str],
-    log: Path,
-    namespace: Path | None = None,
+    argv: Sequence[str], *, environ: Mapping[str, str], log: Path, namespace: Path | None = None
 ) -> ProcessRecord:
     """Start a detached process, in a network namespace if one is given.
 
@@ -152,9 +144,7 @@ def kill_matching(matches: ProcessFilter, *, within: float = KILL_TIMEOUT) -> No
         if now > deadline:
             stuck = [pid for pid, since in seen.items() if now - since > within / 2]
             if stuck:
-                raise LabError(
-                    f"cannot kill processes {stuck}: they hang in the kernel"
-                )
+                raise LabError(f"cannot kill processes {stuck}: they hang in the kernel")
             return
         _kill(pids, matches)
 
@@ -263,9 +253,7 @@ def _kill(pids: Iterable[int], matches: ProcessFilter) -> None:
 
 
 def _networks(pid: int) -> frozenset[NetnsId]:
-    handles = (
-        path for pattern in NETNS_GLOBS for path in (PROC / str(pid)).glob(pattern)
-    )
+    handles = (path for pattern in NETNS_GLOBS for path in (PROC / str(pid)).glob(pattern))
     return frozenset(netns for path in handles if (netns := namespace_id(path)))
 
 

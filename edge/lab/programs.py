@@ -26,9 +26,7 @@ REQUIRED_PACKAGES = {
 """The Debian packages of devices and hubs, plus those of the lab itself."""
 
 
-def run_command(
-    *argv: str, text: str | None = None, within: float = COMMAND_TIMEOUT
-) -> str:
+def run_command(*argv: str, text: str | None = None, within: float = COMMAND_TIMEOUT) -> str:
     """Run a program with ``text`` as its input, and return its output.
 
     Raises:

@@ -23,11 +23,7 @@ CLAIM_MAX = 4096
 
 
 class LabRecord(
-    msgspec.Struct,
-    frozen=True,
-    kw_only=True,
-    forbid_unknown_fields=True,
-    omit_defaults=True,
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
 ):
     """The contents of ``lab.json``. ``version`` increases when the format changes."""
 

@@ -31,9 +31,7 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
     for target, value, place in table.read_entries("files", MAX_FILE_COUNT):
         convert_at(target, converters.parse_path, place)
         _check_target(target, taken, folders, place)
-        drafts.append(
-            FileDraft(target, convert_at(value, scalars.parse_text, place), place)
-        )
+        drafts.append(FileDraft(target, convert_at(value, scalars.parse_text, place), place))
     return tuple(drafts)
 
 
@@ -45,9 +43,7 @@ def read_reload_signal(table: TomlTable) -> str:
     return table.read("reload", kernel.parse_signal, "")
 
 
-def _check_target(
-    target: str, taken: Mapping[str, str], folders: set[str], place: Place
-) -> None:
+def _check_target(target: str, taken: Mapping[str, str], folders: set[str], place: Place) -> None:
     if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
         problem = f"cannot put a file at {target}: it is a system path"
         raise place.error(problem)

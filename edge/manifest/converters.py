@@ -42,9 +42,7 @@ _DOTS = {".", ".."}
 _MODES = {"": False, "rw": False, "ro": True}
 _SERVED = re.compile(r"(?P<port>\d{1,5})(?:/(?P<protocol>tcp|udp))?", re.ASCII)
 _SERVED_ADVICE = 'write the port inside the container, 5432 or "53/udp"'
-_PORT_ADVICE = (
-    'write "8080:80", "8080:80/udp", "10.0.0.1:8080:80", "8000-8010:8000-8010" or 80'
-)
+_PORT_ADVICE = 'write "8080:80", "8080:80/udp", "10.0.0.1:8080:80", "8000-8010:8000-8010" or 80'
 _TMPFS_ADVICE = 'write "/run" or "/tmp/cache:size=64MiB,mode=1777,exec"'
 _BY_NUMBER = r"/dev/(char|block)/"
 _DEVICE_ADVICE = 'write "/dev/video0" or "/dev/serial/by-id/usb-stick:/dev/ttyUSB0"'
@@ -86,14 +84,10 @@ def parse_port_range(value: object) -> tuple[Port, ...]:
     if match["host_first"]:
         host_ports = _range(match["host_first"], match["host_last"], value)
     if len(targets) != len(host_ports):
-        raise invalid_value(
-            value, f"cannot map {len(host_ports)} ports to {len(targets)}"
-        )
+        raise invalid_value(value, f"cannot map {len(host_ports)} ports to {len(targets)}")
     pairs = zip(host_ports, targets, strict=True)
     prefix, suffix = match["address"] or "", match["protocol"] or ""
-    return tuple(
-        parse_port(f"{prefix}{host}:{number}{suffix}") for host, number in pairs
-    )
+    return tuple(parse_port(f"{prefix}{host}:{number}{suffix}") for host, number in pairs)
 
 
 def _range(first: str, last: str, value: object) -> range:
@@ -158,9 +152,7 @@ def parse_volume(value: object) -> Volume:
     if not source.startswith("/") and not names.is_name(source):
         raise invalid_value(text, f"a volume's name is {names.NAME_RULE}")
     return Volume(
-        source=parse_path(source)
-        if source.startswith("/") and source != "/"
-        else source,
+        source=parse_path(source) if source.startswith("/") and source != "/" else source,
         target=parse_path(target),
         read_only=_MODES[mode],
     )
@@ -171,9 +163,7 @@ def parse_tmpfs(value: object) -> Tmpfs:
     match = re.fullmatch(_TMPFS, scalars.parse_text(value))
     if match is None:
         raise invalid_value(value, _TMPFS_ADVICE)
-    options = dict(
-        each.partition("=")[::2] for each in (match["options"] or "").split(",")
-    )
+    options = dict(each.partition("=")[::2] for each in (match["options"] or "").split(","))
     size = options.get("size")
     return Tmpfs(
         target=parse_path(match["target"]),
@@ -232,9 +222,7 @@ def parse_path(value: object) -> str:
 def parse_label(value: object) -> tuple[str, str]:
     """Return key and value of ``"role=sensor"``; ``fact.`` keys are allowed."""
     key, equals, label_text = scalars.parse_text(value).partition("=")
-    is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(
-        label_text
-    )
+    is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(label_text)
     if not equals or not is_valid:
         raise invalid_value(value, 'write a label such as "role=sensor"')
     return key, label_text
@@ -243,9 +231,7 @@ def parse_label(value: object) -> tuple[str, str]:
 def parse_every(value: object) -> str:
     """Return ``"key=value"``, ``"site"``, or ``"*"`` for all devices."""
     if value == "all":
-        raise invalid_value(
-            value, 'write "*" for all devices, "site" for one in each site'
-        )
+        raise invalid_value(value, 'write "*" for all devices, "site" for one in each site')
     if value not in (slot_kinds.EVERY_DEVICE, slot_kinds.EVERY_SITE):
         parse_label(value)
     return str(value)
@@ -263,9 +249,7 @@ def parse_env_name(value: object) -> str:
     """Return the name of an environment variable."""
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if not re.fullmatch(_VARIABLE, text):
-        raise invalid_value(
-            text, "use letters, digits and _, and do not start with a digit"
-        )
+        raise invalid_value(text, "use letters, digits and _, and do not start with a digit")
     return text
 
 
@@ -280,9 +264,7 @@ def parse_secret_variable(value: object) -> str:
 def parse_env_value(value: object) -> str:
     """Return an environment variable's value; numbers must be quoted."""
     if isinstance(value, (bool, int, float)):
-        advice = (
-            f'environment values must be strings, write "{scalars.quote_value(value)}"'
-        )
+        advice = f'environment values must be strings, write "{scalars.quote_value(value)}"'
         raise invalid_value(value, advice)
     return scalars.parse_text(value)
 
@@ -304,9 +286,7 @@ def parse_device(value: object) -> str:
         if not re.fullmatch(_DEVICE, parse_path(device_path)):
             raise invalid_value(text, _DEVICE_ADVICE)
     if re.match(_BY_NUMBER, mapping.source):
-        raise invalid_value(
-            text, "device numbers are not stable; use the device's name"
-        )
+        raise invalid_value(text, "device numbers are not stable; use the device's name")
     return device_files.format_mapping(mapping)
 
 

@@ -135,9 +135,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
             if advice is None:
                 advice = _key_hint(key, [name for name in known if not known[name]])
             if advice:
-                raise self.error(
-                    key, f"cannot use the key {quote_value(key)}: {advice}"
-                )
+                raise self.error(key, f"cannot use the key {quote_value(key)}: {advice}")
 
 
 def convert_at(value: object, convert: Converter[T], place: Place) -> T:
@@ -151,9 +149,7 @@ def convert_at(value: object, convert: Converter[T], place: Place) -> T:
 def expect_table(value: object, place: Place) -> dict[str, object]:
     """Return ``value`` if it is a table, else raise `ManifestError`."""
     if not isinstance(value, dict):
-        raise place.error(
-            f"cannot use {quote_value(value)}: write a table, {{ key = … }}"
-        )
+        raise place.error(f"cannot use {quote_value(value)}: write a table, {{ key = … }}")
     return value
 
 

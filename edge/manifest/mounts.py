@@ -108,16 +108,13 @@ def _check_folder(file: str, place: Place) -> None:
         raise place.error(f"{problem}; write a path such as /run/secrets/token")
 
 
-def _check_neighbours(
-    file: str, files: list[str], targets: list[str], place: Place
-) -> None:
+def _check_neighbours(file: str, files: list[str], targets: list[str], place: Place) -> None:
     """Raise if the folder of ``file`` and another mount are nested."""
     folder = _folder(file)
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):
             raise place.error(
-                f"cannot nest the secret folders {folder} and {other}:"
-                " use one folder for both"
+                f"cannot nest the secret folders {folder} and {other}: use one folder for both"
             )
     for target in targets:
         if target == folder or _is_inside(target, folder):

@@ -162,10 +162,7 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
     for key in ("every", "failover", "rejoin"):
         first_value, other_value = getattr(first, key), getattr(other, key)
         if first_value != other_value:
-            has, wants = (
-                scalars.quote_value(first_value),
-                scalars.quote_value(other_value),
-            )
+            has, wants = (scalars.quote_value(first_value), scalars.quote_value(other_value))
             return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
         return "sites", f"cannot run without a site in common with {first.name}"
@@ -175,16 +172,11 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
             return "require", f"cannot require {labels}"
     for port in other.ports:
         if any(ports.conflicts(port, each) for each in first.ports):
-            return (
-                "ports",
-                f"cannot publish port {ports.format_port(port)} as {first.name} does",
-            )
+            return ("ports", f"cannot publish port {ports.format_port(port)} as {first.name} does")
     return None
 
 
-def _resolve_needs(
-    drafts: list[Draft], root: TomlTable, *, is_together: bool
-) -> list[Draft]:
+def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -> list[Draft]:
     """Validate ``needs``; a step without placement keys inherits its placement."""
     from edge.runs import dependencies  # noqa: PLC0415 - few manifests have any
 
@@ -192,8 +184,7 @@ def _resolve_needs(
     unplaced = [
         name
         for name, each in written.items()
-        if isinstance(each, dict)
-        and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
+        if isinstance(each, dict) and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
     ]
     workloads = dependencies.inherit_placement(
         {each.name: each.template for each in drafts}, unplaced
@@ -209,9 +200,7 @@ def load_toml(place: Place) -> dict[str, object]:
     try:
         size = len(place.source.text.encode())
         if size > MAX_MANIFEST_BYTES:
-            raise place.error(
-                f"cannot read {size} bytes: the limit is {MAX_MANIFEST_BYTES}"
-            )
+            raise place.error(f"cannot read {size} bytes: the limit is {MAX_MANIFEST_BYTES}")
         return dict(tomli.loads(place.source.text))
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error

@@ -35,9 +35,7 @@ def _security(workload: Workload) -> list[str]:
 
 def _host_access(workload: Workload) -> list[str]:
     warnings = [f"uses the device's {device}" for device in workload.devices]
-    warnings += [
-        _host_path(volume) for volume in workload.volumes if _is_host_path(volume)
-    ]
+    warnings += [_host_path(volume) for volume in workload.volumes if _is_host_path(volume)]
     if workload.network == "host":
         warnings.append("uses the host network, with all its interfaces and ports")
     return warnings
@@ -47,9 +45,7 @@ def _process(workload: Workload) -> list[str]:
     warnings = []
     if workload.resources.pids > DEFAULT_PIDS:
         pids = workload.resources.pids
-        warnings.append(
-            f"may start {pids} processes and threads (default: {DEFAULT_PIDS})"
-        )
+        warnings.append(f"may start {pids} processes and threads (default: {DEFAULT_PIDS})")
     warnings += [
         f"may raise its own CPU priority (ulimits.{name})"
         for name in sorted(PRIORITY_ULIMITS & workload.ulimits.keys())
@@ -60,9 +56,7 @@ def _process(workload: Workload) -> list[str]:
         warnings.append("runs as root in the container, overriding the image's user")
     if workload.secrets and workload.takers > DEFAULT_STANDBYS:
         takers = workload.takers
-        warnings.append(
-            f"up to {takers} standbys hold its secrets (default: {DEFAULT_STANDBYS})"
-        )
+        warnings.append(f"up to {takers} standbys hold its secrets (default: {DEFAULT_STANDBYS})")
     return warnings
 
 

@@ -66,9 +66,7 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
     if "rollout" not in root:
         return None
     table = root.subtable("rollout", ROLLOUT_KEYS)
-    name = table.read(
-        "strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy
-    )
+    name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy)
     strategy = strategies.get_strategy(name)
     template = Rollout(
         strategy=name,
@@ -76,27 +74,21 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
         max_unavailable=_limit(table, strategy),
         group_by="site" if table.read("group_by", _SITE, "") else "",
         healthy_for=table.read(
-            "healthy_for",
-            scalars.duration_parser(*HEALTHY_FOR_RANGE),
-            DEFAULT_ROLLOUT.healthy_for,
+            "healthy_for", scalars.duration_parser(*HEALTHY_FOR_RANGE), DEFAULT_ROLLOUT.healthy_for
         ),
         progress_deadline=table.read(
             "progress_deadline",
             scalars.duration_parser(*PROGRESS_DEADLINE_RANGE),
             DEFAULT_ROLLOUT.progress_deadline,
         ),
-        on_failure=table.read(
-            "on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"
-        ),
+        on_failure=table.read("on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"),
         order=table.read("order", scalars.choice_parser(ORDER_CHOICES), "auto"),
         window=_window(table),
         keep_for=_keep_for(table, strategy),
     )
     _check_consistency(table, template)
     _check_side_by_side(table, template, workloads)
-    return RolloutDraft(
-        template=template, waves=_waves(table, strategy), line=table.place.line
-    )
+    return RolloutDraft(template=template, waves=_waves(table, strategy), line=table.place.line)
 
 
 _SITE = scalars.choice_parser(("site",))
@@ -104,9 +96,7 @@ _SITE = scalars.choice_parser(("site",))
 
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
-        return table.read(
-            "keep_for", scalars.duration_parser(*KEEP_FOR_RANGE), DEFAULT_KEEP_FOR
-        )
+        return table.read("keep_for", scalars.duration_parser(*KEEP_FOR_RANGE), DEFAULT_KEEP_FOR)
     if "keep_for" in table:
         problem = "cannot keep old replicas: only a blue-green rollout does that"
         raise table.error("keep_for", f"{problem}; remove it")
@@ -115,9 +105,7 @@ def _keep_for(table: TomlTable, strategy: Strategy) -> float:
 
 def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
-        return table.read(
-            "max_unavailable", parse_limit, DEFAULT_ROLLOUT.max_unavailable
-        )
+        return table.read("max_unavailable", parse_limit, DEFAULT_ROLLOUT.max_unavailable)
     subject = "an all-at-once rollout"
     if strategy.has_two_sets:
         subject = "a blue-green rollout, whose old replicas serve until promotion"
@@ -153,8 +141,7 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
         raise table.error("waves", f'{problem}; write waves = ["1", "100%"]')
     _check_waves_grow(table, waves)
     return tuple(
-        replace(each, line=table.place.at("waves", index).line)
-        for index, each in enumerate(waves)
+        replace(each, line=table.place.at("waves", index).line) for index, each in enumerate(waves)
     )
 
 
@@ -215,9 +202,7 @@ def _window(table: TomlTable) -> Window | None:
         opens=inner.read("opens", _opens, ""),
         lasts=inner.read("lasts", scalars.duration_parser(*LASTS_RANGE), 0.0),
         zone=inner.read("zone", parse_time_zone, "UTC"),
-        spread=inner.read(
-            "spread", scalars.duration_parser(0.0, windows.LASTS_MAX), 0.0
-        ),
+        spread=inner.read("spread", scalars.duration_parser(0.0, windows.LASTS_MAX), 0.0),
     )
     if reason := windows.problem(window):
         raise inner.error("spread", f"cannot use this window: {reason}")
@@ -237,13 +222,9 @@ def parse_time_zone(value: object) -> str:
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if text.rpartition("/")[2] in MACHINE_LOCAL_ZONES:
         problem = "it differs from device to device"
-        raise invalid_value(
-            text, f'{problem}, write a time zone such as "Europe/Berlin"'
-        )
+        raise invalid_value(text, f'{problem}, write a time zone such as "Europe/Berlin"')
     if not windows.is_zone(text):
-        raise invalid_value(
-            text, 'no such time zone, write one such as "Europe/Berlin"'
-        )
+        raise invalid_value(text, 'no such time zone, write one such as "Europe/Berlin"')
     return text
 
 
@@ -259,9 +240,7 @@ def _check_consistency(table: TomlTable, template: Rollout) -> None:
         raise table.error("max_unavailable", f"{problem}: {advice}")
 
 
-def _check_side_by_side(
-    table: TomlTable, template: Rollout, workloads: Iterable[Workload]
-) -> None:
+def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable[Workload]) -> None:
     """Raise if old and new replicas must run side by side but would conflict."""
     for workload in workloads:
         if workload.reload and strategies.get_strategy(template.strategy).has_two_sets:
@@ -276,9 +255,7 @@ def _check_side_by_side(
         if why and strategies.get_strategy(template.strategy).has_two_sets:
             raise table.error(*_blue_green_error(workload, template, why))
         if why and template.order == "start-first":
-            problem = (
-                f"cannot start a new replica of {workload.name} beside the old one"
-            )
+            problem = f"cannot start a new replica of {workload.name} beside the old one"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         if why and template.max_unavailable == Limit():
             problem = f"cannot replace {workload.name} with max_unavailable = 0"
@@ -286,9 +263,7 @@ def _check_side_by_side(
             raise table.error("max_unavailable", f"{problem}: {why}, {advice}")
 
 
-def _blue_green_error(
-    workload: Workload, template: Rollout, why: str
-) -> tuple[str, str]:
+def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:
     """Return the key and message for a workload that cannot run blue-green."""
     problem = f"cannot use blue-green for {workload.name}: {why}"
     if template.order == "stop-first":

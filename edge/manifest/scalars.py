@@ -23,14 +23,7 @@ MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
 _DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h)", re.ASCII)
-_BYTES = {
-    "KiB": 2**10,
-    "MiB": 2**20,
-    "GiB": 2**30,
-    "KB": 10**3,
-    "MB": 10**6,
-    "GB": 10**9,
-}
+_BYTES = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 
 
@@ -107,9 +100,7 @@ def choice_parser(options: Sequence[L]) -> Callable[[object], L]:
                 return option
         near = closest_match(word, options)
         hint = f"did you mean {quote_value(near)}?" if near else ""
-        raise invalid_value(
-            value, hint or f"write one of {', '.join(map(quote_value, options))}"
-        )
+        raise invalid_value(value, hint or f"write one of {', '.join(map(quote_value, options))}")
 
     return convert
 
@@ -120,9 +111,7 @@ def size_parser(low: int) -> Callable[[object], int]:
     def convert(value: object) -> int:
         count = _size(value)
         if not low <= count <= MAX_SAFE_INT:
-            raise invalid_value(
-                value, f"must be at least {low} bytes; is a unit missing?"
-            )
+            raise invalid_value(value, f"must be at least {low} bytes; is a unit missing?")
         return count
 
     return convert
@@ -133,9 +122,7 @@ def _size(value: object) -> int:
         return value
     match = _SIZE.fullmatch(value) if isinstance(value, str) else None
     if match is None:
-        raise invalid_value(
-            value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)'
-        )
+        raise invalid_value(value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)')
     return int(Decimal(match[1]) * _BYTES[match[2]])
 
 
@@ -168,9 +155,7 @@ def _number(value: object, advice: str) -> float:
     return float(value)
 
 
-def _check_range(
-    value: float, low: float, high: float, given: object, unit: str = ""
-) -> float:
+def _check_range(value: float, low: float, high: float, given: object, unit: str = "") -> float:
     if not low <= value <= high:
         raise invalid_value(given, f"must be from {low:g} to {high:g}{unit}")
     return value

@@ -7,18 +7,7 @@ import msgspec
 from edge import virtual_machines
 from edge.manifest import converters, kernel, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_at, expect_list
-from edge.model import (
-    Health,
-    Hours,
-    Log,
-    LogPlace,
-    Publish,
-    Reach,
-    Resources,
-    Run,
-    Security,
-    Serve,
-)
+from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.rollout import crontab
@@ -29,8 +18,7 @@ CPUS_MAX = 4096.0
 PIDS_MAX = 2**22  # Linux's own limit, PID_MAX_LIMIT
 DISK_MIN = 1024 * 1024  # bytes; less means a missing unit, or no disk use at all
 STORAGE_KEY_HINTS = dict.fromkeys(
-    ("disk", "ephemeral-storage", "ephemeral_disk", "size", "storage"),
-    "write `ephemeral_storage`",
+    ("disk", "ephemeral-storage", "ephemeral_disk", "size", "storage"), "write `ephemeral_storage`"
 )
 """Names that other tools use for ``ephemeral_storage``."""
 LOG_MIN = 64 * 1024  # bytes; less means a missing unit, or fits no stack trace
@@ -95,13 +83,9 @@ def read_resources(table: TomlTable) -> Resources:
     inner = table.subtable("resources", _field_keys(Resources) | STORAGE_KEY_HINTS)
     return Resources(
         memory=inner.read("memory", scalars.size_parser(MEMORY_MIN), default.memory),
-        cpus=inner.read(
-            "cpus", scalars.number_parser(CPUS_MIN, CPUS_MAX), default.cpus
-        ),
+        cpus=inner.read("cpus", scalars.number_parser(CPUS_MIN, CPUS_MAX), default.cpus),
         pids=inner.read("pids", scalars.int_parser(1, PIDS_MAX), default.pids),
-        ephemeral_storage=inner.read(
-            "ephemeral_storage", scalars.size_parser(DISK_MIN), 0
-        ),
+        ephemeral_storage=inner.read("ephemeral_storage", scalars.size_parser(DISK_MIN), 0),
     )
 
 
@@ -109,9 +93,7 @@ def read_security(table: TomlTable) -> Security:
     """Return a workload's security settings; seccomp also accepts "unconfined"."""
     inner = table.subtable("security", _field_keys(Security))
     return Security(
-        capabilities=tuple(
-            sorted(inner.read_list("capabilities", kernel.parse_capability))
-        ),
+        capabilities=tuple(sorted(inner.read_list("capabilities", kernel.parse_capability))),
         privileges=inner.read("privileges", scalars.parse_bool, default=False),
         seccomp=inner.read("seccomp", _seccomp, default=True),
         read_only=inner.read("read_only", scalars.parse_bool, default=False),
@@ -145,12 +127,8 @@ def read_health(table: TomlTable) -> Health | None:
         command=read_command(inner, "command"),
         every=inner.read("every", seconds(*PROBE_INTERVAL_RANGE), default.every),
         timeout=inner.read("timeout", seconds(*PROBE_TIMEOUT_RANGE), default.timeout),
-        start_period=inner.read(
-            "start_period", seconds(*START_PERIOD_RANGE), default_start
-        ),
-        fail_after=inner.read(
-            "fail_after", scalars.int_parser(1, 1000), default.fail_after
-        ),
+        start_period=inner.read("start_period", seconds(*START_PERIOD_RANGE), default_start),
+        fail_after=inner.read("fail_after", scalars.int_parser(1, 1000), default.fail_after),
     )
 
 
@@ -179,9 +157,7 @@ def read_run(table: TomlTable) -> Run | None:
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
         http_private="http" in inner,
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
-        timeout=inner.read(
-            "timeout", scalars.duration_parser(*RUN_TIMEOUT_RANGE), default.timeout
-        ),
+        timeout=inner.read("timeout", scalars.duration_parser(*RUN_TIMEOUT_RANGE), default.timeout),
     )
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
@@ -229,9 +205,7 @@ def _need(value: object) -> str:
     text = scalars.parse_text(value)
     name, colon, outcome = text.partition(":")
     if not is_name(name) or (colon and outcome != "failed"):
-        raise scalars.invalid_value(
-            text, 'write a workload\'s name, "store" or "store:failed"'
-        )
+        raise scalars.invalid_value(text, 'write a workload\'s name, "store" or "store:failed"')
     return text
 
 
@@ -299,9 +273,7 @@ def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     if len(names) > ALIASES_MAX:
         raise table.error("aliases", f"cannot have more than {ALIASES_MAX} aliases")
     if name in names:
-        raise table.error(
-            "aliases", f"cannot use the workload's name {name} as an alias"
-        )
+        raise table.error("aliases", f"cannot use the workload's name {name} as an alias")
     return names
 
 
@@ -335,17 +307,13 @@ def read_accepts(table: TomlTable, deployment: str) -> tuple[str, ...]:
 
 def read_publish(table: TomlTable) -> Publish:
     """Return where a workload's ports are published: its device, or the whole site."""
-    scope = table.read(
-        "publish", scalars.choice_parser(PUBLISH_CHOICES), PUBLISH_CHOICES[0]
-    )
+    scope = table.read("publish", scalars.choice_parser(PUBLISH_CHOICES), PUBLISH_CHOICES[0])
     if scope == "node":
         return scope
     if not table.content.get("ports"):
         problem = "cannot publish on the whole site without a port"
         raise table.error("publish", f'{problem}: write ports = ["8080:80"] as well')
-    for index, port_range in enumerate(
-        table.read_list("ports", converters.parse_port_range)
-    ):
+    for index, port_range in enumerate(table.read_list("ports", converters.parse_port_range)):
         if any(each.address not in ports.WILDCARD_ADDRESSES for each in port_range):
             problem = "cannot publish on the whole site with one device's address"
             advice = "write the port without an address"

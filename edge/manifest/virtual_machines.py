@@ -41,13 +41,9 @@ def images(table: TomlTable) -> tuple[str, str]:
         table.read(key, references.reference, None)
     for key in table.content:
         if key in UNSUPPORTED_KEYS:
-            raise table.error(
-                key, f"cannot have `{key}` with `disk`: {UNSUPPORTED_KEYS[key]}"
-            )
+            raise table.error(key, f"cannot have `{key}` with `disk`: {UNSUPPORTED_KEYS[key]}")
     disk = str(table.content["disk"])
-    return str(
-        table.content.get("qemu", f"{disk.rpartition('/')[0]}/{QEMU_IMAGE}")
-    ), disk
+    return str(table.content.get("qemu", f"{disk.rpartition('/')[0]}/{QEMU_IMAGE}")), disk
 
 
 def read_disks(table: TomlTable) -> tuple[Volume, ...]:
@@ -66,15 +62,11 @@ def read_disks(table: TomlTable) -> tuple[Volume, ...]:
 def _parse_disk(value: object) -> Volume:
     name, _, size = scalars.parse_text(value).partition(":")
     if "/" in name or not size[:1].isdecimal():
-        raise scalars.invalid_value(
-            value, 'a guest needs a disk size: write "data:20GiB"'
-        )
+        raise scalars.invalid_value(value, 'a guest needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
         raise scalars.invalid_value(value, f"a disk's name is {names.NAME_RULE}")
     if len(name) > SERIAL_MAX:
-        raise scalars.invalid_value(
-            value, f"a disk's name has at most {SERIAL_MAX} characters"
-        )
+        raise scalars.invalid_value(value, f"a disk's name has at most {SERIAL_MAX} characters")
     rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
     return Volume(source=name, target=f"{DISKS_FOLDER}/{name}", size=rounded)
 
@@ -90,9 +82,7 @@ def check_guest(table: TomlTable, workload: Workload) -> None:
         problem = "cannot use the host network for a guest"
         raise at("network").error(f"{problem}: remove it and write `ports`")
     if workload.health and not workload.health.http:
-        key = next(
-            each for each in sections.PROBE_KINDS if getattr(workload.health, each)
-        )
+        key = next(each for each in sections.PROBE_KINDS if getattr(workload.health, each))
         problem = f"cannot probe a guest by {key}: that would only check QEMU"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
@@ -101,9 +91,7 @@ def check_guest(table: TomlTable, workload: Workload) -> None:
             raise at("secrets", name).error(f'{problem}; write "/run/secrets/{name}"')
 
 
-def check_shared_disks(
-    guests: Sequence[tuple[Workload, Place]], *, is_together: bool
-) -> None:
+def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together: bool) -> None:
     """Raise if two guests would use the same disk on one device; QEMU locks it.
 
     The same disk name on two devices means two disks, and guests with ``hours`` may run
@@ -117,9 +105,7 @@ def check_shared_disks(
             advice = "give each guest its own workload and disk"
             raise place.at("replicas").error(f"{problem} on one device: {advice}")
         for other, _ in with_disks[:index]:
-            shared = {e.source for e in guest.volumes} & {
-                e.source for e in other.volumes
-            }
+            shared = {e.source for e in guest.volumes} & {e.source for e in other.volumes}
             timed = guest.hours and other.hours
             if shared and not timed and (is_together or _share_devices(guest, other)):
                 problem = f"cannot share disk {min(shared)} with {other.name}"

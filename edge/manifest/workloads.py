@@ -10,15 +10,7 @@ import re
 import msgspec
 
 from edge import virtual_machines
-from edge.manifest import (
-    config_files,
-    converters,
-    kernel,
-    mounts,
-    references,
-    scalars,
-    sections,
-)
+from edge.manifest import config_files, converters, kernel, mounts, references, scalars, sections
 from edge.manifest.drafts import UNRESOLVED_IMAGE, Draft
 from edge.manifest.fields import Place, TomlTable, convert_at
 from edge.manifest.scalars import quote_value
@@ -27,12 +19,7 @@ from edge.names import FACT_PREFIX
 from edge.placement import ports, slot_kinds
 
 REPLICAS_MAX = 10_000
-AUTOSCALE_KEYS = {
-    "min": "",
-    "max": "",
-    "cpu": "",
-    "memory": "autoscaling uses only `cpu`",
-}
+AUTOSCALE_KEYS = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
 DEFAULT_CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
 STANDBYS_MAX = 100
 SHM_MIN = 1024 * 1024  # bytes; less means a missing unit
@@ -153,8 +140,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         has_default_failover="failover" not in table,
         disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
-        is_exposed=sections.SERVES_EXPOSED
-        in table.read_list("serves", lambda each: each),
+        is_exposed=sections.SERVES_EXPOSED in table.read_list("serves", lambda each: each),
     )
 
 
@@ -174,11 +160,7 @@ def _images(table: TomlTable) -> tuple[str, str]:
 
 
 def _stop_after(table: TomlTable) -> float:
-    default = (
-        virtual_machines.STOP_TIMEOUT
-        if "disk" in table
-        else DEFAULT_WORKLOAD.stop_after
-    )
+    default = virtual_machines.STOP_TIMEOUT if "disk" in table else DEFAULT_WORKLOAD.stop_after
     return table.read("stop_after", scalars.duration_parser(*STOP_AFTER_RANGE), default)
 
 
@@ -192,9 +174,7 @@ def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
     return msgspec.structs.replace(template, disk=UNRESOLVED_IMAGE)
 
 
-def _with_service_fields(
-    table: TomlTable, template: Workload, deployment: str
-) -> Workload:
+def _with_service_fields(table: TomlTable, template: Workload, deployment: str) -> Workload:
     """Add the service discovery and network policy fields to a workload."""
     return msgspec.structs.replace(
         template,
@@ -251,13 +231,8 @@ def _percent(value: object) -> int:
 
 def _failover(table: TomlTable) -> Failover:
     if table.read("every", converters.parse_every, "") in {"", slot_kinds.EVERY_SITE}:
-        return table.read(
-            "failover", scalars.choice_parser(FAILOVER_CHOICES), "available"
-        )
-    if (
-        table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none")
-        != "none"
-    ):
+        return table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "available")
+    if table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none") != "none":
         problem = "cannot fail over a workload that runs on `every` matching device"
         raise table.error("failover", f'{problem}: write failover = "none"')
     return "none"
@@ -268,18 +243,14 @@ def _rejoin(table: TomlTable) -> Rejoin:
         problem = "cannot use `rejoin` for a workload that never fails over"
         advice = 'remove it, or write failover = "available" or "strict"'
         raise table.error("rejoin", f"{problem}: {advice}")
-    return table.read(
-        "rejoin", scalars.choice_parser(REJOIN_CHOICES), DEFAULT_WORKLOAD.rejoin
-    )
+    return table.read("rejoin", scalars.choice_parser(REJOIN_CHOICES), DEFAULT_WORKLOAD.rejoin)
 
 
 def _lease(table: TomlTable) -> float:
     if "lease" in table and _failover(table) != "strict":
         problem = 'cannot hold a lease unless failover = "strict"'
         raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
-    return table.read(
-        "lease", scalars.duration_parser(*LEASE_RANGE), DEFAULT_WORKLOAD.lease
-    )
+    return table.read("lease", scalars.duration_parser(*LEASE_RANGE), DEFAULT_WORKLOAD.lease)
 
 
 def _require(table: TomlTable) -> dict[str, str]:
@@ -290,9 +261,7 @@ def _require(table: TomlTable) -> dict[str, str]:
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = (
-            f"cannot require {key}={labels[key]} with every = {quote_value(every)}"
-        )
+        problem = f"cannot require {key}={labels[key]} with every = {quote_value(every)}"
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
@@ -305,9 +274,7 @@ def _labels(table: TomlTable, key: str) -> dict[str, str]:
         if len(labels) < len(pairs):
             raise table.error(key, "cannot use two values of one label")
         return labels
-    return dict(
-        _label(name, value, place) for name, value, place in table.read_entries(key)
-    )
+    return dict(_label(name, value, place) for name, value, place in table.read_entries(key))
 
 
 def _label(name: str, value: object, place: Place) -> tuple[str, str]:
@@ -362,19 +329,13 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     items = table.read_list("ports", converters.parse_port_range)
     published = tuple(port for each in items for port in each)
     if len(published) > converters.PORTS_MAX:
-        problem = (
-            f"cannot publish {len(published)} ports: at most {converters.PORTS_MAX}"
-        )
+        problem = f"cannot publish {len(published)} ports: at most {converters.PORTS_MAX}"
         raise table.error("ports", f'{problem}; with network = "host" all are open')
     network = table.content.get("network", "bridge")
     http = sections.read_http_port(table) if published else 0
-    if network != "bridge" and not all(
-        ports.is_function_port(each, http) for each in published
-    ):
+    if network != "bridge" and not all(ports.is_function_port(each, http) for each in published):
         why = "all ports are already open" if network == "host" else "there is none"
-        advice = (
-            f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
-        )
+        advice = f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
         raise table.error("ports", f"{advice}; remove `ports`")
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
@@ -383,10 +344,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
                 twice = f"port {ports.format_port(port)} of the device twice"
                 problem = f"cannot publish {twice}"
                 raise table.place.at("ports", index).error(problem)
-            if (
-                ports.is_function_port(port, http)
-                and port.host < ports.FUNCTION_PORT_MIN
-            ):
+            if ports.is_function_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
                 problem = f"cannot open port {port.host} of a device for a function"
                 usual = f'"{ports.SUGGESTED_PORT}:{http}"'
                 advice = f"use {ports.FUNCTION_PORT_MIN} or higher, such as {usual}"
@@ -412,9 +370,7 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     for name, target in workload.secrets.items():
         variable = target.removeprefix(mounts.VARIABLE_PREFIX)
         if variable != target and variable in RESERVED_ENV | workload.env.keys():
-            problem = (
-                f"cannot keep a secret in {variable}: that variable is already set"
-            )
+            problem = f"cannot keep a secret in {variable}: that variable is already set"
             place = table.place.at("secrets", name)
             raise place.error(f"{problem}; remove it from `env`, or rename it")
 

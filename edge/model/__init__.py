@@ -357,9 +357,7 @@ class Workload(Value, frozen=True):
         """
         in_memory = sum(each.size for each in self.tmpfs) + self.shm_size
         log = self.log.size if self.log and self.log.keep == "memory" else 0
-        return (
-            (self.resources.memory or in_memory) + log + QEMU_MEMORY * bool(self.disk)
-        )
+        return (self.resources.memory or in_memory) + log + QEMU_MEMORY * bool(self.disk)
 
 
 class ReplicaPlace(Value, frozen=True):
@@ -475,9 +473,7 @@ class SealedText(Value, frozen=True):
 
     box: Annotated[str, Meta(max_length=8192)]
     """Nonce and box (XSalsa20-Poly1305), base64url."""
-    keys: Annotated[
-        dict[KeyText, Annotated[str, Meta(max_length=128)]], Meta(max_length=64)
-    ]
+    keys: Annotated[dict[KeyText, Annotated[str, Meta(max_length=128)]], Meta(max_length=64)]
     """Sealing key of a reader → the box's key, sealed to it, base64url."""
 
 

@@ -27,13 +27,7 @@ from edge.errors import EdgeError, TrustError
 from edge.mqtt import dial
 from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
 from edge.mqtt.dial import DialTarget
-from edge.mqtt.events import (
-    Connected,
-    Disconnected,
-    MqttEvent,
-    MqttMessage,
-    PublishResult,
-)
+from edge.mqtt.events import Connected, Disconnected, MqttEvent, MqttMessage, PublishResult
 
 __all__ = [
     "Connected",
@@ -65,11 +59,7 @@ class MqttClient:
     """
 
     def __init__(
-        self,
-        settings: MqttSettings,
-        *,
-        rng: Random,
-        check: PreConnectCheck | None = None,
+        self, settings: MqttSettings, *, rng: Random, check: PreConnectCheck | None = None
     ) -> None:
         self._check = check
         self.counters: Counter[str] = Counter()
@@ -216,9 +206,7 @@ class MqttClient:
             self._connection = None
             connection.end("cannot stay connected: closed by this client")
 
-    async def _serve(
-        self, connection: MqttConnection, settings: MqttSettings
-    ) -> Disconnected:
+    async def _serve(self, connection: MqttConnection, settings: MqttSettings) -> Disconnected:
         if await connection.connect() is None:
             self.counters["failed"] += 1
         elif settings is self._settings:
@@ -238,9 +226,7 @@ class MqttClient:
             self._last_failure = ""
             self._emit(Connected(session_present=connection.session_present))
 
-    async def _subscribe(
-        self, connection: MqttConnection, topics: dict[str, int]
-    ) -> None:
+    async def _subscribe(self, connection: MqttConnection, topics: dict[str, int]) -> None:
         before = connection.refused_subscriptions
         for qos in sorted(set(topics.values()), reverse=True):
             await connection.subscribe([t for t in topics if topics[t] == qos], qos)
@@ -271,9 +257,7 @@ class MqttClient:
         self._mark_connected(connection)
         settings, size = self._settings, len(received.message.payload)
         full = self._queued_bytes + size > settings.packet_max * settings.queue_max
-        if full or self._queued >= (
-            QUEUED_MESSAGES_MAX if received.qos else settings.queue_max
-        ):
+        if full or self._queued >= (QUEUED_MESSAGES_MAX if received.qos else settings.queue_max):
             self.counters["overflow"] += 1
             return received.qos == 0
         self._queued += 1

@@ -29,12 +29,7 @@ from paho.mqtt.subscribeoptions import SubscribeOptions
 from edge.errors import WireError
 from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, LimitedSocket
-from edge.mqtt.events import (
-    MQTT5_REQUIRED_MESSAGE,
-    Disconnected,
-    MqttMessage,
-    PublishResult,
-)
+from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
 
 READS_PER_TURN = 32  # packets read before yielding to other tasks
 DISCONNECT_TIMEOUT = 1.0  # seconds to send the DISCONNECT packet
@@ -160,9 +155,7 @@ class MqttConnection:
         )
         return await self._wait(self._connack)
 
-    async def publish(
-        self, topic: str, payload: bytes, qos: int, *, retain: bool
-    ) -> PublishResult:
+    async def publish(self, topic: str, payload: bytes, qos: int, *, retain: bool) -> PublishResult:
         """Publish and wait for the acknowledgement, within the in-flight limit."""
         size = len(topic.encode()) + len(payload) + PACKET_OVERHEAD
         if size > self._packet_max:
@@ -278,11 +271,7 @@ class MqttConnection:
             moved = self._socket.bytes_moved
             if not self._perform(self._client.loop_read):
                 return
-            continues = (
-                remaining
-                and self._messages < enough
-                and moved != self._socket.bytes_moved
-            )
+            continues = remaining and self._messages < enough and moved != self._socket.bytes_moved
             if not (continues or self._socket.pending()):
                 return
         # TLS has buffered data for which the descriptor will not become readable.
@@ -309,29 +298,20 @@ class MqttConnection:
         properties: object,
     ) -> None:
         if code.is_failure or self._connack.done():
-            reason = (
-                MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION else code
-            )
+            reason = MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION else code
             self.end(f"cannot log in to the broker: {reason}", code.value)
             return
         broker_max = getattr(properties, "MaximumPacketSize", self._packet_max)
         self._packet_max = min(self._packet_max, broker_max)
         own_limit = self._settings.in_flight
-        broker_limit = getattr(
-            properties, "ReceiveMaximum", own_limit
-        )  # paho ignores it
+        broker_limit = getattr(properties, "ReceiveMaximum", own_limit)  # paho ignores it
         self._slots = asyncio.Semaphore(max(1, min(own_limit, broker_limit)))
         self.session_present = bool(flags.session_present)
         self._connack.set_result(self.session_present)
         self._postpone_ping()
 
     def _on_disconnect(
-        self,
-        _: mqtt.Client,
-        __: object,
-        flags: mqtt.DisconnectFlags,
-        code: ReasonCode,
-        ___: object,
+        self, _: mqtt.Client, __: object, flags: mqtt.DisconnectFlags, code: ReasonCode, ___: object
     ) -> None:
         if flags.is_disconnect_packet_from_server:
             reason = f"the broker reports {str(code).lower()}"
@@ -341,9 +321,7 @@ class MqttConnection:
             reason = self._socket.failure or "the broker closed the connection"
         self.end(f"cannot stay connected: {reason}", code.value)
 
-    def _on_message(
-        self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage
-    ) -> None:
+    def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
         received = ReceivedPacket(
@@ -360,12 +338,7 @@ class MqttConnection:
         self._resolve_ack(packet, code.value)
 
     def _on_subscribe(
-        self,
-        _: mqtt.Client,
-        __: object,
-        packet: int,
-        codes: list[ReasonCode],
-        ___: object,
+        self, _: mqtt.Client, __: object, packet: int, codes: list[ReasonCode], ___: object
     ) -> None:
         self.refused_subscriptions += sum(code.is_failure for code in codes)
         self._resolve_ack(packet, max((code.value for code in codes), default=0))
@@ -376,17 +349,13 @@ class MqttConnection:
             waiting.set_result(code)
 
     def _on_socket_close(self, _: mqtt.Client, __: object, ___: object) -> None:
-        if (
-            not self.ended.done()
-        ):  # afterwards the descriptor may belong to another socket
+        if not self.ended.done():  # afterwards the descriptor may belong to another socket
             self._loop.remove_reader(self._descriptor)
             self._loop.remove_writer(self._descriptor)
 
     def _on_want_write(self, _: mqtt.Client, __: object, ___: object) -> None:
         if not self.ended.done():
-            self._loop.add_writer(
-                self._descriptor, self._perform, self._client.loop_write
-            )
+            self._loop.add_writer(self._descriptor, self._perform, self._client.loop_write)
 
     def _on_wrote(self, _: mqtt.Client, __: object, ___: object) -> None:
         if not self.ended.done():

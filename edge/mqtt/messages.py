@@ -20,12 +20,9 @@ class Question(Struct, frozen=True, omit_defaults=True):
         tuple[str, ...], Meta(description="streams a restored hub lost, at most 256")
     ]
     behind: Annotated[
-        int,
-        Meta(description="for a restored device: the boot count that it must exceed"),
+        int, Meta(description="for a restored device: the boot count that it must exceed")
     ] = 0
-    schema: Annotated[
-        int, Meta(description="as in fleet/reads, which a broker may have lost")
-    ] = 0
+    schema: Annotated[int, Meta(description="as in fleet/reads, which a broker may have lost")] = 0
     hub: Annotated[int, Meta(description="as in fleet/reads")] = 0
 
 

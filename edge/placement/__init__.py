@@ -6,14 +6,7 @@ running replica stays where it is while allowed; and that the result does not de
 the order of the input.
 """
 
-from edge.placement.assignment import (
-    Placement,
-    Unmatched,
-    Unplaced,
-    assign,
-    explain,
-    held,
-)
+from edge.placement.assignment import Placement, Unmatched, Unplaced, assign, explain, held
 from edge.placement.colocation import Request, ask
 from edge.placement.filters import Ask, eligible, reason
 from edge.placement.views import Held, Load, NodeView, facts_labels

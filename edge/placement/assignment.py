@@ -124,18 +124,14 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         """Record placements that were already added to the loads."""
         self.places.update(places)
         for slot, name in places.items() if ask.beside else ():
-            self.places.update(
-                (each, name) for each, _ in colocation.colocated_slots(ask, slot)
-            )
+            self.places.update((each, name) for each, _ in colocation.colocated_slots(ask, slot))
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
         """Return the device that has this slot, or most of its co-located slots."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
-        previous = [
-            self.current.get(each) for each, _ in colocation.colocated_slots(ask, slot)
-        ]
+        previous = [self.current.get(each) for each, _ in colocation.colocated_slots(ask, slot)]
         nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
@@ -144,9 +140,7 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def assign(
-    requests: Iterable[Request],
-    nodes: Iterable[NodeView],
-    current: Mapping[Slot, Held],
+    requests: Iterable[Request], nodes: Iterable[NodeView], current: Mapping[Slot, Held]
 ) -> Placement:
     """Schedule the replica slots of ``requests`` on ``nodes``.
 
@@ -176,9 +170,7 @@ def assign(
     )
 
 
-def _groups(
-    requests: Iterable[Request], nodes: Mapping[NodeName, NodeView]
-) -> Iterator[_Group]:
+def _groups(requests: Iterable[Request], nodes: Mapping[NodeName, NodeView]) -> Iterator[_Group]:
     newest = schemas.newest_schema()
     has_old = any(0 < node.schema < newest for node in nodes.values())
     for request in requests:
@@ -276,9 +268,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
         names = join_some(each.name for each in services)
         for slot in [slot for slot in beside if slot not in fleet.places]:
             here = [fleet.places[each] for each in beside if each in fleet.places]
-            fleet.settle(
-                ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here)
-            )
+            fleet.settle(ask, spread_replicas(tied.ask, [slot], beside[slot], fleet.loads, here))
             if slot not in fleet.places:
                 reasons = {
                     name: f"it shares a volume with {names} there, but {why}"
@@ -321,9 +311,7 @@ def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
     if name is None or volumes.is_abandoned(fleet.nodes[name]):
         return False
     members = colocation.colocated_slots(ask, slot)
-    return any(
-        volumes.data_on_node(fleet.nodes[name], s, e.workload) for s, e in members
-    )
+    return any(volumes.data_on_node(fleet.nodes[name], s, e.workload) for s, e in members)
 
 
 def _tied(ask: Ask) -> Ask:
@@ -391,9 +379,7 @@ def _fill_among(
             fleet.settle(ask, spread_replicas(ask, new, candidates, fleet.loads, here))
 
 
-def _place_at_data(
-    fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataLocation
-) -> None:
+def _place_at_data(fleet: _Fleet, ask: Ask, slot: Slot, location: locality.DataLocation) -> None:
     name, is_fixed = location.node, ask.workload.failover == "none"
     if location.is_renamed and is_fixed:
         ask = _tied(ask)
@@ -417,9 +403,7 @@ def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
     return {
         name: node
         for name, node in (nodes.items() if jobs else ())
-        if not any(
-            filters.eligible(e, site=node.site, labels=node.labels) for e in jobs
-        )
+        if not any(filters.eligible(e, site=node.site, labels=node.labels) for e in jobs)
     }
 
 
@@ -440,32 +424,21 @@ def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
             yield replace(blocked, slot=each)
 
 
-def _reasons(
-    fleet: _Fleet, ask: Ask, names: Iterable[NodeName]
-) -> Mapping[NodeName, str]:
+def _reasons(fleet: _Fleet, ask: Ask, names: Iterable[NodeName]) -> Mapping[NodeName, str]:
     return {name: why for name in names if (why := fleet.reason(ask, name))}
 
 
-def _unmatched(
-    groups: list[_Group], nodes: Mapping[NodeName, NodeView]
-) -> Iterator[Unmatched]:
+def _unmatched(groups: list[_Group], nodes: Mapping[NodeName, NodeView]) -> Iterator[Unmatched]:
     for group in groups:
         if group.ask.workload.every and not group.slots:
-            reasons = {
-                name: _ineligibility(group.ask, node) or ""
-                for name, node in nodes.items()
-            }
+            reasons = {name: _ineligibility(group.ask, node) or "" for name, node in nodes.items()}
             for each in (group.ask, *group.ask.beside):
                 yield Unmatched(
-                    deployment=each.deployment,
-                    workload=each.workload.name,
-                    reasons=reasons,
+                    deployment=each.deployment, workload=each.workload.name, reasons=reasons
                 )
 
 
-def held(
-    requests: Iterable[Request], places: Mapping[Slot, NodeName]
-) -> dict[Slot, Held]:
+def held(requests: Iterable[Request], places: Mapping[Slot, NodeName]) -> dict[Slot, Held]:
     """Convert ``places`` into the ``current`` argument for the next `assign`.
 
     Slots whose workload is not in ``requests`` are left out.

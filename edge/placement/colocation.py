@@ -56,13 +56,7 @@ def ask(
         for number in _numbers(each)
         if (each.name, number) != (workload.name, own)
     )
-    return Ask(
-        deployment=request.name,
-        workload=workload,
-        needs=needs,
-        copy=own,
-        beside=others,
-    )
+    return Ask(deployment=request.name, workload=workload, needs=needs, copy=own, beside=others)
 
 
 def _numbers(workload: Workload) -> Iterable[int]:

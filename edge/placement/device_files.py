@@ -32,9 +32,7 @@ HASHES_MAX = 1024
 TOO_MANY_HASHES = "*"
 """Reported instead of hashes by a machine with more than `HASHES_MAX` names."""
 FULL_ACCESS = "rwm"
-_ENTRY = re.compile(
-    r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?"
-)
+_ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
 
 class DeviceMapping(msgspec.Struct, frozen=True):
@@ -54,9 +52,7 @@ def parse_mapping(entry: str) -> DeviceMapping:
     if match is None:
         return DeviceMapping(entry, entry, FULL_ACCESS)
     source = match["source"]
-    return DeviceMapping(
-        source, match["inside"] or source, match["access"] or FULL_ACCESS
-    )
+    return DeviceMapping(source, match["inside"] or source, match["access"] or FULL_ACCESS)
 
 
 def format_mapping(device: DeviceMapping) -> str:
@@ -93,11 +89,7 @@ def available_paths(
     entries: Iterable[str], listed: Collection[str], hashes: str
 ) -> tuple[str, ...]:
     """Return the sorted host paths of the entries that a machine can provide."""
-    names = {
-        parse_mapping(each).source
-        for each in entries
-        if not reason(each, listed, hashes)
-    }
+    names = {parse_mapping(each).source for each in entries if not reason(each, listed, hashes)}
     return tuple(sorted(names))
 
 

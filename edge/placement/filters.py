@@ -86,10 +86,7 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 def unavailable_reason(ask: Ask, node: NodeView) -> str | None:
     """Return why a device currently accepts no new replicas at all, or None."""
-    reasons = (
-        test(ask, node, Load())
-        for test in (_scheduled, _is_reporting, _can_run_containers)
-    )
+    reasons = (test(ask, node, Load()) for test in (_scheduled, _is_reporting, _can_run_containers))
     return next(filter(None, reasons), None)
 
 
@@ -101,9 +98,7 @@ def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
         if why := reason(member, node, trial_load):
             applies_to_all = all(reason(other, node, load) == why for other in members)
             return why if applies_to_all else f"{member.workload.name}: {why}"
-        trial_load.add(
-            Slot(f"{member.deployment}/{member.workload.name}"), member.workload
-        )
+        trial_load.add(Slot(f"{member.deployment}/{member.workload.name}"), member.workload)
     return None
 
 
@@ -158,19 +153,14 @@ def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
     image, disk = ask.workload.image, ask.workload.disk
     if disk is None:
         return _supports_platform("image", image, node)
-    return _supports_platform("disk", disk, node) or _supports_platform(
-        "QEMU's image", image, node
-    )
+    return _supports_platform("disk", disk, node) or _supports_platform("QEMU's image", image, node)
 
 
 def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
     platform = platforms.select_platform(image.platforms, node.architecture)
     if platform is None:
         return f"{label} has no {node.architecture}" if node.is_known else None
-    if (
-        platforms.is_unresolved(platform)
-        and 0 < node.schema < platforms.UNRESOLVED_ID_SCHEMA
-    ):
+    if platforms.is_unresolved(platform) and 0 < node.schema < platforms.UNRESOLVED_ID_SCHEMA:
         before = f"images signed before the fleet had {node.architecture}"
         return f"its edge-node is too old for {before}: upgrade it"
     is_old = 0 < node.schema < platforms.OLDER_VARIANTS_SCHEMA
@@ -202,8 +192,7 @@ def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.is_known:
         return None
     reasons = (
-        device_files.reason(each, node.devices, node.device_marks)
-        for each in ask.workload.devices
+        device_files.reason(each, node.devices, node.device_marks) for each in ask.workload.devices
     )
     return next(filter(None, reasons), None)
 
@@ -228,9 +217,7 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     function_ports = ports.function_ports(ask.was) if ask.was else ()
     for port in ask.workload.ports:
         is_busy = any(ports.conflicts(port, busy) for busy in node.ports)
-        is_own = port in own or any(
-            ports.conflicts(port, each) for each in function_ports
-        )
+        is_own = port in own or any(ports.conflicts(port, each) for each in function_ports)
         if is_busy and not is_own:
             return f"port {ports.format_port(port)} is taken by another program on the device"
     return None

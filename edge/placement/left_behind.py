@@ -54,10 +54,7 @@ def find_left_behind(
             continue
         if not volume.from_image:
             name = deployment.name
-            owners = [
-                e.name
-                for e in volumes.volume_owners(deployment.workloads, volume.volume)
-            ]
+            owners = [e.name for e in volumes.volume_owners(deployment.workloads, volume.volume)]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
             if workload_of(slot) not in owners:
@@ -66,9 +63,7 @@ def find_left_behind(
         runs_on = places.get(slot)
         if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
             left.append(
-                LeftBehindVolume(
-                    volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on
-                )
+                LeftBehindVolume(volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on)
             )
     return tuple(sorted(left, key=lambda each: each.name))
 
@@ -90,10 +85,7 @@ def detached_volumes(
 
 
 def _likely_user(
-    volume: VolumeStatus,
-    node: NodeView,
-    owners: Sequence[str],
-    replicas: Iterable[Sequence[Slot]],
+    volume: VolumeStatus, node: NodeView, owners: Sequence[str], replicas: Iterable[Sequence[Slot]]
 ) -> Slot:
     """Return the replica of a volume whose last user is unknown or was renamed.
 

@@ -136,9 +136,7 @@ class VolumeIndex:
         """Return the device with a replica's newest data, wherever it is to run."""
         return next((each.node for each in self._history([(slot, workload)])), None)
 
-    def _history(
-        self, members: Sequence[tuple[Slot, Workload]]
-    ) -> Iterator[DataLocation]:
+    def _history(self, members: Sequence[tuple[Slot, Workload]]) -> Iterator[DataLocation]:
         for member, workload in members:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
@@ -181,9 +179,7 @@ class VolumeIndex:
         ]
         return sorted(names, key=lambda name: self._rank(ask, name, shared))
 
-    def _has_free(
-        self, name: NodeName, deployment: str, workloads: Iterable[Workload]
-    ) -> bool:
+    def _has_free(self, name: NodeName, deployment: str, workloads: Iterable[Workload]) -> bool:
         return any(
             volume.volume in volumes.named_volumes(workload)
             and workload_of(volume.slot) != workload.name

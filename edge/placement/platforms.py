@@ -25,24 +25,15 @@ def compatible_architectures(architecture: str) -> tuple[str, ...]:
     return _COMPATIBLE.get(architecture, (architecture,))
 
 
-def select_platform(
-    platforms: Iterable[PlatformImage], architecture: str
-) -> PlatformImage | None:
+def select_platform(platforms: Iterable[PlatformImage], architecture: str) -> PlatformImage | None:
     """Return the best image for an architecture, or None if none is compatible."""
     known = {each.architecture: each for each in platforms}
     return next(
-        (
-            known[each]
-            for each in compatible_architectures(architecture)
-            if each in known
-        ),
-        None,
+        (known[each] for each in compatible_architectures(architecture) if each in known), None
     )
 
 
-def images_to_pull(
-    workload: Workload, architecture: str
-) -> dict[str, tuple[Image, PlatformImage]]:
+def images_to_pull(workload: Workload, architecture: str) -> dict[str, tuple[Image, PlatformImage]]:
     """Return the images that a machine pulls for a workload, by image ID.
 
     The result is empty if any of them does not support the architecture.
@@ -62,9 +53,7 @@ def unresolved_platform(architecture: str, manifest: str) -> PlatformImage:
     The manifest contains the ID, so signing its digest covers the ID too. The digest is
     used as a placeholder, which a real ID never equals.
     """
-    return PlatformImage(
-        architecture=architecture, manifest=manifest, image_id=manifest
-    )
+    return PlatformImage(architecture=architecture, manifest=manifest, image_id=manifest)
 
 
 def is_unresolved(platform: PlatformImage) -> bool:

@@ -35,16 +35,12 @@ def function_ports(workload: Workload) -> tuple[Port, ...]:
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
-    return tuple(
-        e for e in workload.ports if is_function_port(e, function_port(workload))
-    )
+    return tuple(e for e in workload.ports if is_function_port(e, function_port(workload)))
 
 
 def container_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports that are forwarded to a workload's containers."""
-    return tuple(
-        e for e in workload.ports if not is_function_port(e, function_port(workload))
-    )
+    return tuple(e for e in workload.ports if not is_function_port(e, function_port(workload)))
 
 
 def is_function_port(port: Port, http: int) -> bool:

@@ -60,9 +60,7 @@ def is_autoscaled_slot(workload: Workload, slot: str) -> bool:
     """Return whether a slot is above the minimum, and so subject to autoscaling."""
     if workload.scale is None or not has_slot(workload, slot):
         return False
-    return (
-        slot_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
-    )
+    return slot_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_allowed_at_site(slot: str, site: str) -> bool:

@@ -35,9 +35,7 @@ def substitute(text: str, values: Mapping[str, str]) -> str:
 
 def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
     """Return the first label that a workload refers to and a device lacks, or ""."""
-    required = (
-        each for each in workload.values if each not in {SITE_LABEL, NODE_LABEL}
-    )
+    required = (each for each in workload.values if each not in {SITE_LABEL, NODE_LABEL})
     return next((each for each in required if each not in labels), "")
 
 
@@ -48,8 +46,6 @@ def substitute_workload(workload: Workload, values: Mapping[str, str]) -> Worklo
     return replace(
         workload,
         env={name: substitute(text, values) for name, text in workload.env.items()},
-        files={
-            place: substitute(text, values) for place, text in workload.files.items()
-        },
+        files={place: substitute(text, values) for place, text in workload.files.items()},
         values=(),
     )

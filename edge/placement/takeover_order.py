@@ -34,9 +34,7 @@ def sort_candidates(
     )
 
     def sort_key(device: str) -> tuple[int, bytes, str]:
-        device_id = (
-            device if device_ids is None else device_ids.get(NodeName(device), "")
-        )
+        device_id = device if device_ids is None else device_ids.get(NodeName(device), "")
         return replicas[device], rendezvous_weight(slot, device_id), device
 
     return tuple(sorted(candidates, key=sort_key))

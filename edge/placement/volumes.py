@@ -29,9 +29,7 @@ def volume_owners(workloads: Iterable[Workload], volume: str) -> tuple[Workload,
     return tuple(each for each in users if each.run is None) or users
 
 
-def followed_services(
-    workloads: Iterable[Workload], job: Workload
-) -> tuple[Workload, ...]:
+def followed_services(workloads: Iterable[Workload], job: Workload) -> tuple[Workload, ...]:
     """Return the services that a job shares a named volume with, and so runs beside."""
     mounted = named_volumes(job) if job.run else frozenset()
     if not mounted:
@@ -53,18 +51,14 @@ def seeding_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[s
     ]
     roots = {dependencies.root_job(name, jobs) for name in writers}
     once = {name for name in roots if (run := jobs[name].run) and run.is_once}
-    return frozenset(
-        name for name in jobs if once and dependencies.root_job(name, jobs) in once
-    )
+    return frozenset(name for name in jobs if once and dependencies.root_job(name, jobs) in once)
 
 
 def is_mounted(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
     """Return whether a replica would mount this volume if it ran on its device."""
     if volume.from_image and volume.slot == slot:
         return True
-    return volume.deployment == deployment_of(slot) and volume.volume in named_volumes(
-        workload
-    )
+    return volume.deployment == deployment_of(slot) and volume.volume in named_volumes(workload)
 
 
 def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ...]:

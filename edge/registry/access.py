@@ -74,9 +74,7 @@ def select_access(
     prefixes.
     """
     candidates = (known(prefix) for prefix in login_prefixes(image))
-    logins = [
-        each for each in candidates if each is not None and not each.is_logged_out
-    ]
+    logins = [each for each in candidates if each is not None and not each.is_logged_out]
     if not logins:
         return None
     mirror = next((each.mirror for each in logins if each.mirror), None)

@@ -38,14 +38,10 @@ def parse(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
             elif len(challenges) > start:
                 value = bare if quoted is None else re.sub(_ESCAPED, r"\1", quoted)
                 challenges[-1][1].setdefault(match["name"].lower(), value)
-    return tuple(
-        AuthChallenge(scheme=name, parameters=values) for name, values in challenges
-    )
+    return tuple(AuthChallenge(scheme=name, parameters=values) for name, values in challenges)
 
 
-def choose(
-    challenges: Iterable[AuthChallenge], *, has_login: bool
-) -> AuthChallenge | None:
+def choose(challenges: Iterable[AuthChallenge], *, has_login: bool) -> AuthChallenge | None:
     """Choose a bearer token, which may be anonymous, or else basic authentication."""
     offered = tuple(challenges)
     for challenge in offered:

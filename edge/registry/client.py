@@ -151,18 +151,14 @@ class RegistryClient:
         Registries do not count this request as a pull.
         """
         path = f"/v2/{repository}/manifests/{quote(tag, safe=':')}"
-        with self._request(
-            "HEAD", path, repository, {"Accept": ACCEPT_HEADER}
-        ) as response:
+        with self._request("HEAD", path, repository, {"Accept": ACCEPT_HEADER}) as response:
             response.read_body()
             return response.header("Docker-Content-Digest")
 
     def manifest(self, repository: str, reference: str) -> RawManifest:
         """Fetch the manifest or index for a tag or digest."""
         path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
-        with self._request(
-            "GET", path, repository, {"Accept": ACCEPT_HEADER}
-        ) as response:
+        with self._request("GET", path, repository, {"Accept": ACCEPT_HEADER}) as response:
             media_type = response.header("Content-Type").partition(";")[0].strip()
             return RawManifest(body=response.read_body(), media_type=media_type)
 
@@ -173,9 +169,7 @@ class RegistryClient:
             return response.read_body()
 
     @contextmanager
-    def blob(
-        self, repository: str, digest: str, offset: int = 0
-    ) -> Iterator[BlobReader]:
+    def blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[BlobReader]:
         """Open a blob for reading from an offset; at its end the reader is empty."""
         path = f"/v2/{repository}/blobs/{quote(digest, safe=':')}"
         headers = {"Range": f"bytes={offset}-"} if offset else {}
@@ -183,19 +177,14 @@ class RegistryClient:
             response.use_idle_timeout()
             yield _blob_reader(response, offset)
 
-    def put_blob(
-        self, repository: str, digest: str, body: RequestBody, size: int
-    ) -> None:
+    def put_blob(self, repository: str, digest: str, body: RequestBody, size: int) -> None:
         """Upload a blob of ``size`` bytes in one request."""
         path = f"/v2/{repository}/blobs/uploads/"
         with self._request("POST", path, repository, {}) as response:
             response.read_body()
             at, target = resolve_url(self._at, path, response.header("Location"))
         target += f"{'&' if '?' in target else '?'}digest={digest}"
-        headers = {
-            "Content-Type": "application/octet-stream",
-            "Content-Length": str(size),
-        }
+        headers = {"Content-Type": "application/octet-stream", "Content-Length": str(size)}
         if at == self._at and repository in self._logins:
             headers["Authorization"] = self._logins[repository]
         with self._exchange(at, "PUT", target, headers, body) as response:
@@ -203,9 +192,7 @@ class RegistryClient:
                 raise self._error(response, path)
             response.read_body()
 
-    def put_manifest(
-        self, repository: str, reference: str, manifest: RawManifest
-    ) -> None:
+    def put_manifest(self, repository: str, reference: str, manifest: RawManifest) -> None:
         """Upload a manifest or index under a tag or digest."""
         path = f"/v2/{repository}/manifests/{quote(reference, safe=':')}"
         headers = {"Content-Type": manifest.media_type}
@@ -231,11 +218,7 @@ class RegistryClient:
             else:  # never send credentials to another host, such as a blob store
                 sent_headers.pop("Authorization", None)
             with self._exchange(at, method, target, sent_headers, body) as response:
-                if (
-                    response.status == UNAUTHORISED
-                    and at == self._at
-                    and not is_new_login
-                ):
+                if response.status == UNAUTHORISED and at == self._at and not is_new_login:
                     is_new_login = True
                     response.read_body()
                     self._log_in(response.headers("WWW-Authenticate"), repository)

@@ -103,18 +103,14 @@ class RegistryResponse:
 class HttpConnection:
     """A keep-alive HTTP connection that handles one request at a time."""
 
-    def __init__(
-        self, at: Origin, context: ssl.SSLContext | None, proxy: Proxy | None
-    ) -> None:
+    def __init__(self, at: Origin, context: ssl.SSLContext | None, proxy: Proxy | None) -> None:
         """Connect; raise `TrustError` for a wrong certificate, else `Unreachable`."""
         self.at = at
         self._headers: Mapping[str, str] = {}
         self._prefix = ""
         if proxy and context is None:  # a plain proxy is sent the absolute URL
             self._headers, self._prefix = proxy.headers, str(at)
-        self._inner = client.new_connection(
-            at.host, at.port, context, proxy, CONNECT_TIMEOUT
-        )
+        self._inner = client.new_connection(at.host, at.port, context, proxy, CONNECT_TIMEOUT)
         self._inner.response_class = client.TimedResponse
         via = f" through the proxy {proxy.host}:{proxy.port}" if proxy else ""
         with self._closing_on_error(f"cannot reach {at}{via}"):
@@ -145,11 +141,7 @@ class HttpConnection:
         self._inner.close()
 
     def request(
-        self,
-        method: str,
-        path: str,
-        headers: Mapping[str, str],
-        body: RequestBody = None,
+        self, method: str, path: str, headers: Mapping[str, str], body: RequestBody = None
     ) -> RegistryResponse:
         """Send a request; read the response's body before sending the next."""
         merged = {"User-Agent": "tutti", **self._headers, **headers}

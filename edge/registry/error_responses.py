@@ -7,19 +7,10 @@ import msgspec
 from edge import text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
 
-UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = (
-    401,
-    403,
-    404,
-    429,
-    500,
-)
+UNAUTHORISED, FORBIDDEN, NOT_FOUND, TOO_MANY_REQUESTS, SERVER_ERROR = (401, 403, 404, 429, 500)
 DEFAULT_RETRY_AFTER = 60.0  # seconds
 TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
-TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (
-    b"HTTPS",
-    1000,
-)  # in Go's and nginx's error pages
+TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages
 MINUTE, HOUR = 60, 3600  # seconds
 MESSAGE_MAX = 160  # characters
 
@@ -106,9 +97,7 @@ def _error_message(body: bytes) -> str:
         parsed = msgspec.json.decode(body, type=_ErrorBody)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
-    message = next(
-        (each.message for each in parsed.errors if each.message), parsed.details
-    )
+    message = next((each.message for each in parsed.errors if each.message), parsed.details)
     return text_utils.one_line(message, MESSAGE_MAX).rstrip(".")
 
 

@@ -21,9 +21,7 @@ class PullSource(NamedTuple):
     access: RegistryAccess
 
 
-def pull_sources(
-    registry: str, name: str, access: RegistryAccess
-) -> tuple[PullSource, ...]:
+def pull_sources(registry: str, name: str, access: RegistryAccess) -> tuple[PullSource, ...]:
     """Return where to pull the repository ``name`` from, in order of preference."""
     repository = accesses.repository(registry, name)
     sources = [PullSource(registry, repository, access)]
@@ -34,9 +32,7 @@ def pull_sources(
     return tuple(sources)
 
 
-def with_mirror(
-    access: RegistryAccess, mirror: str, login: RegistryAccess
-) -> RegistryAccess:
+def with_mirror(access: RegistryAccess, mirror: str, login: RegistryAccess) -> RegistryAccess:
     """Return a registry's access settings with a mirror that uses ``login``."""
     mirror_access = msgspec.structs.replace(login, registry=mirror, mirror=None)
     return msgspec.structs.replace(access, mirror=mirror_access)

@@ -123,9 +123,7 @@ class DeviceLogsRequest(Value, frozen=True, kw_only=True):
     """The maximum age of lines in seconds, by the device's clock."""
     follow: bool = False
     """Whether to keep streaming new lines."""
-    after: Annotated[dict[Short, Short], Meta(max_length=256)] = msgspec.field(
-        default_factory=dict
-    )
+    after: Annotated[dict[Short, Short], Meta(max_length=256)] = msgspec.field(default_factory=dict)
     """Source → the last cursor received, to resume after an earlier call."""
 
 

@@ -144,9 +144,7 @@ class CallChannel(msgspec.Struct, kw_only=True):
                 raise WireError("cannot accept call data: flow control limit exceeded")
             return DataChunk(rest)
         if kind == CREDIT:
-            self.send_credit = min(
-                self.send_credit + int.from_bytes(rest, "big"), WINDOW_BYTES
-            )
+            self.send_credit = min(self.send_credit + int.from_bytes(rest, "big"), WINDOW_BYTES)
             return CreditGranted()
         return EndOfStream() if kind == FINISH else _end(kind, rest)
 

@@ -39,9 +39,7 @@ def decode(data: bytes) -> CallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
     if not ID_BYTES < len(data) <= FRAME_MAX or data[ID_BYTES] not in KINDS:
         raise WireError(f"cannot read a frame of {len(data)} bytes: it is invalid")
-    return CallFrame(
-        call=data[:ID_BYTES], kind=data[ID_BYTES], content=data[ID_BYTES + 1 :]
-    )
+    return CallFrame(call=data[:ID_BYTES], kind=data[ID_BYTES], content=data[ID_BYTES + 1 :])
 
 
 def pack(frames: Iterable[bytes]) -> bytes:

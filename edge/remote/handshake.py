@@ -50,18 +50,14 @@ def decode_greeting(content: bytes) -> str:
     return public
 
 
-def encode_introduction(
-    call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer
-) -> bytes:
+def encode_introduction(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
     """Return the device's ephemeral key, signed for this call and peer key."""
     return sealing.from_text(own_key.public) + signer.sign(
         _transcript(call, peer_key, own_key.public)
     )
 
 
-def verify_introduction(
-    call: bytes, own_key: EphemeralKey, content: bytes, device: str
-) -> str:
+def verify_introduction(call: bytes, own_key: EphemeralKey, content: bytes, device: str) -> str:
     """Return the device's ephemeral key; raise `TrustError` if it is forged."""
     peer_key = sealing.to_text(content[:KEY_BYTES])
     signature = sealing.to_text(content[KEY_BYTES:])

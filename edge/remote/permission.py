@@ -40,9 +40,7 @@ class CallTarget:
     @property
     def needs_host_access(self) -> bool:
         """Return whether the workload has access to the host."""
-        return self.workload is not None and bool(
-            host_access.host_access_problem(self.workload)
-        )
+        return self.workload is not None and bool(host_access.host_access_problem(self.workload))
 
 
 def verify_command(
@@ -59,11 +57,7 @@ def verify_command(
     except WireError as error:
         raise TrustError("malformed", str(error)) from error
     claim = VerificationInput(
-        document=document,
-        digest=sealed.digest,
-        signers=signers,
-        ledger=ledger,
-        now=now,
+        document=document, digest=sealed.digest, signers=signers, ledger=ledger, now=now
     )
     signed = authority.valid_operators(ledger, signers, claim.validity_time)
     if isinstance(signed, Refused):

@@ -70,9 +70,7 @@ def read(text: str) -> Crontab:
     )
     return Crontab(
         times=tuple(
-            hour * MINUTES_OF_HOUR + minute
-            for hour in sorted(hours)
-            for minute in sorted(minutes)
+            hour * MINUTES_OF_HOUR + minute for hour in sorted(hours) for minute in sorted(minutes)
         ),
         days=days,
         months=months,

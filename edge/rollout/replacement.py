@@ -28,9 +28,7 @@ def keeps_container(old: Workload, new: Workload) -> bool:
 
 def _is_covered_by(old: Image, new: Image) -> bool:
     platforms = {each.architecture: each for each in new.platforms}
-    return all(
-        _is_same_image(each, platforms.get(each.architecture)) for each in old.platforms
-    )
+    return all(_is_same_image(each, platforms.get(each.architecture)) for each in old.platforms)
 
 
 def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:

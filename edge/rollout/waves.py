@@ -64,11 +64,7 @@ def problem(rollout: Rollout) -> str:
 
     The window is validated by `edge.rollout.windows.problem`.
     """
-    return (
-        _wave_problem(rollout.waves)
-        or _limit_problem(rollout)
-        or _time_problem(rollout)
-    )
+    return _wave_problem(rollout.waves) or _limit_problem(rollout) or _time_problem(rollout)
 
 
 def _wave_problem(waves: tuple[Wave, ...]) -> str:

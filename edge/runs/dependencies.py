@@ -15,15 +15,7 @@ from edge.text_utils import closest_match
 
 Outcome = Literal["done", "failed"]
 FAILED_SUFFIX = ":failed"
-PLACEMENT_FIELDS = (
-    "replicas",
-    "every",
-    "failover",
-    "rejoin",
-    "require",
-    "prefer",
-    "sites",
-)
+PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
 
 
@@ -43,17 +35,13 @@ def parse_dependency(entry: str) -> Dependency:
 def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependency, ...]:
     """Return the workload's dependencies on any of these jobs."""
     known = frozenset(jobs)
-    return tuple(
-        need for each in workload.needs if (need := parse_dependency(each))[0] in known
-    )
+    return tuple(need for each in workload.needs if (need := parse_dependency(each))[0] in known)
 
 
 def is_step(workload: Workload, jobs: Iterable[str]) -> bool:
     """Return whether a workload is a step: a job that depends on another job."""
     known = frozenset(jobs)
-    return workload.run is not None and any(
-        parse_dependency(e)[0] in known for e in workload.needs
-    )
+    return workload.run is not None and any(parse_dependency(e)[0] in known for e in workload.needs)
 
 
 def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
@@ -84,11 +72,7 @@ def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
     seen, pending = {name}, [name]
     while pending:
         known = workloads.get(pending.pop())
-        more = (
-            {parse_dependency(e).workload for e in known.needs} - seen
-            if known
-            else set()
-        )
+        more = {parse_dependency(e).workload for e in known.needs} - seen if known else set()
         seen |= more
         pending += more
     return len(seen) - 1
@@ -128,14 +112,10 @@ def find_problem(
             key = "at" if workload.run.at else "called"
             problem = "cannot have both `needs` and its own trigger"
             return DependencyProblem(name, 0, f"{problem}: remove `{key}`")
-    cycle = find_cycle(
-        {n: [parse_dependency(e)[0] for e in w.needs] for n, w in workloads.items()}
-    )
+    cycle = find_cycle({n: [parse_dependency(e)[0] for e in w.needs] for n, w in workloads.items()})
     if cycle:
         steps = ", which needs ".join(cycle[1:])
-        return DependencyProblem(
-            cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}"
-        )
+        return DependencyProblem(cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}")
     return _find_split_run(workloads, job_names) or (
         None if is_together else _find_not_colocated(workloads)
     )
@@ -147,16 +127,13 @@ def _find_split_run(
     """Find a step whose dependencies are never part of the same run."""
     for name, workload in workloads.items():
         roots = {
-            root_job(each.workload, workloads)
-            for each in job_dependencies(workload, job_names)
+            root_job(each.workload, workloads) for each in job_dependencies(workload, job_names)
         }
         runs = [workloads[each].run for each in roots]
         if len(roots) > 1 and not all(run and run.is_once for run in runs):
             both = " and ".join(sorted(roots))
             problem = f"cannot wait for two runs at once: {both} start separately"
-            return DependencyProblem(
-                name, 0, f"{problem}; make one of them need the other"
-            )
+            return DependencyProblem(name, 0, f"{problem}; make one of them need the other")
     return None
 
 
@@ -207,17 +184,11 @@ def _with_placement_of(workload: Workload, other: Workload) -> Workload:
     return structs.replace(workload, **same)
 
 
-def _dependency_problem(
-    workload: Workload, need: Dependency, known: Mapping[str, Workload]
-) -> str:
+def _dependency_problem(workload: Workload, need: Dependency, known: Mapping[str, Workload]) -> str:
     other = known.get(need.workload)
     if other is None:
         suggestion = closest_match(need.workload, known)
-        hint = (
-            f"did you mean {suggestion}?"
-            if suggestion
-            else "name a workload of this file"
-        )
+        hint = f"did you mean {suggestion}?" if suggestion else "name a workload of this file"
         return f"cannot wait for {need.workload}, which is not defined: {hint}"
     if need.outcome == "failed" and other.run is None:
         problem = f"cannot wait for {need.workload} to fail: it is not a job"

@@ -38,9 +38,7 @@ def parse_source(text: str) -> MessageSource:
         problem = "cannot use credentials or a query in the URL: workloads need none"
         raise ValueError(f"{problem}; {URL_HINT}")
     topic = unquote(parts.path.removeprefix("/"))
-    if parts.fragment or text.endswith(
-        "#"
-    ):  # a URL parser takes MQTT's wildcard for a fragment
+    if parts.fragment or text.endswith("#"):  # a URL parser takes MQTT's wildcard for a fragment
         topic += f"#{unquote(parts.fragment)}"
     if problem := _filter_problem(topic):
         raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {URL_HINT}")

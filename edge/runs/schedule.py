@@ -56,9 +56,7 @@ def check_schedule(run: Run, handled: float, now: float, node: str) -> ScheduleS
         return ScheduleStatus(handled=handled, next_at=next_at)
     others = sum(1 for _, _ in zip(range(MISSED_MAX - 1), past, strict=False))
     if now - delay - newest <= run.late:
-        return ScheduleStatus(
-            due_at=newest, missed=others, handled=newest, next_at=next_at
-        )
+        return ScheduleStatus(due_at=newest, missed=others, handled=newest, next_at=next_at)
     return ScheduleStatus(missed=others + 1, handled=newest, next_at=next_at)
 
 
@@ -69,9 +67,7 @@ def jitter(run: Run, node: str) -> float:
 
 def next_time(run: Run, at: float) -> float | None:
     """Return the first scheduled time after ``at``, or None if there is none."""
-    return windows.next_occurrence(
-        at, run.zone, lambda day: _times_on(run.at, run.zone, day)
-    )
+    return windows.next_occurrence(at, run.zone, lambda day: _times_on(run.at, run.zone, day))
 
 
 def schedule_problem(run: Run) -> str:

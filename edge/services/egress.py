@@ -112,18 +112,14 @@ def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]
     return {each.host: (address, each.container) for each in tcp} if address else {}
 
 
-def denied_destinations(
-    deployment: Deployment, *, has_host_access: bool
-) -> Iterator[str]:
+def denied_destinations(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
     """Yield the destinations of a deployment that every device would deny.
 
     Host names are left to the device. A service in ``calls`` passes, because its
     ``accepts`` may be deployed later.
     """
     siblings = [f"{deployment.name}/{each.name}" for each in deployment.workloads]
-    mapped = [
-        port for each in deployment.workloads for port in ports.container_ports(each)
-    ]
+    mapped = [port for each in deployment.workloads for port in ports.container_ports(each)]
     for workload in deployment.workloads:
         for key, (host, port) in destinations(workload).items():
             services = (each.partition("/") for each in (*siblings, *workload.calls))
@@ -131,8 +127,7 @@ def denied_destinations(
                 has_host_access=has_host_access,
                 is_host_network=workload.network == "host",
                 services=frozenset(
-                    (addresses.service_address(owner, name), port)
-                    for owner, _, name in services
+                    (addresses.service_address(owner, name), port) for owner, _, name in services
                 ),
                 published=published_ports(mapped, LOOPBACK),
             )

@@ -9,9 +9,7 @@ from edge.services import policy
 from edge.text_utils import closest_match
 
 
-def explain_denied(
-    deployments: Mapping[str, Deployment], caller: str, service: str
-) -> str:
+def explain_denied(deployments: Mapping[str, Deployment], caller: str, service: str) -> str:
     """Return why ``reports/daily`` may not call ``shop/db``, or "" if it may."""
     problem = f"{caller} may not call {service}"
     calling = _find_workload(deployments, caller)
@@ -39,9 +37,7 @@ def _find_workload(deployments: Mapping[str, Deployment], name: str) -> Workload
     """Return the named workload, or a message on what does not exist."""
     deployment, _, workload = name.partition("/")
     if deployment not in deployments:
-        return (
-            f"there is no deployment {deployment}{_suggestion(deployment, deployments)}"
-        )
+        return f"there is no deployment {deployment}{_suggestion(deployment, deployments)}"
     known = {each.name: each for each in deployments[deployment].workloads}
     if workload not in known:
         return f"{deployment} has no workload {workload}{_suggestion(workload, known)}"
@@ -53,9 +49,7 @@ def _suggestion(name: str, known: Mapping[str, object]) -> str:
     return f"; did you mean {match}?" if match else ""
 
 
-def _missing(
-    caller: str, calling: Workload, service: str, called: Workload
-) -> Iterator[str]:
+def _missing(caller: str, calling: Workload, service: str, called: Workload) -> Iterator[str]:
     """Yield each missing manifest line, with the section it belongs in."""
     if not policy.is_service(called):
         yield f"serves = [ … ] to {_section(service)}"

@@ -27,16 +27,13 @@ FIX_COMMANDS = {
     ),
 }
 """Firewall → the commands that allow container traffic."""
-TABLE_PATTERN = re.compile(
-    r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL
-)
+TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
 CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 DROP_POLICY = re.compile(r"type filter hook forward [^;]*; policy drop;")
 CHAIN_NAME = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
 """The name of an unrecognised firewall: family, table and chain."""
 ACCEPT_RULE = re.compile(
-    r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b",
-    re.MULTILINE,
+    r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b", re.MULTILINE
 )
 """A rule that might accept container traffic."""
 
@@ -83,8 +80,6 @@ def fix_command(name: str) -> str:
     rule = f"nft insert rule {name} ip"
     insert = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
     commands = (
-        insert
-        if CHAIN_NAME.fullmatch(name)
-        else FIX_COMMANDS.get(name, ("nft list ruleset",))
+        insert if CHAIN_NAME.fullmatch(name) else FIX_COMMANDS.get(name, ("nft list ruleset",))
     )
     return " && ".join(each.format(CONTAINER_NETWORK) for each in commands)

@@ -70,9 +70,7 @@ def is_reached_via_peers(workload: Workload) -> bool:
     return is_service(workload) or workload.publish == "site"
 
 
-def fleet_wide_services(
-    deployments: Mapping[str, Deployment],
-) -> frozenset[tuple[str, str]]:
+def fleet_wide_services(deployments: Mapping[str, Deployment]) -> frozenset[tuple[str, str]]:
     """Return (deployment, workload) of the services that other sites may reach."""
     return frozenset(
         (name, workload.name)
@@ -90,9 +88,7 @@ def may_call(
     """
     if caller.network == "none" or not is_service(service):
         return False
-    if (
-        caller_deployment == service_deployment
-    ):  # a function calling itself would deadlock
+    if caller_deployment == service_deployment:  # a function calling itself would deadlock
         return caller.name != service.name or bool(service.serves)
     is_called = f"{service_deployment}/{service.name}" in caller.calls
     return is_called and f"{caller_deployment}/{caller.name}" in service.accepts
@@ -144,9 +140,7 @@ def allowed_callers(
     )
 
 
-def short_names(
-    deployment: str, own: Iterable[Workload], caller: Workload
-) -> dict[str, str]:
+def short_names(deployment: str, own: Iterable[Workload], caller: Workload) -> dict[str, str]:
     """Map a caller's short service names to full ones: ``db`` → ``shop/db``.
 
     Its own deployment takes precedence, then ``calls`` in the order written. Other
@@ -156,9 +150,7 @@ def short_names(
     services = sorted(filter(is_service, own), key=lambda each: each.name)
     served = {each.name: f"{deployment}/{each.name}" for each in services}
     aliased = {
-        alias: f"{deployment}/{each.name}"
-        for each in reversed(services)
-        for alias in each.aliases
+        alias: f"{deployment}/{each.name}" for each in reversed(services) for alias in each.aliases
     }
     return called | aliased | served
 

@@ -71,9 +71,7 @@ class SimBroker:
         session.is_up = False
         session.pending.clear()
 
-    def publish(
-        self, session: MqttSession, topic: str, payload: bytes, *, retain: bool
-    ) -> bool:
+    def publish(self, session: MqttSession, topic: str, payload: bytes, *, retain: bool) -> bool:
         """Send a message; return False when there is no connection."""
         if not session.is_up:
             return False
@@ -149,9 +147,7 @@ class SimBroker:
             session.pending.append(arrive)
             return
         epoch = session.epoch
-        session.last_delivery_at = max(
-            self.kernel.now + latency, session.last_delivery_at + 1e-6
-        )
+        session.last_delivery_at = max(self.kernel.now + latency, session.last_delivery_at + 1e-6)
 
         def arrived() -> None:
             if session.is_up and session.epoch == epoch:

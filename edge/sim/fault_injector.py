@@ -151,9 +151,7 @@ class SimFaultInjector:
 
     def _set_packet_loss(self, fault: SimFault) -> None:
         self.network.link_quality = LinkQuality(
-            loss=fault.value,
-            delay=self.link_quality.delay,
-            jitter=self.link_quality.jitter,
+            loss=fault.value, delay=self.link_quality.delay, jitter=self.link_quality.jitter
         )
 
     @property

@@ -86,10 +86,7 @@ class DeviceSpec:
     def facts(self) -> model.Facts:
         """Return the hardware facts that the device reports."""
         return model.Facts(
-            architecture="amd64",
-            memory=self.memory,
-            cpus=self.cpus,
-            disk=16 * 1024 * model.MIB,
+            architecture="amd64", memory=self.memory, cpus=self.cpus, disk=16 * 1024 * model.MIB
         )
 
 
@@ -125,9 +122,7 @@ def device_specs(
             name = f"n{len(specs) + 1}"
             address = f"10.{row}.0.{index + 10}"
             own_labels = (labels or {}).get(name, {})
-            machine = DeviceSpec(
-                name=name, site=site, address=address, labels=own_labels
-            )
+            machine = DeviceSpec(name=name, site=site, address=address, labels=own_labels)
             specs.append(machine)
     return tuple(specs)
 
@@ -188,9 +183,7 @@ def signed_member(name: str, site: str) -> tuple[Member, bytes]:
     return document, data
 
 
-def signed_node(
-    machine: DeviceSpec, version: int = 1, scheduling: str = "active"
-) -> bytes:
+def signed_node(machine: DeviceSpec, version: int = 1, scheduling: str = "active") -> bytes:
     """Return the operator's signed approval of a device."""
     labels = tuple(sorted(machine.labels.items()))
     return _node(machine.name, machine.site, labels, version, scheduling)
@@ -236,11 +229,7 @@ def _voters(site: str, names: tuple[str, ...], version: int) -> bytes:
 
 
 def signed_deployment(
-    name: str,
-    workloads: tuple[model.Workload, ...],
-    version: int = 1,
-    *,
-    together: bool = False,
+    name: str, workloads: tuple[model.Workload, ...], version: int = 1, *, together: bool = False
 ) -> tuple[Deployment, bytes]:
     """Return a deployment document, and its signed form."""
     document = Deployment(
@@ -285,9 +274,7 @@ def fake_image(reference: str) -> model.Image:
         model.PlatformImage(architecture=each, manifest=digest, image_id=digest)
         for each in ("amd64", "arm64")
     )
-    return model.Image(
-        reference=name or reference, digest=digest, platforms=platforms, tag=tag
-    )
+    return model.Image(reference=name or reference, digest=digest, platforms=platforms, tag=tag)
 
 
 def sign_as_operator(document: Document) -> bytes:

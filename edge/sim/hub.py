@@ -41,17 +41,13 @@ class SimHub:
     published: dict[str, tuple[str, ...]] = field(default_factory=dict)
     _partly_retained: set[str] = field(default_factory=set)
     """Topics for which the broker retains only the last part of the documents."""
-    _intake: MessageHandler = field(
-        default_factory=lambda: MessageHandler(counters=Counter())
-    )
+    _intake: MessageHandler = field(default_factory=lambda: MessageHandler(counters=Counter()))
     _is_due: bool = False
     _wakes_at: float | None = None
 
     def __post_init__(self) -> None:
         """Start with only the fleet's root fingerprint."""
-        ledger = Ledger(
-            fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True
-        )
+        ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), counts_uses=True)
         self.state = HubState(hub=fleet.signing_key("hub").public, ledger=ledger)
         name = FleetName(fleet.FLEET_NAME)
         self.session = MqttSession(
@@ -93,9 +89,7 @@ class SimHub:
             *events.blocked_events(evidence, result.evidence, result.rollout_states),
         ):
             self.trace.add(
-                TraceEntry(
-                    at=self.kernel.now, kind="rollout", node=HUB, text=f"{name} {text}"
-                )
+                TraceEntry(at=self.kernel.now, kind="rollout", node=HUB, text=f"{name} {text}")
             )
         signed = tuple(decision.sign_document(each, key) for each in result.documents)
         decision.apply(self.state, result, signed)

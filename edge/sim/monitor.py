@@ -53,9 +53,7 @@ class InvariantMonitor:
         for stream, head in node.daemon.agent.ledger.heads.items():
             before = seen.get(stream)
             if before is not None and head.counter < before:
-                self._report(
-                    node, f"{stream} went back from {before} to {head.counter}"
-                )
+                self._report(node, f"{stream} went back from {before} to {head.counter}")
             seen[stream] = head.counter
 
     def _check_terms(self, node: SimDevice) -> None:
@@ -72,11 +70,7 @@ class InvariantMonitor:
         assert node.daemon is not None  # noqa: S101 - checked by the caller
         membership = node.daemon.mesh.membership
         entries = max(
-            (
-                len(tuple(membership.gossip.entries_of(d)))
-                for d in membership.neighbours
-            ),
-            default=0,
+            (len(tuple(membership.gossip.entries_of(d))) for d in membership.neighbours), default=0
         )
         sizes = {
             "streams": (len(node.disk.content.envelopes), STREAMS_MAX),

@@ -83,10 +83,7 @@ class SimNetwork:
         waited = 0.0
         for attempt in range(MAX_RETRANSMITS):
             if self.rng.random() >= self.link_quality.loss:
-                delay = (
-                    self.link_quality.delay
-                    + self.rng.random() * self.link_quality.jitter
-                )
+                delay = self.link_quality.delay + self.rng.random() * self.link_quality.jitter
                 return waited + delay
             waited += RETRANSMIT_DELAY * 2**attempt
         return waited
@@ -105,9 +102,7 @@ def links_between(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between the groups, but not those within a group."""
     sides = [tuple(group) for group in groups]
     return tuple(
-        sorted(
-            (a, b) for one, other in permutations(sides, 2) for a in one for b in other
-        )
+        sorted((a, b) for one, other in permutations(sides, 2) for a in one for b in other)
     )
 
 

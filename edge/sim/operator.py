@@ -65,9 +65,7 @@ class SimOperator:
         """
         current = self.hub.state.ledger.voters[site]
         names_of = {each.spec.id: name for name, each in self.nodes.items()}
-        confirmed = [
-            self._has_voter_list(each, current.version) for each in current.voters
-        ]
+        confirmed = [self._has_voter_list(each, current.version) for each in current.voters]
         names = {names_of[each] for each in current.voters} ^ {name}
         if names and 2 * sum(confirmed) > len(confirmed):
             self._set_voters(site, tuple(sorted(names)))
@@ -77,8 +75,7 @@ class SimOperator:
         latest = self.hub.state.reports.get(device)
         streams = latest.report.held if latest else ()
         return any(
-            each.stream.startswith("voters/") and each.version >= version
-            for each in streams
+            each.stream.startswith("voters/") and each.version >= version for each in streams
         )
 
     def _post(self, data: bytes) -> None:

@@ -92,9 +92,7 @@ class Simulation:
         for name, workloads in sorted(self.scenario.deployments.items()):
             for workload in filter(matches, workloads):
                 numbers = range(1, workload.replicas + 1)
-                slots += [
-                    numbered_slot(name, workload.name, index) for index in numbers
-                ]
+                slots += [numbered_slot(name, workload.name, index) for index in numbers]
                 if workload.every == slot_kinds.EVERY_SITE:
                     sites = workload.sites or sorted(self.scenario.sites)
                     slots += [site_slot(name, workload.name, site) for site in sites]

@@ -30,9 +30,7 @@ class MetricsWindow(Struct, frozen=True, kw_only=True):
     series: Mapping[str, SeriesSummary]
 
 
-def window_from_sample(
-    values: Mapping[str, float], at: float, lasts: float
-) -> MetricsWindow:
+def window_from_sample(values: Mapping[str, float], at: float, lasts: float) -> MetricsWindow:
     """Return a window that contains a single reading."""
     return MetricsWindow(at=at, lasts=lasts, series=add_reading({}, values))
 
@@ -44,9 +42,7 @@ def add_reading(
     series = dict(before)
     for key, value in values.items():
         early = series.get(key, SeriesSummary(value, value, value))
-        series[key] = SeriesSummary(
-            min(early.low, value), value, max(early.high, value)
-        )
+        series[key] = SeriesSummary(min(early.low, value), value, max(early.high, value))
     return series
 
 
@@ -55,18 +51,14 @@ def merge(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
     series = dict(first.series)
     for key, late in second.series.items():
         early = series.get(key)
-        series[key] = (
-            late if early is None else _merge_series(key, early, late, first, second)
-        )
+        series[key] = late if early is None else _merge_series(key, early, late, first, second)
     return MetricsWindow(at=second.at, lasts=first.lasts + second.lasts, series=series)
 
 
 def without_droppable(window: MetricsWindow) -> MetricsWindow:
     """Remove the series that are not buffered while the hub is unreachable."""
     series = {
-        key: span
-        for key, span in window.series.items()
-        if keys.aggregation_of(key) != "drop"
+        key: span for key, span in window.series.items() if keys.aggregation_of(key) != "drop"
     }
     return MetricsWindow(at=window.at, lasts=window.lasts, series=series)
 
@@ -77,11 +69,7 @@ def shift_time(window: MetricsWindow, seconds: float) -> MetricsWindow:
 
 
 def _merge_series(
-    key: str,
-    early: SeriesSummary,
-    late: SeriesSummary,
-    first: MetricsWindow,
-    second: MetricsWindow,
+    key: str, early: SeriesSummary, late: SeriesSummary, first: MetricsWindow, second: MetricsWindow
 ) -> SeriesSummary:
     last = late.last
     if keys.aggregation_of(key) == "mean" and first.lasts + second.lasts > 0:

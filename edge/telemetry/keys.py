@@ -60,10 +60,7 @@ METRICS = (
         subjects=DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition(
-        name="load_1m",
-        unit="processes",
-        text="load average over one minute",
-        aggregation="drop",
+        name="load_1m", unit="processes", text="load average over one minute", aggregation="drop"
     ),
     MetricDefinition(
         name="mem_used_bytes",
@@ -73,10 +70,7 @@ METRICS = (
         subjects=DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition(
-        name="mem_total_bytes",
-        unit="bytes",
-        text="total memory of the device",
-        aggregation="drop",
+        name="mem_total_bytes", unit="bytes", text="total memory of the device", aggregation="drop"
     ),
     MetricDefinition(
         name="disk_free_bytes",
@@ -96,12 +90,7 @@ METRICS = (
         text="free inodes on the file system that stores images",
         aggregation="last",
     ),
-    MetricDefinition(
-        name="temp_c",
-        unit="°C",
-        text="CPU temperature",
-        aggregation="extremes",
-    ),
+    MetricDefinition(name="temp_c", unit="°C", text="CPU temperature", aggregation="extremes"),
     MetricDefinition(
         name="throttled_percent",
         unit="%",
@@ -169,8 +158,7 @@ def aggregation_of(name: str) -> Aggregation:
     if known := METRICS_BY_NAME.get(name):
         return known.aggregation
     return next(
-        (how for suffix, how in AGGREGATION_BY_SUFFIX.items() if name.endswith(suffix)),
-        "extremes",
+        (how for suffix, how in AGGREGATION_BY_SUFFIX.items() if name.endswith(suffix)), "extremes"
     )
 
 

@@ -21,11 +21,7 @@ from edge.telemetry import keys
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
 
-SYSTEM_LEAF, PAST_LEAF, WORKLOAD_LEAF = (
-    "telemetry/system",
-    "telemetry/past",
-    "telemetry/workload",
-)
+SYSTEM_LEAF, PAST_LEAF, WORKLOAD_LEAF = ("telemetry/system", "telemetry/past", "telemetry/workload")
 TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
 """Bytes per message; enough for `SERIES_MAX` series with their extremes."""
@@ -83,9 +79,7 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
     if workload is None:
         return None
     numbers = {
-        key: float(value)
-        for key, value in fields.items()
-        if is_number(value, at_most=VALUE_MAX)
+        key: float(value) for key, value in fields.items() if is_number(value, at_most=VALUE_MAX)
     }
     at = numbers.get(TIME_KEY, now) if is_past else now
     lasts = numbers.get(DURATION_KEY, 0.0) if is_past else 0.0
@@ -108,9 +102,7 @@ def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
     if leaf == SYSTEM_LEAF or (leaf == PAST_LEAF and WORKLOAD_KEY not in fields):
         return ""
     name = (
-        str(fields[WORKLOAD_KEY])
-        if leaf == PAST_LEAF
-        else leaf.removeprefix(f"{WORKLOAD_LEAF}/")
+        str(fields[WORKLOAD_KEY]) if leaf == PAST_LEAF else leaf.removeprefix(f"{WORKLOAD_LEAF}/")
     )
     deployment, _, workload = name.partition("/")
     is_known = name != leaf and is_name(deployment) and is_name(workload)
@@ -135,9 +127,7 @@ def _rounded(value: float) -> float:
 
 
 def _series(numbers: Mapping[str, float]) -> Iterator[tuple[str, SeriesSummary]]:
-    known = [
-        key for key in numbers if keys.is_metric_name(key) and not _is_extreme(key)
-    ]
+    known = [key for key in numbers if keys.is_metric_name(key) and not _is_extreme(key)]
     for key in known[:SERIES_MAX]:
         last = numbers[key]
         low = min(last, numbers.get(key + MIN_SUFFIX, last))

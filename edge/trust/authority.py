@@ -78,9 +78,7 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
     )
 
 
-def authorise(
-    claim: VerificationInput, covers: ScopeCheck, problem: str
-) -> Refused | None:
+def authorise(claim: VerificationInput, covers: ScopeCheck, problem: str) -> Refused | None:
     """Return None if enough signers have a scope that ``covers`` accepts.
 
     ``problem`` is the message to use if they signed but are out of scope.
@@ -96,9 +94,7 @@ def authorise(
     return Refused(reason="out-of-scope", problem=problem)
 
 
-def signers_cover(
-    ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck
-) -> bool:
+def signers_cover(ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck) -> bool:
     """Return whether the signers of an accepted document are still authorised.
 
     ``scope`` is the document's; only an unscoped operator signs for "". Root may have
@@ -121,9 +117,7 @@ def covers_device(scope: Scope, site: str, labels: Mapping[str, str]) -> bool:
 
 def covers_workload(scope: Scope, workload: Workload) -> bool:
     """Return whether a workload's placement constraints keep it within a scope."""
-    if scope.sites and not (
-        workload.sites and frozenset(workload.sites) <= frozenset(scope.sites)
-    ):
+    if scope.sites and not (workload.sites and frozenset(workload.sites) <= frozenset(scope.sites)):
         return False
     required = dict(workload.require)
     key, separator, value = workload.every.partition("=")

@@ -52,11 +52,7 @@ def verify_member(claim: VerificationInput) -> Refused | None:
         return Refused(reason="rolled-back", problem=problem)
     before = ledger.members.get(document.device)
     voucher = ledger.vouchers.get(document.voucher)
-    refused = (
-        _check_member_update(claim, before)
-        if before
-        else _check_new_member(claim, voucher)
-    )
+    refused = _check_member_update(claim, before) if before else _check_new_member(claim, voucher)
     return refused or _weak_key(document) or _check_member_limit(claim)
 
 
@@ -96,11 +92,7 @@ def _check_name_is_free(claim: VerificationInput, document: Member) -> Refused |
     is_successor = voucher is not None and voucher.replaces == name
     if holder == document.device or (is_successor and ledger.is_revoked(holder)):
         return None
-    if (
-        claim.is_replay
-        and ledger.revocation
-        and _is_listed(ledger.revocation, document)
-    ):
+    if claim.is_replay and ledger.revocation and _is_listed(ledger.revocation, document):
         return None  # it had the name before
     problem = f"the name {name!r} belongs to {holder}"
     advice = f"create its token with `edgectl token create --replaces {name}`"
@@ -125,9 +117,7 @@ def _check_member_update(claim: VerificationInput, before: Enrolled) -> Refused 
     return None
 
 
-def _check_new_member(
-    claim: VerificationInput, voucher: Voucher | None
-) -> Refused | None:
+def _check_new_member(claim: VerificationInput, voucher: Voucher | None) -> Refused | None:
     """Verify a new member; on replay, its voucher may have been damaged since."""
     document = cast("Member", claim.document)
     if claim.is_replay and document.version > 1:
@@ -165,8 +155,7 @@ def _voucher_refusal(claim: VerificationInput, voucher: Voucher) -> Refused | No
         return None
     if not voucher.opens_at <= claim.time < voucher.closes_at:
         return Refused(
-            reason="voucher-closed",
-            problem="the join token is expired or not yet valid",
+            reason="voucher-closed", problem="the join token is expired or not yet valid"
         )
     signers = ledger.signed.get(voucher.stream, frozenset())
     if isinstance(authority.valid_operators(ledger, signers, claim.time), Refused):

@@ -50,9 +50,7 @@ def needed(deployment: str, rollout: Rollout, wave: int) -> int:
     return min(PROOFS_MAX, (len(named) + 1) // 2) or 1
 
 
-def is_enough(
-    deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
-) -> bool:
+def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> bool:
     """Return whether there are enough health proofs to update a device in ``wave``."""
     counts_from = _counting(deployment, rollout, wave)
     proved = {each.node for each in seen if each.proved}
@@ -60,9 +58,7 @@ def is_enough(
     return len(counted) >= needed(deployment, rollout, wave)
 
 
-def pick(
-    deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
-) -> tuple[str, ...]:
+def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> tuple[str, ...]:
     """Choose the devices whose reports accompany an assignment for ``wave``.
 
     First come up to `BAD_MAX` on which the revision failed, which allow a rollback.

@@ -28,9 +28,7 @@ PROTECTED_FOLDERS = (
 )
 """The default locations of Tutti's and Podman's own data."""
 _RUN = re.compile(r"/var/run(?=/|$)")  # a link to /run since 2011
-_PROCESS = re.compile(
-    r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)"
-)
+_PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)")
 """Links in /proc into a process's view, through which any file can be reached."""
 PROC_FOLDER = "/proc"
 PATH_SHOWN_MAX = 64  # characters of a path in a message
@@ -103,13 +101,9 @@ def check_protected_mounts(
 
 
 def _explain(workload: str, source: str, folder: str) -> str:
-    location = (
-        "leads into other processes" if folder == PROC_FOLDER else f"is in {folder}"
-    )
+    location = "leads into other processes" if folder == PROC_FOLDER else f"is in {folder}"
     subject = f"workload.{workload}.volumes asks for {_short(source)}, which {location}"
-    return (
-        f"{subject}: no container may mount Tutti's or Podman's own folders; remove it"
-    )
+    return f"{subject}: no container may mount Tutti's or Podman's own folders; remove it"
 
 
 def _short(text: str) -> str:

@@ -18,10 +18,7 @@ from edge.documents import KeySet
 from edge.errors import TrustError
 from edge.sealing import SEED_BYTES, Opener, SigningKey
 
-PEM_BEGIN, PEM_END = (
-    "-----BEGIN SEALED HUB KEYS-----\n",
-    "-----END SEALED HUB KEYS-----\n",
-)
+PEM_BEGIN, PEM_END = ("-----BEGIN SEALED HUB KEYS-----\n", "-----END SEALED HUB KEYS-----\n")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,13 +51,8 @@ def parse(text: str) -> HubKeys:
 
 def seal(keys: HubKeys, root: KeySet) -> str:
     """Encrypt the keys to each root key, and return them as PEM."""
-    boxes = (
-        sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca)
-        for each in root.keys
-    )
-    return "".join(
-        f"{PEM_BEGIN}{base64.encodebytes(each).decode()}{PEM_END}" for each in boxes
-    )
+    boxes = (sealing.seal(sealing.exchange_of(each), keys.sign + keys.ca) for each in root.keys)
+    return "".join(f"{PEM_BEGIN}{base64.encodebytes(each).decode()}{PEM_END}" for each in boxes)
 
 
 def unseal(text: str, root: Opener) -> HubKeys | None:

@@ -23,17 +23,11 @@ from edge.trust.verdict import Accepted, Known, Refused, Verdict
 CLOCK_SKEW_MAX = 86_400.0
 """Seconds that a signer's clock may be ahead: enough for any time zone taken as UTC."""
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
-    {
-        documents.Trust: root_rules.verify_trust,
-        **operator_rules.RULES,
-        **device_rules.RULES,
-    }
+    {documents.Trust: root_rules.verify_trust, **operator_rules.RULES, **device_rules.RULES}
 )
 
 
-def judge(
-    data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
-) -> Verdict:
+def judge(data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False) -> Verdict:
     """Verify a signed document: signature, authority, version and expiry.
 
     ``now`` is in epoch seconds, or None on replay. ``is_held`` means that the sender
@@ -66,16 +60,10 @@ def _verify(claim: VerificationInput, data: bytes) -> Verdict:
     head = claim.ledger.head(claim.document.stream)
     if head is not None and head.digest == claim.digest:
         return Known(
-            document=claim.document,
-            digest=claim.digest,
-            envelope=data,
-            signers=claim.signers,
+            document=claim.document, digest=claim.digest, envelope=data, signers=claim.signers
         )
     return Accepted(
-        document=claim.document,
-        digest=claim.digest,
-        envelope=data,
-        signers=claim.signers,
+        document=claim.document, digest=claim.digest, envelope=data, signers=claim.signers
     )
 
 

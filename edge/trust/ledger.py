@@ -173,9 +173,7 @@ class Ledger:
         token's document is lost, the devices that joined with it are not affected.
         """
         source = self.word_on(device)
-        return device in self.members and not (
-            isinstance(source, Voucher) and source.approve
-        )
+        return device in self.members and not (isinstance(source, Voucher) and source.approve)
 
     def head(self, stream: str) -> Head | None:
         """Return the newest accepted version of a stream."""
@@ -309,9 +307,7 @@ class Ledger:
                 approvals = held.words if held and is_same else ()
                 self.approvals[document.device] = Approval(
                     member=document.member,
-                    words=approvals
-                    if approval in approvals
-                    else (*approvals, approval),
+                    words=approvals if approval in approvals else (*approvals, approval),
                 )
             case _:
                 pass

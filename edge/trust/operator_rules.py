@@ -44,14 +44,10 @@ def verify_revocation(claim: VerificationInput) -> Refused | None:
         return refused
     if document.version < before.version:
         return None  # the version check rejects it as rolled back
-    is_superset = set(before.devices) <= set(document.devices) and set(
-        before.vouchers
-    ) <= set(document.vouchers)
-    return (
-        None
-        if is_superset
-        else Refused(reason="rolled-back", problem="it drops entries")
+    is_superset = set(before.devices) <= set(document.devices) and set(before.vouchers) <= set(
+        document.vouchers
     )
+    return None if is_superset else Refused(reason="rolled-back", problem="it drops entries")
 
 
 def verify_voucher(claim: VerificationInput) -> Refused | None:
@@ -102,12 +98,8 @@ def verify_voters(claim: VerificationInput) -> Refused | None:
 def verify_site_document(claim: VerificationInput) -> Refused | None:
     """Verify a maintenance window or site settings: the scope must cover the site."""
     document = cast("Maintenance | SiteSettings", claim.document)
-    reach = _both(
-        _may_sign_as(document.scope), partial(_covers_devices, ((document.site, {}),))
-    )
-    return authority.authorise(
-        claim, reach, f"site {document.site!r} is beyond the scope"
-    )
+    reach = _both(_may_sign_as(document.scope), partial(_covers_devices, ((document.site, {}),)))
+    return authority.authorise(claim, reach, f"site {document.site!r} is beyond the scope")
 
 
 def verify_deployment(claim: VerificationInput) -> Refused | None:
@@ -178,9 +170,7 @@ def _host_problem(
     problem = "" if claim.is_held else host_access.host_access_problem(workload)
     if not problem:
         return None
-    return authority.authorise(
-        claim, _both(reach, host_access.has_host_access), problem
-    )
+    return authority.authorise(claim, _both(reach, host_access.has_host_access), problem)
 
 
 def _rollout_problem(document: Deployment) -> str:
@@ -243,16 +233,12 @@ def _wrong_member(claim: VerificationInput, document: Node) -> Refused | None:
     enrolled = claim.ledger.members.get(document.device)
     if enrolled is None:
         return Refused(reason="unknown-device", problem=f"no member {document.device}")
-    if enrolled.member.name != document.name or not _approves_member(
-        claim, document, enrolled
-    ):
+    if enrolled.member.name != document.name or not _approves_member(claim, document, enrolled):
         return Refused(reason="wrong-member", problem="it approves another member")
     return None
 
 
-def _approves_member(
-    claim: VerificationInput, document: Node, enrolled: Enrolled
-) -> bool:
+def _approves_member(claim: VerificationInput, document: Node, enrolled: Enrolled) -> bool:
     """Return whether the approved member is the known one or an earlier version of it.
 
     A device may see only a neighbour's newest member document.
@@ -285,9 +271,7 @@ def _check_labels(labels: dict[str, str]) -> Refused | None:
     invalid = [key for key, value in labels.items() if not is_label(key, value)]
     if not invalid:
         return None
-    return Refused(
-        reason="malformed", problem=f"{invalid[0][:64]!r} is not a valid label"
-    )
+    return Refused(reason="malformed", problem=f"{invalid[0][:64]!r} is not a valid label")
 
 
 def _device_scope_problem(site: str) -> str:

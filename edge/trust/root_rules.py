@@ -47,9 +47,7 @@ def _check_plausible(document: Trust, generation: int) -> Refused | None:
     if operators and all(each.expires_at <= document.issued_at for each in operators):
         problem = "every operator had expired when it was signed; check the clock"
         return Refused(reason="expired", problem=problem)
-    problem = _duplicate_key_problem(document) or _scope_problem(
-        [each.scope for each in operators]
-    )
+    problem = _duplicate_key_problem(document) or _scope_problem([each.scope for each in operators])
     return Refused(reason="malformed", problem=problem) if problem else None
 
 

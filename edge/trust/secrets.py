@@ -103,9 +103,7 @@ def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
     seconds.
     """
     return tuple(
-        each
-        for each in trust.operators
-        if each.scope.name in {"", scope} and each.expires_at > now
+        each for each in trust.operators if each.scope.name in {"", scope} and each.expires_at > now
     )
 
 

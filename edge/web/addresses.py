@@ -43,9 +43,7 @@ def connect_first(
     untried = list(addresses)
     while len(errors) < len(addresses):
         if untried:
-            threading.Thread(
-                target=attempt, args=(untried.pop(0),), daemon=True
-            ).start()
+            threading.Thread(target=attempt, args=(untried.pop(0),), daemon=True).start()
         with suppress(Empty):
             result = results.get(timeout=ATTEMPT_DELAY if untried else None)
             if not isinstance(result, OSError):

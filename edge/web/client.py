@@ -83,9 +83,7 @@ class TimedReader(io.RawIOBase):
 class TimedResponse(http.client.HTTPResponse):
     """An HTTP response to which the socket's timeout applies as a whole."""
 
-    def __init__(
-        self, sock: socket.socket, debuglevel: int = 0, method: str | None = None
-    ) -> None:
+    def __init__(self, sock: socket.socket, debuglevel: int = 0, method: str | None = None) -> None:
         """Start the timeout; the request has just been sent."""
         super().__init__(sock, debuglevel, method)
         self.reader: TimedReader | None = None
@@ -101,11 +99,7 @@ def use_idle_timeout(response: http.client.HTTPResponse, seconds: float) -> None
 
 
 def new_connection(
-    host: str,
-    port: int,
-    context: ssl.SSLContext | None,
-    proxy: "Proxy | None",
-    timeout: float,
+    host: str, port: int, context: ssl.SSLContext | None, proxy: "Proxy | None", timeout: float
 ) -> http.client.HTTPConnection:
     """Return an unopened connection; with TLS it is tunnelled through the proxy."""
     peer = (proxy.host, proxy.port) if proxy else (host, port)

@@ -51,8 +51,7 @@ def is_cross_site(headers: Mapping[str, str]) -> bool:
     """
     site = headers.get("sec-fetch-site", "none")
     is_navigation = (
-        headers.get("sec-fetch-mode") == "navigate"
-        and headers.get("sec-fetch-dest") == "document"
+        headers.get("sec-fetch-mode") == "navigate" and headers.get("sec-fetch-dest") == "document"
     )
     return site not in {"none", "same-origin"} and not is_navigation
 

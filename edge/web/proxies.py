@@ -26,17 +26,13 @@ class Proxy(msgspec.Struct, frozen=True, kw_only=True):
     headers: Mapping[str, str]
 
 
-def choose(
-    scheme: str, host: str, port: int, environment: Mapping[str, str]
-) -> Proxy | None:
+def choose(scheme: str, host: str, port: int, environment: Mapping[str, str]) -> Proxy | None:
     """Return the proxy for a server, or None for a direct connection.
 
     Raises `ConfigError` if the variable is not an HTTP proxy URL.
     """
     names = (f"{scheme}_proxy", "all_proxy")
-    variable = next(
-        ((name, url) for name in names if (url := _variable(environment, name))), None
-    )
+    variable = next(((name, url) for name in names if (url := _variable(environment, name))), None)
     if variable is None or _is_direct(host, port, _variable(environment, "no_proxy")):
         return None
     return _parse_proxy(*variable)

@@ -42,11 +42,7 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
     for device in snapshot.members:
         link = snapshot.connectivity(device)
         assignment = snapshot.view.assignments.get(device.device)
-        if (
-            link.state not in DEVICE_DOWN_DELAYS
-            or device.latest is None
-            or assignment is None
-        ):
+        if link.state not in DEVICE_DOWN_DELAYS or device.latest is None or assignment is None:
             continue
         deployments = snapshot.view.ledger.deployments
         assigned = (e.slot for e in assignment.replicas if e.deployment in deployments)
@@ -126,9 +122,7 @@ def check_flapping(snapshot: AlertInput) -> Iterator[AlertFinding]:
         yield from _restarting_replicas(snapshot, device)
 
 
-def _restarting_replicas(
-    snapshot: AlertInput, device: DeviceStatus
-) -> Iterator[AlertFinding]:
+def _restarting_replicas(snapshot: AlertInput, device: DeviceStatus) -> Iterator[AlertFinding]:
     report = device.latest.report if device.latest else None
     for replica in report.replicas if report else ():
         subject = f"{replica.slot} on {device.name}"
@@ -168,8 +162,7 @@ def _running_slots(snapshot: AlertInput) -> frozenset[str]:
     return frozenset(
         replica.slot
         for device in snapshot.members
-        if device.latest
-        and snapshot.connectivity(device).state not in DEVICE_DOWN_DELAYS
+        if device.latest and snapshot.connectivity(device).state not in DEVICE_DOWN_DELAYS
         for replica in device.latest.report.replicas
         if replica.state in WELL
     )

@@ -24,10 +24,7 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
         newest = _newest_certificate(snapshot, device.name)
         if newest is None:
             continue
-        life, left = (
-            newest.not_after - newest.issued_at,
-            newest.not_after - snapshot.now,
-        )
+        life, left = (newest.not_after - newest.issued_at, newest.not_after - snapshot.now)
         if left < life * DEVICE_EXPIRY_FRACTION:
             what, where = f"the certificate of {device.name}", f"on {device.name}"
             yield AlertFinding(
@@ -44,11 +41,7 @@ def check_certificates(snapshot: AlertInput) -> Iterator[AlertFinding]:
         if newest is None or not subject.startswith(VIEWER_PREFIX):
             continue
         left = newest.not_after - snapshot.now
-        if (
-            0.0
-            < left
-            < min(VIEWER_EXPIRY_WARNING, (newest.not_after - newest.issued_at) / 2)
-        ):
+        if 0.0 < left < min(VIEWER_EXPIRY_WARNING, (newest.not_after - newest.issued_at) / 2):
             name = subject.removeprefix(VIEWER_PREFIX)
             yield AlertFinding(
                 kind="certificate-ending",
@@ -84,10 +77,7 @@ def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
         if memory.phase == "paused" and memory.paused:
             text = f"{what} is paused{why}"
         elif memory.phase == "promotable":
-            text, after = (
-                f"{what} is waiting to be promoted{why}",
-                PROMOTION_ALERT_DELAY,
-            )
+            text, after = (f"{what} is waiting to be promoted{why}", PROMOTION_ALERT_DELAY)
         elif memory.phase == "failed":
             text = f"{what} failed and was rolled back{why}"
         elif stranded:
@@ -106,9 +96,7 @@ def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
     """Yield secrets that a workload uses but no device can decrypt."""
     ledger = snapshot.view.ledger
     available = {
-        name
-        for each in snapshot.members
-        for name in _sealed_secrets(snapshot, each.device)
+        name for each in snapshot.members for name in _sealed_secrets(snapshot, each.device)
     }
     for deployment in sorted(ledger.deployments.values(), key=lambda each: each.name):
         names = {name for each in deployment.workloads for name in each.secrets}
@@ -120,11 +108,7 @@ def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
             if full not in ledger.secrets:
                 text, advice = health_rules.missing_secret(full)
             yield AlertFinding(
-                kind="secret-unsealed",
-                subject=full,
-                text=text,
-                advice=advice,
-                delay=ALERT_DELAY,
+                kind="secret-unsealed", subject=full, text=text, advice=advice, delay=ALERT_DELAY
             )
 
 

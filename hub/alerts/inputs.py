@@ -56,9 +56,7 @@ class WindowedCounters(Struct, frozen=True, kw_only=True):
     @property
     def counts(self) -> dict[str, int]:
         """Return each subject's total increase within the window."""
-        return {
-            key: sum(count for _, count in each) for key, each in self.increases.items()
-        }
+        return {key: sum(count for _, count in each) for key, each in self.increases.items()}
 
 
 def update_counters(
@@ -69,9 +67,7 @@ def update_counters(
     for key, value in counters.items():
         increase = max(0, value - previous.last.get(key, value))
         fresh = ((now, increase),) if increase else ()
-        recent = (
-            e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < COUNT_WINDOW
-        )
+        recent = (e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < COUNT_WINDOW)
         if entries := (*recent, *fresh):
             increases[key] = entries
     return WindowedCounters(last=dict(counters), increases=increases)

@@ -91,15 +91,10 @@ def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> Ale
 
 
 def _update(
-    alert: Alert,
-    current: Mapping[FindingKey, AlertFinding],
-    resolved: set[FindingKey],
-    now: float,
+    alert: Alert, current: Mapping[FindingKey, AlertFinding], resolved: set[FindingKey], now: float
 ) -> Alert:
     """Update an open alert: notify when due, end it when all subjects have resolved."""
-    subjects = tuple(
-        each for each in alert.subjects if (alert.kind, each) not in resolved
-    )
+    subjects = tuple(each for each in alert.subjects if (alert.kind, each) not in resolved)
     if not subjects:
         return structs.replace(alert, ended_at=now)
     active = [current[k] for s in subjects if (k := (alert.kind, s)) in current]
@@ -109,24 +104,16 @@ def _update(
     return _with_summary(updated, active) if has_text else updated
 
 
-def _start_or_extend(
-    alerts: list[Alert], due: list[AlertFinding], now: float
-) -> list[Alert]:
+def _start_or_extend(alerts: list[Alert], due: list[AlertFinding], now: float) -> list[Alert]:
     """Add findings to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
     for kind in dict.fromkeys(each.kind for each in due):
         findings = [each for each in due if each.kind == kind]
-        matches = [
-            index
-            for index, each in enumerate(result)
-            if _has_same_cause(each, kind, now)
-        ]
+        matches = [index for index, each in enumerate(result) if _has_same_cause(each, kind, now)]
         if matches:
             result[matches[-1]] = _add_findings(result[matches[-1]], findings, now)
         else:
-            new = Alert(
-                id=f"{kind}-{now:.0f}", kind=kind, text="", began_at=now, joined_at=now
-            )
+            new = Alert(id=f"{kind}-{now:.0f}", kind=kind, text="", began_at=now, joined_at=now)
             result.append(_add_findings(new, findings, now))
     return result
 
@@ -139,9 +126,7 @@ def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
 def _add_findings(alert: Alert, findings: list[AlertFinding], now: float) -> Alert:
     names = sorted({*alert.subjects, *(each.subject for each in findings)})
     sites = sorted({*alert.sites, *(each.site for each in findings if each.site)})
-    extended = structs.replace(
-        alert, subjects=tuple(names), sites=tuple(sites), joined_at=now
-    )
+    extended = structs.replace(alert, subjects=tuple(names), sites=tuple(sites), joined_at=now)
     return _with_summary(extended, findings)
 
 

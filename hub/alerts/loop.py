@@ -53,13 +53,9 @@ class AlertEvaluator(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
         try:
-            stored = msgspec.json.decode(
-                self.desk.get_meta(ALERTS_KEY) or "{}", type=AlertList
-            )
+            stored = msgspec.json.decode(self.desk.get_meta(ALERTS_KEY) or "{}", type=AlertList)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.emit_event(
-                "damaged", ALERTS_KEY, "cannot read stored alerts; reset them"
-            )
+            self.desk.emit_event("damaged", ALERTS_KEY, "cannot read stored alerts; reset them")
             stored = AlertList()
         self.state = AlertState(book=stored)
         self._publish()
@@ -68,9 +64,7 @@ class AlertEvaluator(Struct, kw_only=True):
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
         state, now = self.desk.state, self.desk.clock()
         if is_ready_to_evaluate(state, now):
-            self.state = lifecycle.step(
-                self.state, rules.evaluate(self._snapshot(now)), now
-            )
+            self.state = lifecycle.step(self.state, rules.evaluate(self._snapshot(now)), now)
         if self.state.book != self.published:
             self._notify()
         if self.unwritten:
@@ -79,10 +73,7 @@ class AlertEvaluator(Struct, kw_only=True):
 
     def _notify(self) -> None:
         """Emit events for changed alerts; stage alerts and outbox for one commit."""
-        alerts, changed = (
-            self.state.book,
-            alerts_to_notify(self.published, self.state.book),
-        )
+        alerts, changed = (self.state.book, alerts_to_notify(self.published, self.state.book))
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
             text = f"{alert.kind} {change}: {alert.text}"

@@ -61,9 +61,7 @@ class LinkRoutes:
         operator = require_unscoped(request, self._desk.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard`"
-            raise RequestError(
-                BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml"
-            )
+            raise RequestError(BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(SECRET_BYTES)).decode().lower()
         now = self._desk.clock()
@@ -78,18 +76,14 @@ class LinkRoutes:
         await self._desk.update_meta(links.LINKS_KEY, lambda _: self._encode_with(link))
         text = f"created a read-only dashboard link that shows {link.shows}"
         self._desk.emit_event("link", link.name, text, operator=operator)
-        created = LinkMade(
-            url=f"{self._url}{LINK_PATH_PREFIX}{secret}", ends_at=link.ends_at
-        )
+        created = LinkMade(url=f"{self._url}{LINK_PATH_PREFIX}{secret}", ends_at=link.ends_at)
         return requests.as_json(created)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a link; browsers that use it lose access."""
         operator = require_unscoped(request, self._desk.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._desk.update_meta(
-            links.LINKS_KEY, lambda _: self._encode_without(name)
-        )
+        await self._desk.update_meta(links.LINKS_KEY, lambda _: self._encode_without(name))
         self._desk.changes.notify()
         self._desk.emit_event("link", name, "the link was revoked", operator=operator)
         return await self.list(request)
@@ -112,9 +106,7 @@ class LinkRoutes:
         valid = self._valid_links()
         remaining = [each for each in valid if each.name != name]
         if len(remaining) == len(valid):
-            raise RequestError(
-                NOT_FOUND, "not-found", f"there is no link {name[:63]!r}"
-            )
+            raise RequestError(NOT_FOUND, "not-found", f"there is no link {name[:63]!r}")
         return links.encode(remaining)
 
 
@@ -128,9 +120,7 @@ def require_unscoped(request: Request, ledger: Ledger, action: str) -> str:
 
 
 async def _read_link_request(request: Request) -> LinkWish:
-    no_quota = Reservation(
-        Quota(total_max=0, sender_max=0), ""
-    )  # too small to need a memory quota
+    no_quota = Reservation(Quota(total_max=0, sender_max=0), "")  # too small to need a memory quota
     body = await requests.read_body(request, LINK_REQUEST_MAX, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)
@@ -167,7 +157,5 @@ class CertificateRoutes(Struct):
 
         await desk.update_meta(viewers.REVOKED, add_revoked)
         desk.queue.access_due.set()
-        desk.emit_event(
-            "access", name, "revoked the MQTT certificate", operator=operator
-        )
+        desk.emit_event("access", name, "revoked the MQTT certificate", operator=operator)
         return await self.list(request)

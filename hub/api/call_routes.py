@@ -97,10 +97,7 @@ class CallRoutes:
         if frame.kind == frames.GREETING:
             calls.open(frame.call, node, self.desk.clock())
             operators = trust.operators if trust else ()
-            name = next(
-                (each.name for each in operators if each.key == operator_key),
-                operator_key,
-            )
+            name = next((each.name for each in operators if each.key == operator_key), operator_key)
             text = f"{name} opened a remote call (end-to-end encrypted)"
             self.desk.emit_event("call", node, text, node=node, operator=name)
         else:

@@ -25,9 +25,7 @@ DEVICES_PER_BATCH = 50
 class MetricsRoutes:
     """The Prometheus endpoint. ``admit`` raises if a client exceeds its rate limit."""
 
-    def __init__(
-        self, desk: StateWriter, version: str, admit: Callable[[Request], object]
-    ) -> None:
+    def __init__(self, desk: StateWriter, version: str, admit: Callable[[Request], object]) -> None:
         self._desk = desk
         self._version = version
         self._admit = admit
@@ -42,9 +40,7 @@ class MetricsRoutes:
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(UNAUTHORISED, "no-token", problem)
         exposition = await self._exposition()
-        return Response(
-            "".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE}
-        )
+        return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
     async def list_revoked(self, _request: Request) -> Response:
         """Return the enabled integrations whose token is refused."""

@@ -18,17 +18,7 @@ from edge.api.broker import BrokerChecks
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.api.cost import Costs
 from edge.api.deployments import Deployments, Revision, RolloutRow, Status
-from edge.api.hub import (
-    Challenge,
-    Counters,
-    Error,
-    Events,
-    Hubs,
-    HubWord,
-    Packages,
-    Results,
-    Token,
-)
+from edge.api.hub import Challenge, Counters, Error, Events, Hubs, HubWord, Packages, Results, Token
 from edge.api.links import LinkMade, Links, LinkWish
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
 from edge.api.schemas import JsonObject
@@ -37,9 +27,7 @@ from edge.envelope import Envelope
 from edge.names import Counter
 from hub.fleet.rate_limits import LONG_POLL_MAX
 
-Signed = Annotated[
-    Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")
-]
+Signed = Annotated[Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")]
 
 
 class Bundle(msgspec.Struct):
@@ -122,9 +110,7 @@ def _remote_call(summary: str, schema: object, *parameters: JsonObject) -> JsonO
 
 
 def _polled(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    wait = _query(
-        "wait", float, f"seconds to wait for a change, {LONG_POLL_MAX:g} at most"
-    )
+    wait = _query("wait", float, f"seconds to wait for a change, {LONG_POLL_MAX:g} at most")
     etag = {
         "name": "If-None-Match",
         "in": "header",
@@ -153,10 +139,7 @@ def _submission(summary: str, body: object, *statuses: int) -> JsonObject:
 
 
 def _private_post(summary: str, body: object, schema: object, *more: int) -> JsonObject:
-    return {
-        **_posted(summary, body, schema, 400, 401, *more),
-        "security": [{"session": []}],
-    }
+    return {**_posted(summary, body, schema, 400, 401, *more), "security": [{"session": []}]}
 
 
 NAME: JsonObject = {"name": "name", "in": "path", "required": True, "schema": str}
@@ -175,11 +158,7 @@ PATHS: JsonObject = {
     },
     "/v1/documents": {
         "post": _submission(
-            "Submit signed documents; stops at the first refusal",
-            Bundled,
-            400,
-            403,
-            409,
+            "Submit signed documents; stops at the first refusal", Bundled, 400, 403, 409
         ),
         "get": _private(
             "The newest document of each stream; header Tutti-Next is the next cursor",
@@ -194,20 +173,13 @@ PATHS: JsonObject = {
             },
         ),
     },
-    "/v1/challenge": {
-        "get": _public("A nonce to sign, valid once, for a minute", Challenge)
-    },
+    "/v1/challenge": {"get": _public("A nonce to sign, valid once, for a minute", Challenge)},
     "/v1/sessions": {
-        "post": _posted(
-            "Answer a challenge with a session document", Signed, Token, 400, 403
-        )
+        "post": _posted("Answer a challenge with a session document", Signed, Token, 400, 403)
     },
     "/v1/nodes": {
         "get": _polled(
-            "Devices, by name",
-            Nodes,
-            _query("limit", Counter, "maximum number of devices"),
-            AFTER,
+            "Devices, by name", Nodes, _query("limit", Counter, "maximum number of devices"), AFTER
         )
     },
     "/v1/nodes/{name}/telemetry": {
@@ -227,9 +199,7 @@ PATHS: JsonObject = {
             AFTER,
         )
     },
-    "/v1/costs": {
-        "get": _private("Network traffic and flash writes of each device", Costs)
-    },
+    "/v1/costs": {"get": _private("Network traffic and flash writes of each device", Costs)},
     "/v1/nodes/{name}/calls": {
         "post": {
             **_remote_call("Send end-to-end encrypted frames to a device", Passed),
@@ -242,9 +212,7 @@ PATHS: JsonObject = {
             Inbound,
             {"name": "call", "in": "path", "required": True, "schema": str},
             _query("after", Counter, "only frames after this sequence number"),
-            _query(
-                "wait", float, f"seconds to wait for more, {LONG_POLL_MAX:g} at most"
-            ),
+            _query("wait", float, f"seconds to wait for more, {LONG_POLL_MAX:g} at most"),
         )
     },
     "/v1/replicas": {
@@ -257,9 +225,7 @@ PATHS: JsonObject = {
     "/v1/deployments": {"get": _polled("A summary of each deployment", Deployments)},
     "/v1/deployments/{name}": {"get": _polled("A deployment's status", Status, NAME)},
     "/v1/deployments/{name}/revisions": {
-        "get": _private(
-            "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME
-        )
+        "get": _private("A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME)
     },
     "/v1/deployments/{name}/revisions/{version}": {
         "get": _private(
@@ -277,9 +243,7 @@ PATHS: JsonObject = {
             _query("site", str, "only at this site"),
         )
     },
-    "/v1/vouchers": {
-        "get": _polled("Join tokens and how often they were used", Vouchers)
-    },
+    "/v1/vouchers": {"get": _polled("Join tokens and how often they were used", Vouchers)},
     "/v1/events": {
         "get": _private(
             "Events, oldest first",
@@ -291,9 +255,7 @@ PATHS: JsonObject = {
             _query("deployment", str, "only of this deployment"),
             _query("kind", str, "only of this kind"),
             _query("since", Counter, "only events since this Unix time"),
-            _query(
-                "wait", float, f"seconds to wait for one, {LONG_POLL_MAX:g} at most"
-            ),
+            _query("wait", float, f"seconds to wait for one, {LONG_POLL_MAX:g} at most"),
         )
     },
     "/v1/alerts": {"get": _polled("Active and recently ended alerts", Alerts)},
@@ -335,9 +297,7 @@ PATHS: JsonObject = {
             "responses": {
                 "200": {
                     "description": "the file",
-                    "content": {
-                        "application/vnd.debian.binary-package": {"schema": {}}
-                    },
+                    "content": {"application/vnd.debian.binary-package": {"schema": {}}},
                 },
                 "404": {"description": "not found", "content": _content(Error)},
             },

@@ -9,9 +9,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-PACKAGE_FILE_NAME = re.compile(
-    r"tutti-node_[\w.+~-]{1,64}_[a-z0-9]{1,16}\.deb", re.ASCII
-)
+PACKAGE_FILE_NAME = re.compile(r"tutti-node_[\w.+~-]{1,64}_[a-z0-9]{1,16}\.deb", re.ASCII)
 PACKAGES_FOLDER = "packages"
 """Folder in the hub's state folder for packages added by its administrator."""
 BUNDLED_FOLDER = Path(sys.prefix) / "share" / "packages"

@@ -60,9 +60,7 @@ class DevicePaginator:
 
     def page(self, after: str, now: float, fill: Callable[[FleetView], Page]) -> Page:
         """Return the page after ``after``, which ``fill`` builds from the snapshot."""
-        is_continuation = (
-            after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
-        )
+        is_continuation = after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
         if self._view is None or not is_continuation:
             self._view, self._snapshot_at = self._snapshot(), now
         page = fill(self._view)
@@ -98,9 +96,7 @@ class LongPoller(Struct, kw_only=True):
             result = encode_with_etag(render())
             self._pause = (loop.time() - began) * PAUSE_FACTOR
             self._next_at = max(self._next_at, loop.time() + self._pause)
-            if result.tag != known_etag or not await self.sleep_until_change(
-                latest, ends_at
-            ):
+            if result.tag != known_etag or not await self.sleep_until_change(latest, ends_at):
                 return result
 
     async def _wait_for_turn(self) -> None:

@@ -9,13 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from edge.api.deployments import (
-    ControlRow,
-    Revision,
-    RolloutRow,
-    UnitRow,
-    sealed_log_row,
-)
+from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
 from edge.documents import Control, Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
@@ -100,9 +94,7 @@ def revision_rows(lineage: RevisionHistory, name: str) -> tuple[Revision, ...]:
             issued_at=document.issued_at,
             deleted=not isinstance(document, Deployment),
             is_newest=document.version == newest,
-            workloads=len(document.workloads)
-            if isinstance(document, Deployment)
-            else 0,
+            workloads=len(document.workloads) if isinstance(document, Deployment) else 0,
         )
         for document in members
     )
@@ -118,9 +110,7 @@ def _units(
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
     else:
         places = _assigned(snapshot, newest.name)
-    return units.build_units(
-        terms, units.take_snapshot(snapshot.placement), places
-    ).scope.units
+    return units.build_units(terms, units.take_snapshot(snapshot.placement), places).scope.units
 
 
 def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
@@ -137,9 +127,7 @@ def _places(snapshot: RolloutSnapshot, device: str) -> tuple[ReplicaPlace, ...]:
     return assignment.replicas if assignment else ()
 
 
-def _all_at_once_stage(
-    newest: Deployment, members: Iterable[RolloutUnit]
-) -> RolloutStep:
+def _all_at_once_stage(newest: Deployment, members: Iterable[RolloutUnit]) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     With a rollback revision, or with no unit online, it counts as still rolling.
@@ -157,9 +145,7 @@ def _all_at_once_stage(
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
     unavailable = sum(not unit.healthy for unit in online)
-    return RolloutStep(
-        memory=memory, versions={}, unavailable=unavailable, allowed=len(online)
-    )
+    return RolloutStep(memory=memory, versions={}, unavailable=unavailable, allowed=len(online))
 
 
 def _control(order: Control | None) -> ControlRow | None:

@@ -27,16 +27,7 @@ from starlette.routing import Route
 
 from edge import envelope
 from edge.api.deployments import Deployments, RolloutRow, Status
-from edge.api.hub import (
-    Challenge,
-    Counters,
-    Events,
-    Hubs,
-    HubWord,
-    Packages,
-    Results,
-    Token,
-)
+from edge.api.hub import Challenge, Counters, Events, Hubs, HubWord, Packages, Results, Token
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
 from edge.documents import schemas
 from edge.errors import RequestError, StoreError
@@ -103,9 +94,7 @@ class Api:
         self._pages = DevicePaginator(self._view)
         self._rate_limits = RateLimiter(rate=rate_limit)
         self._bodies = Quota(total_max=BODIES_MAX, sender_max=BODIES_PER_CLIENT_MAX)
-        self._sessions = Sessions(
-            secret=os.urandom(TOKEN_BYTES), hub=desk.identity.key.public
-        )
+        self._sessions = Sessions(secret=os.urandom(TOKEN_BYTES), hub=desk.identity.key.public)
         self.calls = CallRoutes(desk=desk, poll=self.poll, bodies=self._bodies)
         self.app = Starlette(
             routes=self._routes(),
@@ -138,11 +127,7 @@ class Api:
             Route("/v1/nodes/{name}/telemetry", guarded(self.telemetry)),
             Route("/v1/telemetry", guarded(self.latest_metrics)),
             Route("/v1/costs", guarded(self.costs)),
-            Route(
-                "/v1/nodes/{name}/calls",
-                guarded(self.calls.send_frames),
-                methods=["POST"],
-            ),
+            Route("/v1/nodes/{name}/calls", guarded(self.calls.send_frames), methods=["POST"]),
             Route("/v1/nodes/{name}/calls/{call}", guarded(self.calls.receive_frames)),
             Route("/v1/replicas", guarded(self.replicas)),
             Route("/v1/deployments", guarded(self.deployments)),
@@ -157,11 +142,7 @@ class Api:
             Route("/v1/counters", guarded(self.counters)),
             *LinkRoutes(self._desk, self._info.dashboard).routes(guarded),
             Route("/v1/certificates", guarded(certificates.list)),
-            Route(
-                "/v1/certificates/{name}",
-                guarded(certificates.revoke),
-                methods=["DELETE"],
-            ),
+            Route("/v1/certificates/{name}", guarded(certificates.revoke), methods=["DELETE"]),
             Route("/v1/integrations/revoked", guarded(metrics.list_revoked)),
             Route("/v1/packages", self.packages),
             Route("/v1/packages/{name}", self.package),
@@ -222,9 +203,7 @@ class Api:
         """Return the newest document of each stream, a bundle at a time."""
         if requests.DEPLOYING_HEADER in request.headers:
             self._desk.queue.deploy_started.set()
-        prefix, after = (
-            requests.query_text(request, name) for name in ("prefix", "after")
-        )
+        prefix, after = (requests.query_text(request, name) for name in ("prefix", "after"))
         await self._desk.roll_back()  # or edgectl would cache a lost revision
         result, following = self._desk.state.cache.page(prefix, after)
         body = envelope.bundle(each.envelope for each in result)
@@ -276,17 +255,13 @@ class Api:
         result = self._pages.page(
             after,
             self._desk.clock(),
-            lambda view: telemetry_rows.latest_metrics(
-                view, history, keys, after, limit
-            ),
+            lambda view: telemetry_rows.latest_metrics(view, history, keys, after, limit),
         )
         return requests.as_json(result)
 
     async def costs(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        result = telemetry_rows.cost_rows(
-            self._view(), self._desk.history, self._desk.traffic
-        )
+        result = telemetry_rows.cost_rows(self._view(), self._desk.history, self._desk.traffic)
         return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
@@ -336,15 +311,13 @@ class Api:
         """Return the mesh connectivity of one site or of all."""
         site = requests.query_text(request, "site")
         return await self._long_poll(
-            request,
-            lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site)),
+            request, lambda: Neighbours(neighbours=rows.neighbour_rows(self._view(), site))
         )
 
     async def vouchers(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
         return await self._long_poll(
-            request,
-            lambda: Vouchers(vouchers=enrolment.voucher_rows(self._desk.state.ledger)),
+            request, lambda: Vouchers(vouchers=enrolment.voucher_rows(self._desk.state.ledger))
         )
 
     async def events(self, request: Request) -> Response:
@@ -413,9 +386,7 @@ class Api:
                 problem = "no valid session; sign a challenge to open one"
                 raise RequestError(UNAUTHORISED, "no-session", problem)
             request.state.operator = reader.key
-            request.state.is_welcome = lambda: is_operator(
-                reader.key, self._desk.state.ledger
-            )
+            request.state.is_welcome = lambda: is_operator(reader.key, self._desk.state.ledger)
             return await endpoint(request)
 
         return guarded
@@ -434,9 +405,7 @@ class Api:
 
     def _nodes(self, after: str, limit: int) -> Nodes:
         now = self._desk.clock()
-        return self._pages.page(
-            after, now, lambda view: rows.node_page(view, after, limit)
-        )
+        return self._pages.page(after, now, lambda view: rows.node_page(view, after, limit))
 
     def _deployment(self, name: str) -> Status:
         result = rows.deployment_status(self._view(), name) if is_name(name) else None
@@ -451,14 +420,10 @@ class Api:
             raise _no_deployment(name)
         return result
 
-    async def _long_poll(
-        self, request: Request, render: Callable[[], object]
-    ) -> Response:
+    async def _long_poll(self, request: Request, render: Callable[[], object]) -> Response:
         etag = request.headers.get("if-none-match", "")
         wait = requests.wait_seconds(request) if etag else 0.0
-        return requests.etag_response(
-            await self.poll.wait_for_change(render, etag, wait), etag
-        )
+        return requests.etag_response(await self.poll.wait_for_change(render, etag, wait), etag)
 
 
 def _page(request: Request) -> tuple[str, int]:

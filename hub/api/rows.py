@@ -46,10 +46,7 @@ from hub.store.state import FleetView
 
 FAILOVER_STATES = frozenset({"dead", "leaving"})
 """Connection states in which neighbours take over a device's replicas."""
-DEFAULT_CONNECTIVITY = {
-    True: Connectivity(state="heard"),
-    False: Connectivity(state="offline"),
-}
+DEFAULT_CONNECTIVITY = {True: Connectivity(state="heard"), False: Connectivity(state="offline")}
 """Whether a device reports → its connection state if no neighbour mentions it."""
 FIRST_RELEASE_FACTS = frozenset(Facts.__struct_fields__) - {
     each.field for each in schemas.FEATURE_SCHEMAS if each.shape is Facts
@@ -138,10 +135,7 @@ def _facts(facts: Facts) -> FactsRow:
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     """Return the replicas of one deployment or of all, by slot."""
-    prefix, candidates = (
-        f"{deployment}/" if deployment else "",
-        _takeover_candidates(view),
-    )
+    prefix, candidates = (f"{deployment}/" if deployment else "", _takeover_candidates(view))
     rows = [
         row
         for device in view.statuses.values()
@@ -247,25 +241,18 @@ def device_state(device: DeviceStatus, link: Connectivity) -> str:
 
 def connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
     """Return a device's connection state and the evidence for it."""
-    return (
-        view.connectivity.get(device.name) or DEFAULT_CONNECTIVITY[device.is_reporting]
-    )
+    return view.connectivity.get(device.name) or DEFAULT_CONNECTIVITY[device.is_reporting]
 
 
 def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
     newest: dict[str, int] = {}
     for status in statuses:
-        newest[status.deployment] = max(
-            status.version, newest.get(status.deployment, 0)
-        )
+        newest[status.deployment] = max(status.version, newest.get(status.deployment, 0))
     return dict(sorted(newest.items()))
 
 
 def _on_node(
-    view: FleetView,
-    device: DeviceStatus,
-    prefix: str,
-    candidates: Mapping[str, TakeoverCandidates],
+    view: FleetView, device: DeviceStatus, prefix: str, candidates: Mapping[str, TakeoverCandidates]
 ) -> Iterator[ReplicaRow]:
     assignment = view.assignments.get(device.device)
     report = device.latest.report if device.latest else None
@@ -302,11 +289,7 @@ def _on_node(
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
             is_gone = link.state in FAILOVER_STATES
-            stuck = (
-                _takeover_problem(candidates[device.site], Slot(slot))
-                if is_gone
-                else ""
-            )
+            stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
             row = _mark_unknown(row, link, stuck)
         elif device.scheduling == "drained" and slot in wanted:
             stuck = _takeover_problem(candidates[device.site], Slot(slot), device.name)
@@ -336,11 +319,7 @@ def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow
 
 def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
     """Return the remaining devices of each site with a down or drained device."""
-    gone = {
-        name
-        for name, link in view.connectivity.items()
-        if link.state in FAILOVER_STATES
-    }
+    gone = {name for name, link in view.connectivity.items() if link.state in FAILOVER_STATES}
     remaining: dict[str, list[DeviceStatus]] = {
         device.site: []
         for name, device in view.statuses.items()
@@ -351,27 +330,18 @@ def _takeover_candidates(view: FleetView) -> dict[str, TakeoverCandidates]:
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
     inputs = takeover_reasons.TakeoverInput(
-        deployments=view.ledger.deployments,
-        assignments=view.assignments,
-        sealed=view.sealed,
+        deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
-    return {
-        site: TakeoverCandidates(neighbours, inputs)
-        for site, neighbours in remaining.items()
-    }
+    return {site: TakeoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
 
 
-def _takeover_problem(
-    candidates: TakeoverCandidates, slot: Slot, drained: str = ""
-) -> str:
+def _takeover_problem(candidates: TakeoverCandidates, slot: Slot, drained: str = "") -> str:
     """Return why no candidate can take over a slot, or "" if one can.
 
     ``drained`` names the device that has the slot, if that device is still running.
     """
     reasons = sorted(candidates.reasons(slot, is_drained=bool(drained)).items())
-    return join_some(
-        (f"{n}: {why}" for n, why in reasons if n != drained), separator="; "
-    )
+    return join_some((f"{n}: {why}" for n, why in reasons if n != drained), separator="; ")
 
 
 def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:

@@ -157,9 +157,7 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()
-        receiving = tasks.create_task(
-            listener.run(listening, partial(_TimeoutProtocol, server))
-        )
+        receiving = tasks.create_task(listener.run(listening, partial(_TimeoutProtocol, server)))
         try:
             yield
         finally:

@@ -53,9 +53,7 @@ class Sessions:
         body = random[:RANDOM_BYTES] + expiry
         return sealing.to_text(body + self._proof(body))
 
-    def open(
-        self, data: bytes, token: str, ledger: Ledger, now: float
-    ) -> Refused | None:
+    def open(self, data: bytes, token: str, ledger: Ledger, now: float) -> Refused | None:
         """Open a session for ``token`` if ``data`` is valid; else return why not."""
         try:
             sealed = envelope.decode(data)
@@ -71,22 +69,16 @@ class Sessions:
             self._remember(token, operators[0].key, now)
         return refused
 
-    def find_session(
-        self, token: str, ledger: Ledger, now: float
-    ) -> OperatorSession | None:
+    def find_session(self, token: str, ledger: Ledger, now: float) -> OperatorSession | None:
         """Return a token's session, or None if the token is not valid."""
         reader = self.sessions.get(_digest(token))
         if reader is None or reader.ends_at <= now:
             return None
         return reader if is_operator(reader.key, ledger) else None
 
-    def _refusal(
-        self, document: documents.Document, ledger: Ledger, now: float
-    ) -> Refused | None:
+    def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):
-            return Refused(
-                reason="wrong-kind", problem="it is not a challenge response"
-            )
+            return Refused(reason="wrong-kind", problem="it is not a challenge response")
         if document.fleet != ledger.fleet:
             problem = f"it is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
             return Refused(reason="wrong-fleet", problem=problem)

@@ -31,9 +31,7 @@ class TakeoverInput(Struct, frozen=True, kw_only=True):
 class TakeoverCandidates:
     """A site's remaining devices. Caches reasons: thousands of slots may be lost."""
 
-    def __init__(
-        self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput
-    ) -> None:
+    def __init__(self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput) -> None:
         """Collect each neighbour's slots and load."""
         self._known = inputs
         self._held: set[Slot] = set()
@@ -43,16 +41,12 @@ class TakeoverCandidates:
         self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
         for device in neighbours:
             held = _slots_on(device, inputs)
-            view = devices.node_view(
-                device, inputs.sealed.get(device.device, frozenset())
-            )
+            view = devices.node_view(device, inputs.sealed.get(device.device, frozenset()))
             self._held |= held
             self._held_undrained |= held if device.scheduling != "drained" else set()
             self._loads.append((view, _load(held, inputs)))
 
-    def reasons(
-        self, slot: Slot, *, is_drained: bool = False
-    ) -> Mapping[NodeName, str]:
+    def reasons(self, slot: Slot, *, is_drained: bool = False) -> Mapping[NodeName, str]:
         """Return why each neighbour cannot take over a slot.
 
         The result is empty if a neighbour can take it or has it, or if it never moves.
@@ -60,11 +54,7 @@ class TakeoverCandidates:
         """
         held = self._held_undrained if is_drained else self._held
         workload = moves.spec_for(self._known.deployments, slot)
-        if (
-            workload is None
-            or not moves.can_fail_over(workload[1], slot)
-            or slot in held
-        ):
+        if workload is None or not moves.can_fail_over(workload[1], slot) or slot in held:
             return {}
         key = (workload[0].name, workload[1].name)
         if key not in self._reasons:

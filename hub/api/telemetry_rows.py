@@ -36,9 +36,7 @@ def latest_metrics(
     """
     wanted = frozenset(list(filter(None, keys.split(",")))[:KEYS_MAX])
     devices = [
-        device
-        for name, device in view.statuses.items()
-        if name > after and not device.is_revoked
+        device for name, device in view.statuses.items() if name > after and not device.is_revoked
     ]
 
     def row(status: DeviceStatus) -> FiguresRow:

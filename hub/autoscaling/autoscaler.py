@@ -41,10 +41,7 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
 
     def describe(self, now: float) -> str:
         """Format the replica count, the range and the CPU utilisation."""
-        usage, maximum = (
-            self.tracker.utilisation(now),
-            slot_kinds.max_replicas(self.workload),
-        )
+        usage, maximum = (self.tracker.utilisation(now), slot_kinds.max_replicas(self.workload))
         text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
         text += "" if usage is None else f", {usage * PERCENT:.0f} %"
         return f"{text}; {self.obstacle}" if self.obstacle else text
@@ -92,25 +89,15 @@ def decide_replicas(
     for name, replicas in _assigned_replicas(inputs, ranged).items() if ranged else ():
         deployment, workload, scale = ranged[name]
         tracker = _tracker_for(before.get(name), workload, scale, replicas)
-        highest = replica_counts.count_replicas(
-            each.place.slot for each in replicas
-        ).get(name, 0)
+        highest = replica_counts.count_replicas(each.place.slot for each in replicas).get(name, 0)
         previous = replica_counts.clamp_replicas(workload, highest)
         is_changing = deployment.name in inputs.rolling or any(
-            each.place.version != deployment.version
-            for each in replicas
-            if each.node.is_reporting
+            each.place.version != deployment.version for each in replicas if each.node.is_reporting
         )
-        change = (
-            0 if is_changing else _allowed_change(tracker.recommendation(now), replicas)
-        )
+        change = 0 if is_changing else _allowed_change(tracker.recommendation(now), replicas)
         size = replica_counts.clamp_replicas(workload, previous + change)
         decisions[name] = ScaleStatus(
-            workload=workload,
-            tracker=tracker,
-            highest_slot=highest,
-            previous=previous,
-            size=size,
+            workload=workload, tracker=tracker, highest_slot=highest, previous=previous, size=size
         )
     return decisions
 
@@ -125,9 +112,7 @@ def drop_unplaced_extras(
         scaling = decisions.get(name)
         if scaling and slot_kinds.is_autoscaled_slot(scaling.workload, entry.slot):
             size = min(scaling.size, scaling.previous)
-            decisions[name] = structs.replace(
-                scaling, size=size, obstacle=explain(entry)
-            )
+            decisions[name] = structs.replace(scaling, size=size, obstacle=explain(entry))
         else:
             unplaced.append(entry)
     return decisions, structs.replace(placed, unplaced=tuple(unplaced))
@@ -144,17 +129,12 @@ def scaling_events(
         why = f"CPU usage is {usage * PERCENT:.0f} %"
         why += f", the target is {scaling.tracker.target * PERCENT:.0f} %"
         if scaling.size != scaling.previous:
-            yield (
-                name,
-                f"scaling from {scaling.previous} to {scaling.size} replicas: {why}",
-            )
+            yield (name, f"scaling from {scaling.previous} to {scaling.size} replicas: {why}")
         elif scaling.obstacle and not (name in before and before[name].obstacle):
             yield name, f"{why}; {scaling.obstacle}"
 
 
-def _assigned_replicas(
-    inputs: AutoscalerInput, names: Iterable[str]
-) -> dict[str, list[_Replica]]:
+def _assigned_replicas(inputs: AutoscalerInput, names: Iterable[str]) -> dict[str, list[_Replica]]:
     replicas: dict[str, list[_Replica]] = {name: [] for name in sorted(names)}
     for node in inputs.statuses.values():
         assignment = inputs.assignments.get(node.device)
@@ -165,22 +145,14 @@ def _assigned_replicas(
 
 
 def _tracker_for(
-    before: ScaleStatus | None,
-    workload: Workload,
-    scale: Scale,
-    replicas: list[_Replica],
+    before: ScaleStatus | None, workload: Workload, scale: Scale, replicas: list[_Replica]
 ) -> LoadTracker:
     """Return the existing tracker, or a new one if the replicas have changed."""
     online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)
-    is_same = before and (before.workload, before.tracker.replicas) == (
-        workload,
-        online,
-    )
+    is_same = before and (before.workload, before.tracker.replicas) == (workload, online)
     if before and is_same and before.size == before.previous:
         return before.tracker
-    return LoadTracker(
-        replicas=online, cpus=workload.resources.cpus, target=scale.cpu / PERCENT
-    )
+    return LoadTracker(replicas=online, cpus=workload.resources.cpus, target=scale.cpu / PERCENT)
 
 
 def _allowed_change(change: int, replicas: list[_Replica]) -> int:

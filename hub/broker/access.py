@@ -47,9 +47,7 @@ class BrokerEndpoint(Struct, frozen=True, kw_only=True):
     mosquitto: Mosquitto | None = None
 
 
-def broker_credentials(
-    writer: StateWriter, state: HubState, now: float
-) -> BrokerCredentials:
+def broker_credentials(writer: StateWriter, state: HubState, now: float) -> BrokerCredentials:
     """Return the certificates, CRL and dashboard names for the built-in broker."""
     hub_keys = writer.identity
     serials = state.revoked_serials(now)
@@ -93,9 +91,7 @@ class AccessController(Struct, kw_only=True):
         """Reconcile after each revocation or new dashboard, and periodically."""
         due = self.writer.queue.access_due
         due.set()
-        interval = (
-            CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
-        )
+        interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(interval):
@@ -107,19 +103,14 @@ class AccessController(Struct, kw_only=True):
 
     async def reconcile(self) -> frozenset[str]:
         """Update the CRL and evict revoked clients; return the names that failed."""
-        intruders, self.writer.queue.revoked_online = (
-            self.writer.queue.revoked_online,
-            set(),
-        )
+        intruders, self.writer.queue.revoked_online = (self.writer.queue.revoked_online, set())
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation
             self.writer.queue.publish_to_connected(name)
         async with self.writer.committed_state() as state:
             now = self.writer.clock()
             to_evict = [
-                name
-                for name in enrolment.revoked_names(state.ledger)
-                if name not in self.evicted
+                name for name in enrolment.revoked_names(state.ledger) if name not in self.evicted
             ]
             serials = state.revoked_serials(now)
             today = int(now // CRL_RENEW_INTERVAL)
@@ -127,9 +118,7 @@ class AccessController(Struct, kw_only=True):
             valid, revoked = valid_viewers(state, now), state.revoked_viewers(now)
             key = (serials, valid, today, server)
             credentials = (
-                broker_credentials(self.writer, state, now)
-                if key != self.applied_key
-                else None
+                broker_credentials(self.writer, state, now) if key != self.applied_key else None
             )
         if to_evict:
             # Deliver the revocation first: only the device itself can stop its

@@ -20,9 +20,7 @@ from edge import files
 from edge.errors import ConfigError
 
 PROC = Path("/proc")
-START_TIME_FIELD = (
-    19  # proc(5): field 22 of stat, counted from after the ")" of the name
-)
+START_TIME_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name
 PID_FILE_MAX = 64  # bytes: two numbers
 STOP_TIMEOUT = 5.0  # seconds from SIGTERM to SIGKILL
 SIGTERM_INTERVAL = 0.5

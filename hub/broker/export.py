@@ -39,12 +39,8 @@ administrator's choice, and may be set only once."""
 
 
 def _mosquitto_files(broker: ExternalBroker) -> Mapping[str, str]:
-    builtin = mosquitto_config.render_config(
-        BrokerSettings(folder=broker.folder, port=broker.port)
-    )
-    lines = (
-        e for e in builtin.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN)
-    )
+    builtin = mosquitto_config.render_config(BrokerSettings(folder=broker.folder, port=broker.port))
+    lines = (e for e in builtin.splitlines(keepends=True) if not e.startswith(LEFT_TO_ADMIN))
     return {
         CONFIG_FILE: "".join(lines),
         ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers),
@@ -86,9 +82,7 @@ def build_files(
     hub_keys: HubIdentity, store: Database, request: ExportRequest, now: float
 ) -> Mapping[str, bytes]:
     """Return the file contents by name; raise `ConfigError` if the hub has no fleet."""
-    hub_state = state.load_state(
-        hub_keys.key.public, database_thread.read_snapshot(store)
-    )
+    hub_state = state.load_state(hub_keys.key.public, database_thread.read_snapshot(store))
     if not hub_state.is_adopted:
         problem = "cannot write rules for a broker: the hub belongs to no fleet yet"
         raise ConfigError(f"{problem}; adopt it first")
@@ -106,10 +100,7 @@ def build_files(
         KEY_FILE: key,
         CERT_FILE: authority.issue_server(hub_keys.ca, request.hosts, key, validity),
         CRL_FILE: authority.crl(hub_keys.ca, serials, now, number=int(now)),
-        **{
-            name: text.encode()
-            for name, text in render_config(request.product, target).items()
-        },
+        **{name: text.encode() for name, text in render_config(request.product, target).items()},
     }
 
 
@@ -125,11 +116,7 @@ def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
 
 def write_files(folder: Path, contents: Mapping[str, bytes]) -> str:
     """Write the files and return a summary for the user."""
-    existing = [
-        name
-        for name in contents
-        if name in USER_EDITED_FILES and (folder / name).exists()
-    ]
+    existing = [name for name in contents if name in USER_EDITED_FILES and (folder / name).exists()]
     to_write = sorted(contents.keys() - existing)
     for name in to_write:
         files.write(folder / name, contents[name])

@@ -98,19 +98,12 @@ class HubMqttClient:
                 tasks.create_task(builtin.run())
                 await builtin.ready.wait()
             async with MqttClient(settings, rng=self.rng, check=self.check) as broker:
-                publisher = Publisher(
-                    self.writer, broker, is_builtin=builtin is not None
-                )
+                publisher = Publisher(self.writer, broker, is_builtin=builtin is not None)
                 checks = CheckRunner(self.writer, broker, settings)
                 tasks.create_task(checks.run())
                 calls = self._forward_calls(broker)
                 timers = self._beacon_loop(), self._wake_devices(broker), calls
-                for loop in (
-                    evictor.run(),
-                    publisher.run(),
-                    publisher.retry_unanswered(),
-                    *timers,
-                ):
+                for loop in (evictor.run(), publisher.run(), publisher.retry_unanswered(), *timers):
                     tasks.create_task(loop)
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
@@ -143,9 +136,7 @@ class HubMqttClient:
                 self.writer.handle_message(event)
             case Connected():
                 self.log("connected to the broker")
-                self.writer.emit_event(
-                    "connected", "broker", "republishing all retained messages"
-                )
+                self.writer.emit_event("connected", "broker", "republishing all retained messages")
                 self._record_connect(builtin)
                 publisher.republish_all()
             case Disconnected():
@@ -207,9 +198,7 @@ class HubMqttClient:
             return None
         address = self.settings.builtin_broker
         config = mosquitto_config.BrokerSettings(
-            folder=str(self.settings.state / BROKER_FOLDER),
-            port=address.port,
-            address=address.host,
+            folder=str(self.settings.state / BROKER_FOLDER), port=address.port, address=address.host
         )
         supervision = mosquitto.SupervisorConfig(
             config=config,
@@ -217,12 +206,8 @@ class HubMqttClient:
             command=self.settings.mosquitto or (mosquitto.PROGRAM,),
         )
         async with self.writer.committed_state() as state:
-            credentials = access.broker_credentials(
-                self.writer, state, self.writer.clock()
-            )
-        return Mosquitto(
-            supervision, credentials, log=lambda line: self.log(f"broker: {line}")
-        )
+            credentials = access.broker_credentials(self.writer, state, self.writer.clock())
+        return Mosquitto(supervision, credentials, log=lambda line: self.log(f"broker: {line}"))
 
     def _connection_settings(self) -> connection.MqttSettings:
         address = self.settings.broker_address

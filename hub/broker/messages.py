@@ -25,44 +25,27 @@ from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import (
-    SEPARATOR_BYTES,
-    CachedDocument,
-    DocumentCache,
-    fit_in_bundle,
-)
+from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCache, fit_in_bundle
 from hub.fleet.retained import RetainedMessage
 from hub.rollouts.health_reports import DeviceEvidence
 
 RETAINED_TRUST_DOCUMENTS = 8
 """A device that missed more trust documents than this fetches them over HTTPS."""
-(
-    RANK_FIRST,
-    RANK_SECOND,
-    RANK_SECRETS,
-    RANK_PLAN,
-    RANK_DESIRED,
-    RANK_LATER,
-    RANK_LAST,
-) = range(7)
+(RANK_FIRST, RANK_SECOND, RANK_SECRETS, RANK_PLAN, RANK_DESIRED, RANK_LATER, RANK_LAST) = range(7)
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
 DEPLOYMENT_PREFIX = "deployment/"
 NO_EVIDENCE = DeviceEvidence()
 
 
-def for_fleet(
-    fleet: FleetName, cache: DocumentCache, schema: int
-) -> tuple[RetainedMessage, ...]:
+def for_fleet(fleet: FleetName, cache: DocumentCache, schema: int) -> tuple[RetainedMessage, ...]:
     """Return the fleet-wide messages: report schema, trust, revocation and beacon.
 
     ``schema`` is the highest schema number that the hub and all devices support.
     """
     return (
         RetainedMessage(
-            topic=topics.reads(fleet),
-            text=schemas.encode_notice(schema),
-            rank=RANK_FIRST,
+            topic=topics.reads(fleet), text=schemas.encode_notice(schema), rank=RANK_FIRST
         ),
         RetainedMessage(
             topic=topics.trust(fleet),
@@ -95,17 +78,12 @@ def for_reconnected_node(
         _cached_documents(cache, ["revocation"]),
     ):
         if documents:
-            yield (
-                topics.desired(fleet, node),
-                envelope.bundle(e.envelope for e in documents),
-            )
+            yield (topics.desired(fleet, node), envelope.bundle(e.envelope for e in documents))
     notice = Question(streams=(), schema=schema, hub=schemas.newest_schema())
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
-def for_dashboards(
-    fleet: FleetName, alerts: Alerts, now: float
-) -> tuple[RetainedMessage, ...]:
+def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[RetainedMessage, ...]:
     """Return the alerts as plain JSON; a resolved alert is cleared after an hour."""
     return tuple(
         RetainedMessage(
@@ -188,14 +166,11 @@ def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
 
 def _cleared_topics(fleet: FleetName, name: NodeName) -> tuple[RetainedMessage, ...]:
     return tuple(
-        RetainedMessage(topic=topic, rank=RANK_FIRST)
-        for topic in retained_topics(fleet, name)
+        RetainedMessage(topic=topic, rank=RANK_FIRST) for topic in retained_topics(fleet, name)
     )
 
 
-def _needed_streams(
-    device: str, assigned: list[str], report: Report | None
-) -> Iterable[str]:
+def _needed_streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
     """Return the streams a device may need, most important first, without repeats."""
     held = [each.stream for each in report.held] if report else []
     running = [each.deployment for each in report.replicas] if report else []
@@ -236,11 +211,7 @@ def _secrets(
         return document.stream.split("/")[1] not in assigned, document.stream
 
     sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
-    current = [
-        document
-        for document in sealed
-        if not _is_deleted(cache, _owner(document.stream))
-    ]
+    current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
     return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
         documents=fit_in_bundle(missing_documents(sorted(current, key=order), held)),
@@ -265,8 +236,6 @@ def _is_deleted(cache: DocumentCache, stream: str) -> bool:
     return deployment is not None and deployment.is_end
 
 
-def _cached_documents(
-    cache: DocumentCache, streams: Iterable[str]
-) -> tuple[CachedDocument, ...]:
+def _cached_documents(cache: DocumentCache, streams: Iterable[str]) -> tuple[CachedDocument, ...]:
     documents = (cache.get(stream) for stream in streams)
     return tuple(document for document in documents if document)

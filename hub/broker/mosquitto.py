@@ -50,13 +50,7 @@ READY_SUFFIX = "running"  # the last word of "mosquitto version 2.0.11 running"
 RELOADED_LINE = "Reloading config."
 DATABASE_ERROR = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
-EXTERNAL_SIGNALS = {
-    signal.SIGTERM,
-    signal.SIGINT,
-    signal.SIGHUP,
-    signal.SIGKILL,
-    signal.SIGUSR1,
-}
+EXTERNAL_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
 LOG_LINES_MAX, LINE_MAX = 50, 512
 CORRUPT_PREFIX = f"{DATABASE_FILE}.corrupt-"
 CORRUPT_FILES_MAX = 3
@@ -115,9 +109,7 @@ class Mosquitto:
         self._log = log
         self._folder = Path(settings.config.folder)
         self._account = ""
-        if settings.command == (PROGRAM,) and child_process.can_use_account(
-            ACCOUNT, self._folder
-        ):
+        if settings.command == (PROGRAM,) and child_process.can_use_account(ACCOUNT, self._folder):
             self._account = ACCOUNT
         self._reloaded = asyncio.Event()
         self._process: asyncio.subprocess.Process | None = None
@@ -144,11 +136,7 @@ class Mosquitto:
             while True:
                 started = loop.time()
                 await self._run_once()
-                delay = (
-                    RESTART_DELAY_MIN
-                    if loop.time() - started > BACKOFF_RESET_AFTER
-                    else delay
-                )
+                delay = RESTART_DELAY_MIN if loop.time() - started > BACKOFF_RESET_AFTER else delay
                 self._log_line(f"exited; restarting in {delay:g} s")
                 await asyncio.sleep(delay)
                 delay = min(delay * 2, RESTART_DELAY_MAX)
@@ -212,9 +200,7 @@ class Mosquitto:
         except OSError as error:
             raise ConfigError(f"cannot start the broker: {error}") from error
         connections = self._settings.config.limits.connections_max
-        child_process.raise_open_file_limit(
-            process.pid, connections + SPARE_DESCRIPTORS
-        )
+        child_process.raise_open_file_limit(process.pid, connections + SPARE_DESCRIPTORS)
         return process
 
     async def _read_output(self, output: asyncio.StreamReader) -> None:
@@ -250,9 +236,7 @@ class Mosquitto:
         """Write the broker's changed files, and make them readable by its account."""
         credentials, config = self._credentials, self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
-        config_text = mosquitto_config.render_config(
-            replace(config, keeps_root=keeps_root)
-        )
+        config_text = mosquitto_config.render_config(replace(config, keeps_root=keeps_root))
         rules = mosquitto_config.render_acl(self._settings.fleet, credentials.viewers)
         try:
             self._make_folders()
@@ -266,9 +250,7 @@ class Mosquitto:
             ):
                 self._write(self._folder / name, content)
         except OSError as error:
-            raise StoreError(
-                f"cannot write {self._folder}: {error.strerror}"
-            ) from error
+            raise StoreError(f"cannot write {self._folder}: {error.strerror}") from error
 
     def _make_folders(self) -> None:
         for folder, mode in (
@@ -277,17 +259,11 @@ class Mosquitto:
         ):
             folder.mkdir(mode=PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             folder.chmod(mode)
-            child_process.grant_access(
-                folder, self._account, as_owner=folder.name == STATE_FOLDER
-            )
+            child_process.grant_access(folder, self._account, as_owner=folder.name == STATE_FOLDER)
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=FILE_MAX) != content:
-            files.write(
-                path,
-                content,
-                mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE,
-            )
+            files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE)
         child_process.grant_access(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:
@@ -310,18 +286,11 @@ class Mosquitto:
         for old in older[: -CORRUPT_FILES_MAX + 1]:
             files.remove(database.with_name(f"{CORRUPT_PREFIX}{old}"))
         self.corrupt_count += 1
-        self._log_line(
-            f"cannot load its database: moved aside as {CORRUPT_PREFIX}{number}"
-        )
+        self._log_line(f"cannot load its database: moved aside as {CORRUPT_PREFIX}{number}")
 
 
 async def evict(
-    host: str,
-    port: int,
-    name: str,
-    *,
-    tls: ssl.SSLContext,
-    judge: CertificateCheck | None = None,
+    host: str, port: int, name: str, *, tls: ssl.SSLContext, judge: CertificateCheck | None = None
 ) -> None:
     """Make any broker close the connection of ``name`` and drop its session.
 
@@ -330,11 +299,7 @@ async def evict(
     or the client reconnects. Raises `Unreachable` or `TrustError`.
     """
     stream = await dial.open_socket(
-        host,
-        DialTarget(host, port),
-        tls=tls,
-        check_certificate=judge,
-        within=EVICT_TIMEOUT,
+        host, DialTarget(host, port), tls=tls, check_certificate=judge, within=EVICT_TIMEOUT
     )
     settings = connection.MqttSettings(
         host=host, port=port, client_id=name, response_timeout=EVICT_TIMEOUT

@@ -26,10 +26,7 @@ from edge.trust.device_rules import VIEWER_PREFIX
 
 CA_FILE, CERT_FILE, KEY_FILE = "ca.pem", "server.pem", "server.key"
 CRL_FILE, ACL_FILE, CONFIG_FILE = "crl.pem", "acl", "mosquitto.conf"
-STATE_FOLDER, DATABASE_FILE = (
-    "state",
-    "mosquitto.db",
-)  # the only folder the broker writes to
+STATE_FOLDER, DATABASE_FILE = ("state", "mosquitto.db")  # the only folder the broker writes to
 MIB = 1024 * 1024
 
 TEMPLATE = """\
@@ -93,12 +90,7 @@ DEVICE_WRITE_TOPICS = (
     "nodes/%u/telemetry/workload/+/+",
     "nodes/+/mesh/%u",
 )
-VIEWER_READ_TOPICS = (
-    "nodes/+/status",
-    "nodes/+/versions",
-    "nodes/+/telemetry/#",
-    "alerts/+",
-)
+VIEWER_READ_TOPICS = ("nodes/+/status", "nodes/+/versions", "nodes/+/telemetry/#", "alerts/+")
 
 
 class BrokerLimits(Struct, frozen=True, kw_only=True):
@@ -155,9 +147,7 @@ def render_config(settings: BrokerSettings) -> str:
         state=STATE_FOLDER,
         database=DATABASE_FILE,
         port=settings.port,
-        address=f" {_check_single_line(settings.address, 'address')}"
-        if settings.address
-        else "",
+        address=f" {_check_single_line(settings.address, 'address')}" if settings.address else "",
         connections_max=limits.connections_max,
         ca=CA_FILE,
         certificate=CERT_FILE,

@@ -22,12 +22,7 @@ from hub.broker.reply_tracker import ReplyTracker
 from hub.broker.site_messages import PlanDocuments
 from hub.fleet import devices, retained
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.retained import (
-    ClearRetained,
-    PublishRetained,
-    RetainedAction,
-    RetainedMessage,
-)
+from hub.fleet.retained import ClearRetained, PublishRetained, RetainedAction, RetainedMessage
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
 from hub.integrations import home_assistant
@@ -124,14 +119,10 @@ class Publisher:
             message
             for node in map(NodeName, batch.nodes)
             if node in connected
-            for message in messages.for_reconnected_node(
-                fleet, node, state.cache, self._schema
-            )
+            for message in messages.for_reconnected_node(fleet, node, state.cache, self._schema)
         ]
 
-    def _expected_to_reply(
-        self, fleet: FleetName, sent: Iterable[RetainedAction]
-    ) -> Iterator[str]:
+    def _expected_to_reply(self, fleet: FleetName, sent: Iterable[RetainedAction]) -> Iterator[str]:
         """Yield the devices that should answer these messages with a report."""
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
@@ -140,9 +131,7 @@ class Publisher:
             ):
                 yield node
 
-    def _for_home_assistant(
-        self, state: HubState, due: PublishBatch
-    ) -> Iterator[RetainedMessage]:
+    def _for_home_assistant(self, state: HubState, due: PublishBatch) -> Iterator[RetainedMessage]:
         """Yield the Home Assistant messages for the queued devices."""
         nodes = due.nodes if home_assistant.was_ever_enabled(state.ledger) else ()
         for name in nodes:
@@ -174,10 +163,7 @@ class Publisher:
                 if not action.is_fully_retained:
                     self._partly_retained.add(action.topic)
                 for batch in action.unretained_payloads:
-                    if (
-                        await self._send_unretained(action.topic, batch)
-                        is PublishResult.OFFLINE
-                    ):
+                    if await self._send_unretained(action.topic, batch) is PublishResult.OFFLINE:
                         self.published.pop(action.topic, None)
                         return
             case ClearRetained():
@@ -205,9 +191,7 @@ class Publisher:
             self._writer.traffic.count(node, leaf, len(topic) + len(payload))
 
 
-def desired_messages(
-    state: HubState, due: PublishBatch, now: float
-) -> tuple[RetainedMessage, ...]:
+def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[RetainedMessage, ...]:
     """Return the content that the queued topics should have."""
     fleet = FleetName(state.ledger.fleet)
     desired: list[RetainedMessage] = []
@@ -215,10 +199,7 @@ def desired_messages(
         schema = devices.common_schema(state.ledger, state.reports)
         desired += messages.for_fleet(fleet, state.cache, schema)
     source = PlanDocuments(
-        fleet=fleet,
-        ledger=state.ledger,
-        cache=state.cache,
-        dependencies=state.plan_dependencies,
+        fleet=fleet, ledger=state.ledger, cache=state.cache, dependencies=state.plan_dependencies
     )
     sources = state.evidence_sources
     for node in due.nodes:
@@ -228,9 +209,7 @@ def desired_messages(
         if status is not None:
             assignment = state.assignments.get(status.device)
             evidence = health_reports.evidence_for_device(sources, status, assignment)
-            desired += messages.for_node(
-                fleet, state.cache, status, assignment, evidence
-            )
+            desired += messages.for_node(fleet, state.cache, status, assignment, evidence)
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.plan_message(source, status, plan))

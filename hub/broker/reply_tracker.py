@@ -33,9 +33,7 @@ class ReplyTracker(Struct):
         to_retry: list[str] = []
         for node, sent_at in sorted(self.sent_at.items()):
             count = self.retries.get(node, 0)
-            if count == len(REPLY_TIMEOUTS) or _is_settled(
-                ids.get(node, ""), signals, sent_at
-            ):
+            if count == len(REPLY_TIMEOUTS) or _is_settled(ids.get(node, ""), signals, sent_at):
                 del self.sent_at[node]
                 self.retries.pop(node, None)
             elif now - sent_at >= REPLY_TIMEOUTS[count]:
@@ -49,7 +47,5 @@ def _is_settled(device: str, signals: DeviceSignals, asked_at: float) -> bool:
     latest, presence = signals.reports.get(device), signals.presence.get(device)
     if presence is None:
         return not device
-    has_replied = (
-        latest is not None and min(latest.received_at, presence.at) >= asked_at
-    )
+    has_replied = latest is not None and min(latest.received_at, presence.at) >= asked_at
     return has_replied or not presence.is_online

@@ -49,9 +49,7 @@ class PlanDocuments(Struct, frozen=True, kw_only=True):
     dependencies: PlanDependencies
 
 
-def plan_message(
-    source: PlanDocuments, status: DeviceStatus, plan: Plan | None
-) -> RetainedMessage:
+def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None) -> RetainedMessage:
     """Return a device's retained plan message; empty if no plan lists the device."""
     topic = topics.plan(source.fleet, status.name)
     signed_plan = source.cache.get(f"plan/{status.site}")
@@ -60,18 +58,12 @@ def plan_message(
         return RetainedMessage(topic=topic, rank=messages.RANK_PLAN)
     held = messages.held_documents(status.latest.report if status.latest else None)
     listed = held.get(plan.stream)
-    has_digests = (
-        source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
-    )
+    has_digests = source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
     is_listed = listed is not None and listed.digest == signed_plan.digest
     streams = () if is_listed and has_digests else member_streams(source.ledger, plan)
-    candidates = status.filter_readable(
-        _possibly_missing(source, plan, streams, has_digests)
-    )
+    candidates = status.filter_readable(_possibly_missing(source, plan, streams, has_digests))
     missing = tuple(messages.missing_documents(candidates, held))
-    fitted = fit_in_bundle(
-        iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1
-    )
+    fitted = fit_in_bundle(iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1)
     is_retained = len(plan.members) <= LARGE and fitted == missing
     return RetainedMessage(
         topic=topic,
@@ -79,9 +71,7 @@ def plan_message(
         unretained=() if is_retained else missing,
         surplus=frozenset(each.digest for each in held.values()) | has_digests,
         surplus_max=SURPLUS_MAX if is_retained else math.inf,
-        rank=messages.RANK_PLAN
-        if _is_strict(source.ledger, plan)
-        else messages.RANK_LATER,
+        rank=messages.RANK_PLAN if _is_strict(source.ledger, plan) else messages.RANK_LATER,
     )
 
 
@@ -109,10 +99,7 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
 
 
 def _possibly_missing(
-    source: PlanDocuments,
-    plan: Plan,
-    member_streams: Iterable[str],
-    has_digests: frozenset[str],
+    source: PlanDocuments, plan: Plan, member_streams: Iterable[str], has_digests: frozenset[str]
 ) -> Iterator[CachedDocument]:
     """Yield the documents a device may lack; the caller filters them by its report.
 
@@ -122,9 +109,7 @@ def _possibly_missing(
         *member_streams,
         plan.stream.replace("plan/", "voters/", 1),
         plan.stream.replace("plan/", "site/", 1),
-        *dict.fromkeys(
-            f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)
-        ),
+        *dict.fromkeys(f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)),
     )
     documents = (source.cache.get(stream) for stream in streams)
     new = (

@@ -54,15 +54,11 @@ class Mailboxes:
 
     def __init__(self) -> None:
         self.boxes: dict[bytes, Mailbox] = {}
-        self.to_devices: asyncio.Queue[OutgoingFrame] = asyncio.Queue(
-            OUTGOING_QUEUE_MAX
-        )
+        self.to_devices: asyncio.Queue[OutgoingFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
 
     def open(self, call: bytes, node: str, now: float) -> None:
         """Create a call's mailbox; raise `RequestError` if there are too many calls."""
-        abandoned = [
-            k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)
-        ]
+        abandoned = [k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)]
         for call_id in abandoned:
             self.close(call_id)
         if len(self.boxes) >= CALLS_MAX:

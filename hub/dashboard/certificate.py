@@ -32,9 +32,7 @@ def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
     Raises `ConfigError` and changes nothing if browsers could not use them.
     """
     _load(_context(), certificate, key)
-    contents = {
-        each: files.read(each, at_most=FILE_MAX) or b"" for each in (certificate, key)
-    }
+    contents = {each: files.read(each, at_most=FILE_MAX) or b"" for each in (certificate, key)}
     expires_at = tls.validity(contents[certificate]).not_after
     if expires_at <= now:
         raise ConfigError(f"cannot use {certificate}: it has expired; renew it first")
@@ -44,10 +42,7 @@ def install(folder: Path, certificate: Path, key: Path, now: float) -> float:
 
 
 async def serve(
-    application: Application,
-    settings: Settings,
-    counters: Counter[str],
-    log: Callable[[str], None],
+    application: Application, settings: Settings, counters: Counter[str], log: Callable[[str], None]
 ) -> None:
     """Serve the dashboard until cancelled, once a certificate is available."""
     context, logged = _context(), ""
@@ -94,9 +89,7 @@ def _load(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
         raise ConfigError(f"{problem}; run `edge-hub certificate CHAIN KEY`") from error
     except (OSError, ValueError) as error:
         problem = f"cannot use {certificate} with {key}"
-        advice = (
-            "give the whole chain and its key, both PEM, the key without passphrase"
-        )
+        advice = "give the whole chain and its key, both PEM, the key without passphrase"
         raise ConfigError(f"{problem}: {advice}") from error
 
 

@@ -101,9 +101,7 @@ class GuestApp:
         if not self._rate_limits.take(address, self._monotonic()):
             problem = "too many invalid links were tried; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
-        reason = (
-            "the link is expired, revoked or invalid" if secret else "no link given"
-        )
+        reason = "the link is expired, revoked or invalid" if secret else "no link given"
         raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {LINK_ADVICE}")
 
     def _find(self, secret: str) -> GuestLink | None:
@@ -124,9 +122,7 @@ async def _refused(_request: Request, error: Exception) -> Response:
 
 async def _failed(_request: Request, error: Exception) -> Response:
     problem = f"Internal error ({type(error).__name__}); see the hub's log."
-    return _page(
-        INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running."
-    )
+    return _page(INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running.")
 
 
 def _page(status: int, title: str, problem: str) -> Response:

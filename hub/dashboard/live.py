@@ -52,8 +52,7 @@ class LivePage:
         """Store a new render of the page."""
         self.generation += 1
         self.parts = {
-            name: (self._changed_in(name, element), element)
-            for name, element in parts.items()
+            name: (self._changed_in(name, element), element) for name, element in parts.items()
         }
 
     def events_since(self, generation: int) -> bytes:

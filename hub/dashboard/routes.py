@@ -72,9 +72,7 @@ class SnapshotCache(Generic[Snapshot]):
 
     def _is_due(self, now: float) -> bool:
         has_changed = self._changed is None or self._changed.is_set()
-        return now >= self._next_at and (
-            has_changed or now >= self._made_at + REFRESH_INTERVAL
-        )
+        return now >= self._next_at and (has_changed or now >= self._made_at + REFRESH_INTERVAL)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,11 +141,7 @@ class Dashboard:
         static = self._files.get(request.path_params["name"])
         if static is None:
             raise _not_found(request.scope["path"])
-        headers = {
-            **web.SECURITY_HEADERS,
-            "Cache-Control": "no-cache",
-            "ETag": static.tag,
-        }
+        headers = {**web.SECURITY_HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
         if request.headers.get("if-none-match") == static.tag:
             return Response(status_code=NOT_MODIFIED, headers=headers)
         return Response(static.body, media_type=static.media_type, headers=headers)

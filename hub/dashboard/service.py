@@ -26,21 +26,14 @@ class DashboardService:
         """Add the dashboard's routes to the API."""
         self._desk = desk
         self._info = info
-        self._dashboard = Dashboard(
-            render_page, self._take_snapshot, api.poll, desk.clock
-        )
+        self._dashboard = Dashboard(render_page, self._take_snapshot, api.poll, desk.clock)
         api.app.router.routes += self._dashboard.routes(api.require_session)
 
-    async def serve_shared(
-        self, settings: Settings, log: Callable[[str], None]
-    ) -> None:
+    async def serve_shared(self, settings: Settings, log: Callable[[str], None]) -> None:
         """Serve the shared dashboard, if it is configured, until cancelled."""
         if not settings.dashboard:
             return
-        rate_limits, clock = (
-            RateLimiter(rate=RATE_LIMIT),
-            asyncio.get_running_loop().time,
-        )
+        rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
         visitors = GuestApp(self._desk, self._dashboard, rate_limits, clock)
         counters = self._desk.backlog.counters
         await certificate.serve(visitors.app, settings, counters, log)

@@ -34,9 +34,7 @@ Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while
 NEIGHBOUR_CACHE_SIZE = 16_384
 """Neighbour entries that are interned to save memory; about one per device."""
 
-NodeState = Literal[
-    "revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"
-]
+NodeState = Literal["revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"]
 
 
 class HasSchema(Protocol):
@@ -120,9 +118,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def release(self) -> str:
         """Return the device's edge-node version, or "" until it reports one."""
-        return (
-            schemas.reported_release(self.latest.report.schemas) if self.latest else ""
-        )
+        return schemas.reported_release(self.latest.report.schemas) if self.latest else ""
 
     def filter_readable(self, documents: Iterable[Readable]) -> Iterator[Readable]:
         """Yield the documents whose schema the device fully supports."""
@@ -166,10 +162,7 @@ def common_schema(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
 
 
 def record_report(
-    report: Report,
-    at: float,
-    facts: Facts | None,
-    previous: ReceivedReport | None = None,
+    report: Report, at: float, facts: Facts | None, previous: ReceivedReport | None = None
 ) -> ReceivedReport:
     """Return the record for a report; ``facts`` are the device's latest facts."""
     if previous is not None and previous.facts == facts:
@@ -217,8 +210,7 @@ def presence_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
     silent = (
         device
         for device in signals.reports
-        if not ledger.is_revoked(device)
-        and not _has_presence_since(signals, device, since)
+        if not ledger.is_revoked(device) and not _has_presence_since(signals, device, since)
     )
     return since + RECONNECT_TIMEOUT if since and any(silent) else 0.0
 
@@ -290,8 +282,7 @@ def _build_status(
         scheduling=node.scheduling if node else "active",
         is_approved=ledger.may_run(member.device),
         is_revoked=ledger.is_revoked(member.device),
-        is_reporting=is_online
-        and _is_recently_seen(last_seen, signals.broker_since, now),
+        is_reporting=is_online and _is_recently_seen(last_seen, signals.broker_since, now),
         latest=latest,
         last_seen=last_seen,
     )

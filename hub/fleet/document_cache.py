@@ -115,9 +115,7 @@ class DocumentCache(Struct):
     def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
         """Return one bundle of streams with a prefix, and the next cursor or ""."""
         streams = sorted(
-            stream
-            for stream in self.newest
-            if stream.startswith(prefix) and stream > after
+            stream for stream in self.newest if stream.startswith(prefix) and stream > after
         )
         documents = fit_in_bundle(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
@@ -155,9 +153,7 @@ def split_into_bundles(
     return tuple(tuple(part) for part in bundles)
 
 
-def plan_dependencies(
-    ledger: Ledger, cache: DocumentCache, plan: Plan
-) -> frozenset[str]:
+def plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> frozenset[str]:
     """Return the digests of the device documents that a site plan refers to.
 
     A document that has been updated since is omitted: a device with the plan may have

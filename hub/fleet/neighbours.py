@@ -115,9 +115,7 @@ class _Site(Struct, kw_only=True):
 
 
 def connectivity(
-    statuses: Mapping[NodeName, DeviceStatus],
-    beats: Mapping[str, ForwardedHeartbeat],
-    now: float,
+    statuses: Mapping[NodeName, DeviceStatus], beats: Mapping[str, ForwardedHeartbeat], now: float
 ) -> dict[NodeName, Connectivity]:
     """Return the connectivity of every device, by name."""
     sites: dict[str, _Site] = defaultdict(_Site)
@@ -132,9 +130,7 @@ def connectivity(
         for device, status in site.devices.items():
             reports = site.observations.get(device, [])
             if device in site.connected:
-                by_name[status.name] = _connected_state(
-                    reports, partitioned.get(device, ())
-                )
+                by_name[status.name] = _connected_state(reports, partitioned.get(device, ()))
             elif status.is_reporting:
                 dead = [each for each in reports if each.neighbour.state == "dead"]
                 by_name[status.name] = _disconnected_state(dead, is_proven=False)
@@ -176,14 +172,10 @@ def _exclude_dead(site: _Site) -> None:
     site.connected = {
         device: status
         for device, status in connected.items()
-        if not _is_reported_dead(
-            status, site.observations.get(device, ()), len(connected) - 1
-        )
+        if not _is_reported_dead(status, site.observations.get(device, ()), len(connected) - 1)
     }
     for device, reports in site.observations.items():
-        site.observations[device] = [
-            each for each in reports if each.device in site.connected
-        ]
+        site.observations[device] = [each for each in reports if each.device in site.connected]
 
 
 def _is_reported_dead(
@@ -198,9 +190,7 @@ def _is_reported_dead(
     )
 
 
-def _disconnected_state(
-    reports: list[NeighbourObservation], *, is_proven: bool
-) -> Connectivity:
+def _disconnected_state(reports: list[NeighbourObservation], *, is_proven: bool) -> Connectivity:
     """Classify a device that is not connected to the hub."""
     alive = _observers(reports, {"alive", "suspect"})
     if is_proven:
@@ -217,15 +207,12 @@ def _disconnected_state(
     dead = _observers(reports, {"dead"})
     if dead:
         return Connectivity(
-            state="dead",
-            reason=f"dead according to {_join_names(dead)}{_reason(reports)}",
+            state="dead", reason=f"dead according to {_join_names(dead)}{_reason(reports)}"
         )
     return Connectivity(state="offline")
 
 
-def _connected_state(
-    reports: list[NeighbourObservation], others: Sequence[str]
-) -> Connectivity:
+def _connected_state(reports: list[NeighbourObservation], others: Sequence[str]) -> Connectivity:
     """Classify a connected device; ``others`` are the devices it cannot reach."""
     if not (reports or others):
         return CONNECTED  # the common case
@@ -258,9 +245,7 @@ def _partitioned(site: _Site) -> dict[str, list[str]]:
     unreachable: dict[str, list[str]] = {}
     for part in parts:
         if len(parts) > 1 and largest != [part]:
-            others: list[str] = sorted(
-                connected[each].name for each in connected.keys() - part
-            )
+            others: list[str] = sorted(connected[each].name for each in connected.keys() - part)
             unreachable |= dict.fromkeys(part, others)
     return unreachable
 
@@ -295,9 +280,7 @@ def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[
     return part
 
 
-def _observers(
-    reports: Iterable[NeighbourObservation], states: Iterable[str]
-) -> list[str]:
+def _observers(reports: Iterable[NeighbourObservation], states: Iterable[str]) -> list[str]:
     return [each.observer for each in reports if each.neighbour.state in states]
 
 

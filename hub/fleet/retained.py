@@ -111,9 +111,7 @@ def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedAct
         topic=desired.topic,
         digests=desired.digests,
         documents=desired.documents,
-        unretained=tuple(
-            each for each in desired.unretained if each.digest not in published
-        ),
+        unretained=tuple(each for each in desired.unretained if each.digest not in published),
         text=desired.text,
     )
 

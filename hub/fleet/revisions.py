@@ -35,9 +35,7 @@ class RevisionHistory:
             document=document, digest=digest, envelope=data
         )
         pinned = pinned_revision(document)
-        for version in [
-            each for each in by_number if each <= document.version - HISTORY_LIMIT
-        ]:
+        for version in [each for each in by_number if each <= document.version - HISTORY_LIMIT]:
             if version != pinned:
                 del by_number[version]
 

@@ -63,11 +63,7 @@ class AdoptionResult(Struct, frozen=True, kw_only=True):
     @property
     def meta(self) -> dict[str, str]:
         """Return the values for the meta table, which erase the one-time code."""
-        return {
-            FLEET_KEY: self.ledger.fleet,
-            ANCHOR_KEY: self.ledger.anchor,
-            CODE_KEY: "",
-        }
+        return {FLEET_KEY: self.ledger.fleet, ANCHOR_KEY: self.ledger.anchor, CODE_KEY: ""}
 
 
 def adopt(offer: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
@@ -89,9 +85,7 @@ def adopt(offer: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused
             return _refused("the bundle may contain only trust documents")
         ledger.record(verdict)
         chain.append(verdict)
-    return _check_names_hub(ledger, hub) or AdoptionResult(
-        ledger=ledger, chain=tuple(chain)
-    )
+    return _check_names_hub(ledger, hub) or AdoptionResult(ledger=ledger, chain=tuple(chain))
 
 
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
@@ -108,15 +102,11 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
     return _refused("nobody has adopted this hub yet; run `edgectl hub adopt` first")
 
 
-def _check_authorised(
-    anchor: str, code: str, meta: Mapping[str, str]
-) -> Refused | None:
+def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
     if meta.get(ROOT_KEY):
         if anchor == meta[ROOT_KEY]:
             return None
-        return _refused(
-            f"the fleet's root is {anchor}, but this hub expects {meta[ROOT_KEY]}"
-        )
+        return _refused(f"the fleet's root is {anchor}, but this hub expects {meta[ROOT_KEY]}")
     expected = meta.get(CODE_KEY, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None

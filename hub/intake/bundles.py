@@ -97,9 +97,7 @@ class BundleResult(Struct, frozen=True, kw_only=True):
     @property
     def affects_placement(self) -> bool:
         """Return whether the placement may have to change."""
-        return any(
-            isinstance(each.document, SCHEDULING_KINDS) for each in self.accepted
-        )
+        return any(isinstance(each.document, SCHEDULING_KINDS) for each in self.accepted)
 
     @property
     def has_member(self) -> bool:
@@ -115,9 +113,7 @@ class BundleResult(Struct, frozen=True, kw_only=True):
     def has_viewer(self) -> bool:
         """Return whether a dashboard client was granted a certificate."""
         subjects = (certificate_subject(each.document) for each in self.accepted)
-        return any(
-            w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects
-        )
+        return any(w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects)
 
     @property
     def has_trust(self) -> bool:
@@ -196,9 +192,7 @@ def claimed_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
         with suppress(WireError):
             sealed = envelope.decode(data)
             document = documents.parse(sealed.payload_type, sealed.body)
-            versions[document.stream] = max(
-                document.counter[-1], versions.get(document.stream, 0)
-            )
+            versions[document.stream] = max(document.counter[-1], versions.get(document.stream, 0))
     return versions
 
 
@@ -240,16 +234,11 @@ def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
     return frozenset(names)
 
 
-def to_api_result(
-    verdict: Accepted | Known | Refused, certificate: bytes = b""
-) -> Result:
+def to_api_result(verdict: Accepted | Known | Refused, certificate: bytes = b"") -> Result:
     """Convert a verdict into its API result."""
     if isinstance(verdict, Refused):
         return Result(
-            kind=verdict.kind,
-            result="refused",
-            reason=verdict.reason,
-            problem=verdict.problem,
+            kind=verdict.kind, result="refused", reason=verdict.reason, problem=verdict.problem
         )
     return Result(
         kind=documents.kind_of(type(verdict.document)),
@@ -274,9 +263,7 @@ def _holders(state: HubState, stream: str) -> set[str]:
     }
 
 
-def _check_hub_policy(
-    state: HubState, verdict: Accepted | Known, now: float
-) -> Refused | None:
+def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) -> Refused | None:
     """Return a refusal if the hub does not take a document although it is valid."""
     document = verdict.document
     if isinstance(document, Report):
@@ -288,20 +275,15 @@ def _check_hub_policy(
     if request is None:
         return None
     kind = documents.kind_of(type(document))
-    if (
-        request.subject.startswith(VIEWER_PREFIX)
-        and request.key in state.viewers.revoked
-    ):
+    if request.subject.startswith(VIEWER_PREFIX) and request.key in state.viewers.revoked:
         problem = f"this key of {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(request.subject, ())
-    if enrolment.find_reusable(
-        issued, request.key, now
-    ) or not enrolment.is_at_certificate_limit(issued, now):
+    if enrolment.find_reusable(issued, request.key, now) or not enrolment.is_at_certificate_limit(
+        issued, now
+    ):
         return None
-    problem = (
-        f"{request.subject} holds {len(issued)} certificates; wait until some expire"
-    )
+    problem = f"{request.subject} holds {len(issued)} certificates; wait until some expire"
     return Refused(reason="out-of-limits", problem=problem, kind=kind)
 
 

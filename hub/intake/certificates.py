@@ -48,9 +48,7 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
         return tuple(results), tuple(new)
 
     def _issue(self, request: CertificateSubject, now: float) -> IssuedCertificate:
-        return identity.issue(
-            self.identity, request.subject, request.key, now, self.lifetime
-        )
+        return identity.issue(self.identity, request.subject, request.key, now, self.lifetime)
 
 
 def certificate_owner(certificate: str, state: HubState) -> CertificateSubject | None:
@@ -62,10 +60,7 @@ def certificate_owner(certificate: str, state: HubState) -> CertificateSubject |
         der = sealing.from_text(certificate)
     except ValueError:
         return None
-    cas = {
-        hubkeys.ca_certificate(each.ca).encode()
-        for each in state.cache.trust_documents()
-    }
+    cas = {hubkeys.ca_certificate(each.ca).encode() for each in state.cache.trust_documents()}
     owner = authority.identify_holder(der, sorted(each for each in cas if each.strip()))
     if owner is None:
         return None
@@ -73,9 +68,7 @@ def certificate_owner(certificate: str, state: HubState) -> CertificateSubject |
     return CertificateSubject(subject=name, key=sealing.to_text(key))
 
 
-def _requested_certificate(
-    verdict: Accepted | Known | Refused,
-) -> CertificateSubject | None:
+def _requested_certificate(verdict: Accepted | Known | Refused) -> CertificateSubject | None:
     if isinstance(verdict, Refused):
         return None
     return bundles.certificate_subject(verdict.document)

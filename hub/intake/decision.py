@@ -75,9 +75,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
     trust = state.ledger.trust
     if trust is None or not state.is_adopted:
         deployments = state.ledger.deployments
-        return SchedulingDecision(
-            placement=Placement(places={}), deployments=deployments
-        )
+        return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
     snapshot = _snapshot(state, now)
     specs = state.rollout_specs
     memories, states = state.rollout_records, {}
@@ -95,9 +93,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
     desired = replace(desired, versions=manager.slot_revisions(states.values()))
     plan = assignments.plan_assignments(desired, inputs)
-    evidence = health_reports.select_evidence(
-        replace(state.evidence_sources, rollouts=states)
-    )
+    evidence = health_reports.select_evidence(replace(state.evidence_sources, rollouts=states))
     scaled, placed = autoscaler.drop_unplaced_extras(
         snapshot.scales, _with_pending_reasons(placed, state, plan)
     )
@@ -120,9 +116,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
         },
         evidence=evidence,
         new_evidence={
-            name: chosen
-            for name, chosen in evidence.items()
-            if chosen != state.evidence.get(name)
+            name: chosen for name, chosen in evidence.items() if chosen != state.evidence.get(name)
         },
     )
 
@@ -135,9 +129,7 @@ def sign_document(document: Document, key: SigningKey) -> SignedDocument:
     return SignedDocument(document=document, digest=digest, envelope=data)
 
 
-def apply(
-    state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]
-) -> None:
+def apply(state: HubState, decision: SchedulingDecision, signed: Iterable[SignedDocument]) -> None:
     """Apply a decision and its signed documents to the in-memory state."""
     for item in signed:
         state.add_own_document(item.document, item.digest, item.envelope)
@@ -147,10 +139,7 @@ def apply(
     state.rollout_records.update(decision.rollout_records)
     state.rollout_states = decision.rollout_states
     state.evidence = dict(decision.evidence)
-    times = (
-        manager.next_wake_time(decision.rollout_states.values()),
-        decision.site_plans.wake_at,
-    )
+    times = (manager.next_wake_time(decision.rollout_states.values()), decision.site_plans.wake_at)
     state.next_decision_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
@@ -184,9 +173,7 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
 
 def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
     reports = [each.report for each in state.reports.values()]
-    taken = takeovers.find_takeovers(
-        state.ledger, state.slot_owners, reports, state.targets
-    )
+    taken = takeovers.find_takeovers(state.ledger, state.slot_owners, reports, state.targets)
     last = state.assignments.values()
     statuses = devices.device_statuses(state.ledger, state.signals, now)
     holders = assignments.owners_by_slot(last, state.slot_owners, taken)
@@ -228,9 +215,7 @@ def _schedule(
         reported_terms=takeovers.highest_terms(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        handed_over=drains.slots_left_to_neighbours(
-            _drain_input(state, snapshot, targets), now
-        ),
+        handed_over=drains.slots_left_to_neighbours(_drain_input(state, snapshot, targets), now),
     )
     desired = DesiredPlacement(
         deployments=targets.deployments,
@@ -247,20 +232,15 @@ def _schedule(
     return placed, inputs, replace(desired, places=settled)
 
 
-def _place(
-    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets
-) -> Placement:
+def _place(state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets) -> Placement:
     sealed = devices.sealed_secrets(state.ledger)
     before = (
-        replica_counts.with_replica_counts(each, snapshot.sizes)
-        for each in state.placed.values()
+        replica_counts.with_replica_counts(each, snapshot.sizes) for each in state.placed.values()
     )
     current = placement.held(before, snapshot.holders)
     former = assignments.former_slots(state.slot_owners, current)
     views = [
-        devices.node_view(
-            each, sealed.get(each.device, frozenset()), former.get(name, ())
-        )
+        devices.node_view(each, sealed.get(each.device, frozenset()), former.get(name, ()))
         for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]
@@ -268,18 +248,13 @@ def _place(
 
 
 def _stored_data(
-    state: HubState,
-    snapshot: _FleetSnapshot,
-    targets: PlacementTargets,
-    plan: AssignmentPlan,
+    state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, plan: AssignmentPlan
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
     """Return former slots and left-behind volumes, as after ``plan`` is signed."""
     holdings = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
     if plan.assignments:
-        places = assignments.owners_by_slot(
-            _assignments_after(state, plan).values(), holdings
-        )
+        places = assignments.owners_by_slot(_assignments_after(state, plan).values(), holdings)
     former = assignments.former_slots(holdings, places)
     views = (
         devices.node_view(each, frozenset(), former.get(name, ()))
@@ -318,9 +293,7 @@ def _site_plan_input(
         targets=targets,
         assignments=_assignments_after(state, plan),
         sealed=devices.sealed_secrets(ledger),
-        versions={
-            device: _document_versions(ledger, device) for device in ledger.members
-        },
+        versions={device: _document_versions(ledger, device) for device in ledger.members},
         last=ledger.plans,
         seq_floors=state.seq_floors,
         signed_at=state.planned_at,
@@ -340,9 +313,7 @@ def _assignments_after(state: HubState, plan: AssignmentPlan) -> dict[str, Assig
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _with_pending_reasons(
-    placed: Placement, state: HubState, plan: AssignmentPlan
-) -> Placement:
+def _with_pending_reasons(placed: Placement, state: HubState, plan: AssignmentPlan) -> Placement:
     """Return the placement, listing as unplaced only slots that have no device.
 
     A replica that stays although no filter allows it (`hub.placement.moves`) is placed.
@@ -360,10 +331,7 @@ def _with_pending_reasons(
         unmatched=placed.unmatched,
         waiting=tuple(
             placement.Unplaced(slot=slot, reasons={node: why})
-            for slot, (node, why) in {
-                **plan.waiting,
-                **_waiting_for_rollout(plan),
-            }.items()
+            for slot, (node, why) in {**plan.waiting, **_waiting_for_rollout(plan)}.items()
         ),
     )
 

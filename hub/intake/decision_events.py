@@ -56,9 +56,7 @@ def for_autoscaling(
         yield PendingEvent(kind="scaled", subject=name, text=text, parts=parts)
 
 
-def for_accepted(
-    ledger: Ledger, accepted: Iterable[Document]
-) -> Iterator[PendingEvent]:
+def for_accepted(ledger: Ledger, accepted: Iterable[Document]) -> Iterator[PendingEvent]:
     """Yield an event for each accepted document, naming the operators who signed it."""
     for document in accepted:
         kind = documents.kind_of(type(document))
@@ -67,15 +65,11 @@ def for_accepted(
         if isinstance(document, Deployment | Tombstone):
             parts["version"] = document.version
         keys = ledger.signed.get(document.stream, frozenset())
-        names = sorted(
-            ledger.operators[key].name for key in keys & ledger.operators.keys()
-        )
+        names = sorted(ledger.operators[key].name for key in keys & ledger.operators.keys())
         if names:
             parts["operator"] = join_some(names)
         text = f"accepted {kind} version {version}"
-        yield PendingEvent(
-            kind="accepted", subject=document.stream, text=text, parts=parts
-        )
+        yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 
 def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
@@ -88,26 +82,15 @@ def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
         yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
-        subject, text = (
-            join_some(sites, MAX_LISTED_NAMES),
-            "signed the site's failover plan",
-        )
+        subject, text = (join_some(sites, MAX_LISTED_NAMES), "signed the site's failover plan")
         yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 
-def _placement_events(
-    state: HubState, decision: SchedulingDecision
-) -> Iterator[PendingEvent]:
+def _placement_events(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
     before = {unplaced.slot for unplaced in state.placement.unplaced}
-    new = (
-        unplaced
-        for unplaced in decision.placement.unplaced
-        if unplaced.slot not in before
-    )
+    new = (unplaced for unplaced in decision.placement.unplaced if unplaced.slot not in before)
     for unplaced in islice(new, MAX_LISTED_NAMES):
-        yield PendingEvent(
-            kind="unplaced", subject=unplaced.slot, text=explain(unplaced)
-        )
+        yield PendingEvent(kind="unplaced", subject=unplaced.slot, text=explain(unplaced))
     moved = changes.find_changes(
         state.ledger, state.assignments, decision.deployments, decision.plan
     )
@@ -122,9 +105,7 @@ def _placement_events(
         )
 
 
-def _data_left_behind(
-    state: HubState, decision: SchedulingDecision
-) -> Iterator[PendingEvent]:
+def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
     """Yield an event for each replica that moves away from its data."""
     moved = {
         slot: (state.slot_owners[slot].node, holding.node)
@@ -160,13 +141,9 @@ def _placed_event(ledger: Ledger, change: PlacementChange) -> PendingEvent:
     return PendingEvent(kind="placed", subject=place.slot, text=text, parts=parts)
 
 
-def _rollout_events(
-    state: HubState, decision: SchedulingDecision
-) -> Iterator[PendingEvent]:
+def _rollout_events(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
     steps = events.progress_events(state.rollout_records, decision.rollout_states)
-    blocked = events.blocked_events(
-        state.evidence, decision.evidence, decision.rollout_states
-    )
+    blocked = events.blocked_events(state.evidence, decision.evidence, decision.rollout_states)
     for name, text in (*steps, *blocked):
         version = decision.rollout_states[name].scope.version
         parts = EventFields(deployment=name, version=version)
@@ -183,18 +160,14 @@ def for_gateways(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent
             if plan.site > site or before.get(site) == now.get(site):
                 continue
             local, remote = now.get(site, ("", ""))
-            text = (
-                f"linked to site {site} via the relay (gateways {local} and {remote})"
-            )
+            text = f"linked to site {site} via the relay (gateways {local} and {remote})"
             if not local:
                 text = f"no longer linked to site {site}"
             parts = EventFields(site=plan.site, node=local, peer=remote)
             yield PendingEvent(kind="path", subject=plan.site, text=text, parts=parts)
 
 
-def _gateway_names(
-    ledger: Ledger, gateways: Iterable[Door]
-) -> dict[str, tuple[str, str]]:
+def _gateway_names(ledger: Ledger, gateways: Iterable[Door]) -> dict[str, tuple[str, str]]:
     """Return remote site → the names of the local and the remote gateway."""
     members = ledger.members
     return {
@@ -207,6 +180,4 @@ def _gateway_names(
 def _site_plan_problems(decision: SchedulingDecision) -> Iterator[PendingEvent]:
     for site, problem in decision.site_plans.problems:
         text = f"site {site} is too large: {problem}"
-        yield PendingEvent(
-            kind="unplanned", subject=site, text=text, parts=EventFields(site=site)
-        )
+        yield PendingEvent(kind="unplanned", subject=site, text=text, parts=EventFields(site=site))

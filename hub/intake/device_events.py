@@ -48,9 +48,7 @@ def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
     )
 
 
-def presence_event(
-    before: Presence, after: Presence, node: str, site: str, now: float
-) -> Event:
+def presence_event(before: Presence, after: Presence, node: str, site: str, now: float) -> Event:
     """Return the event for a device that went offline or came back."""
     silent_for = text_utils.pluralise(round(now - before.at), "second")
     return Event(
@@ -64,9 +62,7 @@ def presence_event(
     )
 
 
-def route_events(
-    before: Report, after: Report, site: str, now: float
-) -> tuple[Event, ...]:
+def route_events(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
     """Return an event if a device's address or its route to the hub changed."""
     changes = []
     if before.address and after.address not in {"", before.address}:
@@ -91,6 +87,4 @@ def route_events(
 
 def _neighbour(event: DeviceEvent, node: str) -> str:
     """Return the neighbour that an event is about, or ""."""
-    return (
-        event.subject if event.kind in NEIGHBOUR_KINDS and event.subject != node else ""
-    )
+    return event.subject if event.kind in NEIGHBOUR_KINDS and event.subject != node else ""

@@ -87,12 +87,8 @@ class MessageHandler(Struct, kw_only=True):
     """The devices' metrics."""
     traffic: MqttTraffic = field(default_factory=lambda: MqttTraffic(since=0.0))
     """The devices' MQTT traffic."""
-    event_limiter: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=EVENT_RATE)
-    )
-    sample_limiter: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=TELEMETRY_RATE)
-    )
+    event_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(rate=EVENT_RATE))
+    sample_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(rate=TELEMETRY_RATE))
     dropped_events: Counter[str] = field(default_factory=Counter)
     """Device name → events dropped by the rate limit since the last accepted one."""
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -101,14 +97,10 @@ class MessageHandler(Struct, kw_only=True):
     """Device id → stale reports since it was sent the corrected boot counter."""
     reconnects: Counter[str] = field(default_factory=Counter)
     """Device name → how often it came back online since the hub started."""
-    last_counters: dict[str, dict[str, enrolment.ReportCounter]] = field(
-        default_factory=dict
-    )
+    last_counters: dict[str, dict[str, enrolment.ReportCounter]] = field(default_factory=dict)
     """Device id → daemon instance → its latest report counter since the hub started."""
 
-    def receive(
-        self, state: HubState, message: MqttMessage, now: float
-    ) -> MessageEffects:
+    def receive(self, state: HubState, message: MqttMessage, now: float) -> MessageEffects:
         """Handle one message received at ``now``, in seconds since the epoch."""
         parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
         if not message.payload:
@@ -140,11 +132,7 @@ class MessageHandler(Struct, kw_only=True):
         return (device_events.presence_event(before, after, node, site, now),)
 
     def _dispatch(
-        self,
-        state: HubState,
-        topic: tuple[NodeName, str],
-        message: MqttMessage,
-        now: float,
+        self, state: HubState, topic: tuple[NodeName, str], message: MqttMessage, now: float
     ) -> MessageEffects:
         """Handle a message from an enrolled device."""
         node, leaf = topic
@@ -179,9 +167,7 @@ class MessageHandler(Struct, kw_only=True):
         if leaf != "report" or not state.is_adopted:
             return False
         until = now + recovery.REQUEST_TIMEOUT
-        return state.recovery.unknown_devices.request_identity(
-            node, message, until, now
-        )
+        return state.recovery.unknown_devices.request_identity(node, message, until, now)
 
     def _report(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
@@ -202,13 +188,7 @@ class MessageHandler(Struct, kw_only=True):
         return self._accept_report(state, verdict, report, now, came_back=came_back)
 
     def _accept_report(
-        self,
-        state: HubState,
-        accepted: Accepted,
-        report: Report,
-        now: float,
-        *,
-        came_back: bool,
+        self, state: HubState, accepted: Accepted, report: Report, now: float, *, came_back: bool
     ) -> MessageEffects:
         before = state.reports.get(report.device)
         state.add_document(accepted)
@@ -226,11 +206,7 @@ class MessageHandler(Struct, kw_only=True):
             reported=report.device,
             needs_decision=has_changed
             or state.is_handing_over
-            or any(
-                takeovers.valid_claims(
-                    state.ledger, state.slot_owners, report, state.targets
-                )
-            )
+            or any(takeovers.valid_claims(state.ledger, state.slot_owners, report, state.targets))
             or manager.affects_rollout(
                 state.rollout_states, before.report if before else None, report
             )
@@ -360,12 +336,7 @@ class MessageHandler(Struct, kw_only=True):
         return MessageEffects(is_change=True, needs_decision=affects_rollout)
 
     def _telemetry(
-        self,
-        state: HubState,
-        node: NodeName,
-        leaf: str,
-        message: MqttMessage,
-        now: float,
+        self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
     ) -> MessageEffects:
         """Store metrics; if there are new keys, republish them for integrations."""
         if not self.sample_limiter.take(node, now):

@@ -31,9 +31,7 @@ class DocumentSender(Struct, frozen=True, kw_only=True):
 class RecoveryCoordinator:
     """Requests lost documents from devices, and pauses signing until they arrive."""
 
-    def __init__(
-        self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent
-    ) -> None:
+    def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent) -> None:
         self._queue = queue
         self._changes = changes
         self._emit = emit
@@ -46,13 +44,8 @@ class RecoveryCoordinator:
             return
         self.is_paused = tracker.is_active
         if self.is_paused:
-            names = (
-                *device_names(state, tracker.asked_devices),
-                *tracker.unknown_devices.waiting,
-            )
-            text = (
-                f"signing paused: recovering {tracker.summary} from {', '.join(names)}"
-            )
+            names = (*device_names(state, tracker.asked_devices), *tracker.unknown_devices.waiting)
+            text = f"signing paused: recovering {tracker.summary} from {', '.join(names)}"
             self._emit("paused", "hub", text)
         else:
             self._emit("resumed", "hub", "signing resumed")
@@ -77,17 +70,11 @@ class RecoveryCoordinator:
         self.update_pause(state)
 
     def on_documents(
-        self,
-        state: HubState,
-        sender: DocumentSender,
-        envelopes: Iterable[bytes],
-        now: float,
+        self, state: HubState, sender: DocumentSender, envelopes: Iterable[bytes], now: float
     ) -> MqttMessage | None:
         """Record returned documents; return a held-back report that is now usable."""
         tracker = state.recovery
-        tracker.record_returned(
-            state.cache, sender.device, bundles.claimed_versions(envelopes)
-        )
+        tracker.record_returned(state.cache, sender.device, bundles.claimed_versions(envelopes))
         tracker.quiet_at = now + recovery.QUIET_PERIOD
         self._queue.publish(sender.node)
         if sender.node not in tracker.unknown_devices.waiting:

@@ -26,14 +26,7 @@ from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, hubkeys
 from hub.calls.mailboxes import Mailboxes
-from hub.intake import (
-    adoption,
-    bundles,
-    certificates,
-    decision,
-    decision_events,
-    recovery_requests,
-)
+from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
 from hub.intake.adoption import AdoptionRequest, AdoptionResult
 from hub.intake.bundles import BundleResult
 from hub.intake.certificates import CertificateIssuer
@@ -70,11 +63,7 @@ class StateWriter:
     """Owns the hub's state, database and keys; the API and all loops go through it."""
 
     def __init__(
-        self,
-        hub_keys: HubIdentity,
-        database: DatabaseThread,
-        clock: Clock,
-        certificate_for: float,
+        self, hub_keys: HubIdentity, database: DatabaseThread, clock: Clock, certificate_for: float
     ) -> None:
         """``certificate_for`` is the lifetime of device certificates, in seconds."""
         self.identity = hub_keys
@@ -134,13 +123,9 @@ class StateWriter:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
             if self.state.ledger.trust is None:
-                request = AdoptionRequest(
-                    envelopes=envelopes, code=code, now=self.clock()
-                )
+                request = AdoptionRequest(envelopes=envelopes, code=code, now=self.clock())
                 return await (
-                    self._replace_lost_hub(request, keys)
-                    if keys
-                    else self._adopt(request)
+                    self._replace_lost_hub(request, keys) if keys else self._adopt(request)
                 )
             return await self._accept_bundle(envelopes, certificate)
 
@@ -153,11 +138,7 @@ class StateWriter:
     def sealed_keys(self) -> str:
         """Return this hub's keys sealed to root, or "" once root has signed them."""
         trust = self.state.ledger.trust
-        if (
-            trust is None
-            or not self.state.is_adopted
-            or hubkeys.has_sealed_keys(trust.ca)
-        ):
+        if trust is None or not self.state.is_adopted or hubkeys.has_sealed_keys(trust.ca):
             return ""
         return hubkeys.seal(identity.export_keys(self.identity), trust.root)
 
@@ -185,9 +166,7 @@ class StateWriter:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
             bundle = bundles.accept_recovered(self.state, envelopes, sender.node, now)
-            owners = recovery.recovered_owners(
-                bundle.assignments, self.state.slot_owners
-            )
+            owners = recovery.recovered_owners(bundle.assignments, self.state.slot_owners)
             self.state.slot_owners.update(owners)
             batch = replace(_batch(None, (), now, bundle.accepted), slot_owners=owners)
             await self.database.commit(batch)
@@ -257,9 +236,7 @@ class StateWriter:
             async with self._locked():
                 pass
 
-    def emit_event(
-        self, kind: str, subject: str, text: str, **parts: Unpack[EventFields]
-    ) -> None:
+    def emit_event(self, kind: str, subject: str, text: str, **parts: Unpack[EventFields]) -> None:
         """Emit an event; it is written with the next flush."""
         self.backlog.add_event(kind, subject, text, self.clock(), **parts)
 
@@ -318,15 +295,9 @@ class StateWriter:
         # Rollout states are only rebuilt by the next decision.
         self.queue.decision_due.set()
 
-    async def _accept_bundle(
-        self, envelopes: Sequence[bytes], certificate: str
-    ) -> BundleResponse:
+    async def _accept_bundle(self, envelopes: Sequence[bytes], certificate: str) -> BundleResponse:
         now = self.clock()
-        bearer = (
-            certificates.certificate_owner(certificate, self.state)
-            if certificate
-            else None
-        )
+        bearer = certificates.certificate_owner(certificate, self.state) if certificate else None
         bundle = bundles.accept_bundle(self.state, envelopes, now, bearer)
         results, issued = self._issuer.certify(self.state, bundle, now)
         is_due = bundle.affects_placement and not self.state.recovery.is_active
@@ -341,15 +312,11 @@ class StateWriter:
         if bundle.refused:
             self.backlog.record_refusal(bundle.refused, now)
         self._after_commit(signed, bundle)
-        return BundleResponse(
-            results=results, status=bundles.http_status(bundle.refused)
-        )
+        return BundleResponse(results=results, status=bundles.http_status(bundle.refused))
 
     async def _adopt(self, request: AdoptionRequest) -> BundleResponse:
         hub = adoption.AdoptableHub(
-            key=self.identity.key.public,
-            ca=self.identity.ca_pem.decode(),
-            meta=self._meta,
+            key=self.identity.key.public, ca=self.identity.ca_pem.decode(), meta=self._meta
         )
         adopted = adoption.adopt(request, hub)
         if isinstance(adopted, Refused):
@@ -359,9 +326,7 @@ class StateWriter:
         self._after_commit((), BundleResult(verdicts=adopted.chain))
         return _adoption_response(adopted)
 
-    async def _replace_lost_hub(
-        self, request: AdoptionRequest, text: str
-    ) -> BundleResponse:
+    async def _replace_lost_hub(self, request: AdoptionRequest, text: str) -> BundleResponse:
         """Adopt this hub as a lost hub's replacement; it restarts with those keys."""
         try:
             keys = hubkeys.parse(text)
@@ -383,9 +348,7 @@ class StateWriter:
     def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
         """Sign a decision's documents and apply it to the state."""
         key = self.identity.key
-        self._pending_events = [
-            *decision_events.for_autoscaling(self.state, decided, self.clock())
-        ]
+        self._pending_events = [*decision_events.for_autoscaling(self.state, decided, self.clock())]
         self._pending_events += decision_events.for_decision(self.state, decided)
         evidence = self.state.evidence
         signed = tuple(decision.sign_document(each, key) for each in decided.documents)

@@ -34,14 +34,10 @@ def describe() -> JsonObject:
     """Return the AsyncAPI document."""
     payloads = example_messages()
     signed = {
-        f"Signed{each.__name__}": channels.envelope_schema(each)
-        for each in channels.SIGNED_TYPES
+        f"Signed{each.__name__}": channels.envelope_schema(each) for each in channels.SIGNED_TYPES
     }
     described, named = schemas.expand_schemas(
-        {
-            "messages": {name: _message(name, payloads[name]) for name in CHANNELS},
-            "schemas": signed,
-        }
+        {"messages": {name: _message(name, payloads[name]) for name in CHANNELS}, "schemas": signed}
     )
     return {
         "asyncapi": "3.1.0",
@@ -53,10 +49,7 @@ def describe() -> JsonObject:
                 "are DSSE envelopes: `payload` is base64url of the JSON that "
                 "`contentSchema` describes, and is valid only with its signatures."
             ),
-            "license": {
-                "name": "Apache-2.0",
-                "url": "https://www.apache.org/licenses/LICENSE-2.0",
-            },
+            "license": {"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
         },
         "defaultContentType": "application/json",
         "servers": {"broker": SERVER},
@@ -115,18 +108,13 @@ def _message(name: str, example: bytes) -> JsonObject:
 def _operations() -> Iterator[tuple[str, JsonObject]]:
     """Yield the send and receive operations, tagged with the program's role."""
     for name, channel in CHANNELS.items():
-        yield (
-            f"{channel.sender}_sends_{name}",
-            _operation(name, channel, channel.sender, "send"),
-        )
+        yield (f"{channel.sender}_sends_{name}", _operation(name, channel, channel.sender, "send"))
         for role in channel.receivers:
             operation = _operation(name, channel, role, "receive")
             yield f"{role}_receives_{name}", operation
 
 
-def _operation(
-    name: str, channel: MqttChannel, role: MqttRole, action: str
-) -> JsonObject:
+def _operation(name: str, channel: MqttChannel, role: MqttRole, action: str) -> JsonObject:
     binding: JsonObject = {"qos": channel.qos, "bindingVersion": "0.2.0"}
     if action == "send":
         binding["retain"] = channel.is_retained

@@ -204,10 +204,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         is_retained=True,
     ),
     "event": MqttChannel(
-        sender="device",
-        receivers=("hub",),
-        description="A device's events.",
-        payload=DeviceEvent,
+        sender="device", receivers=("hub",), description="A device's events.", payload=DeviceEvent
     ),
     "telemetry_system": MqttChannel(
         sender="device",
@@ -255,8 +252,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
             "type": "object",
             "description": "Home Assistant's device discovery payload",
             "externalDocs": {
-                "url": "https://www.home-assistant.io/integrations/mqtt/"
-                "#device-discovery-payload"
+                "url": "https://www.home-assistant.io/integrations/mqtt/#device-discovery-payload"
             },
             "required": ["device", "origin", "components"],
         },

@@ -34,9 +34,7 @@ SIGNATURE = Signature(keyid=KEY, sig=sealing.to_text(bytes(64)))
 MINUTE = 60.0
 SYSTEM = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
 WORKLOAD = {"cpu_percent": 0.4, "restarts": 0, "app_water_c": 21.5}
-WEB_REPLICA = ReplicaPlace(
-    slot="web/proxy.1", deployment="web", workload="proxy", version=2
-)
+WEB_REPLICA = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", version=2)
 ALERT = AlertRow(
     id=f"device-gone-{EXAMPLE_TIME:.0f}",
     kind="device-gone",
@@ -77,9 +75,7 @@ def example_messages() -> Mapping[str, bytes]:
 def _signed() -> Mapping[str, bytes]:
     return {
         "trust": _trust(),
-        "revocation": _bundle(
-            documents.Revocation(fleet=FLEET, version=1, issued_at=EXAMPLE_TIME)
-        ),
+        "revocation": _bundle(documents.Revocation(fleet=FLEET, version=1, issued_at=EXAMPLE_TIME)),
         "beacon": _bundle(
             documents.Beacon(fleet=FLEET, at=EXAMPLE_TIME, generation=1, term=1, seq=12)
         ),
@@ -94,13 +90,9 @@ def _signed() -> Mapping[str, bytes]:
                 replicas=(WEB_REPLICA,),
             )
         ),
-        "plan": _bundle(
-            documents.Plan(fleet=FLEET, site=SITE, generation=1, term=1, seq=12)
-        ),
+        "plan": _bundle(documents.Plan(fleet=FLEET, site=SITE, generation=1, term=1, seq=12)),
         "documents": _bundle(
-            documents.Tombstone(
-                fleet=FLEET, name="web", version=2, issued_at=EXAMPLE_TIME
-            )
+            documents.Tombstone(fleet=FLEET, name="web", version=2, issued_at=EXAMPLE_TIME)
         ),
         "secrets": _bundle(
             documents.Secret(
@@ -113,17 +105,14 @@ def _signed() -> Mapping[str, bytes]:
             )
         ),
         "report": _envelope(
-            documents.Report(
-                fleet=FLEET, node=NODE, device=DEVICE, boot=3, seq=14, instance="a1"
-            )
+            documents.Report(fleet=FLEET, node=NODE, device=DEVICE, boot=3, seq=14, instance="a1")
         ),
     }
 
 
 def _plain() -> Mapping[str, bytes]:
     system, workload = (
-        aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE)
-        for each in (SYSTEM, WORKLOAD)
+        aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE) for each in (SYSTEM, WORKLOAD)
     )
     return {
         "reads": schemas.encode_notice(schemas.newest_schema()),
@@ -147,9 +136,7 @@ def _plain() -> Mapping[str, bytes]:
             Versions(installed_version="0.1.0", latest_version=RELEASE)
         ),
         "home_assistant": msgspec.json.encode(
-            home_assistant.discovery_payload(
-                FleetName(FLEET), EXAMPLE_DEVICE, ["temp_c"], RELEASE
-            )
+            home_assistant.discovery_payload(FleetName(FLEET), EXAMPLE_DEVICE, ["temp_c"], RELEASE)
         ),
     }
 

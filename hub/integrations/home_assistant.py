@@ -53,11 +53,7 @@ SENSOR_FORMATS: Mapping[str, tuple[str, Object]] = {
     "seconds": ("", {"unit_of_measurement": "s", "device_class": "duration"}),
     "uptime_s": (
         " / 3600",
-        {
-            "unit_of_measurement": "h",
-            "device_class": "duration",
-            "suggested_display_precision": 1,
-        },
+        {"unit_of_measurement": "h", "device_class": "duration", "suggested_display_precision": 1},
     ),
 }
 """Metric unit or key → the conversion of its value and its display options.
@@ -82,8 +78,7 @@ def retained_messages(
     fleet, node = FleetName(ledger.fleet), device.name
     topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
     is_on = any(
-        each.kind == INTEGRATION_KIND and each.is_on
-        for each in ledger.integrations.values()
+        each.kind == INTEGRATION_KIND and each.is_on for each in ledger.integrations.values()
     )
     if not is_on or device.is_revoked:
         return tuple(RetainedMessage(topic=each) for each in topic_names)
@@ -107,8 +102,7 @@ def discovery_payload(
     node = device.name
     components = {"update": _update(fleet, node)}
     components |= {
-        key: _sensor(fleet, node, METRICS_BY_NAME[key])
-        for key in _device_metrics(metric_keys)
+        key: _sensor(fleet, node, METRICS_BY_NAME[key]) for key in _device_metrics(metric_keys)
     }
     for name, component in components.items():
         component["unique_id"] = f"tutti_{fleet}_{node}_{name}"
@@ -132,26 +126,18 @@ def _device_metrics(metric_keys: Iterable[str]) -> Iterator[str]:
     """Yield the device-level metric keys, in the order of the metric table."""
     reported = frozenset(metric_keys)
     return (
-        key
-        for key, row in METRICS_BY_NAME.items()
-        if key in reported and "device" in row.subjects
+        key for key, row in METRICS_BY_NAME.items() if key in reported and "device" in row.subjects
     )
 
 
 def _update(fleet: FleetName, node: NodeName) -> Object:
     """Return an update entity. Without a command topic it has no install button."""
-    return {
-        "platform": "update",
-        "name": "edge-node",
-        "state_topic": topics.versions(fleet, node),
-    }
+    return {"platform": "update", "name": "edge-node", "state_topic": topics.versions(fleet, node)}
 
 
 def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> Object:
     """Return a sensor. If a message lacks the metric, it keeps its last value."""
-    scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(
-        key.unit, ("", {})
-    )
+    scale, options = SENSOR_FORMATS.get(key.name) or SENSOR_FORMATS.get(key.unit, ("", {}))
     value = f"value_json.{key.name}"
     return {
         "platform": "sensor",

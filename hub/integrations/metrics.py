@@ -26,9 +26,7 @@ WORKLOAD_PUBLISHED = Metric(
     name="tutti_workload_published", text="custom metric published by a workload"
 )
 NODE_UP = Metric(name="tutti_node_up", text="whether the device reports to the hub")
-NODE_INFO = Metric(
-    name="tutti_node_info", text="state and release of a device, always 1"
-)
+NODE_INFO = Metric(name="tutti_node_info", text="state and release of a device, always 1")
 NODE_LAST_SEEN = Metric(
     name="tutti_node_last_seen_timestamp_seconds", text="when the device last reported"
 )
@@ -42,16 +40,10 @@ REPLICAS_EXPECTED = Metric(
 REPLICAS_HEALTHY = Metric(
     name="tutti_deployment_replicas_healthy", text="replicas healthy at this revision"
 )
-REPLICAS_UNPLACED = Metric(
-    name="tutti_deployment_replicas_unplaced", text="unschedulable replicas"
-)
+REPLICAS_UNPLACED = Metric(name="tutti_deployment_replicas_unplaced", text="unschedulable replicas")
 JOB_RUNNING = Metric(name="tutti_job_running", text="whether the job is running")
-JOB_NEXT_RUN = Metric(
-    name="tutti_job_next_run_timestamp_seconds", text="when it is due next"
-)
-JOB_LAST_RUN = Metric(
-    name="tutti_job_last_run_timestamp_seconds", text="when a run ended last"
-)
+JOB_NEXT_RUN = Metric(name="tutti_job_next_run_timestamp_seconds", text="when it is due next")
+JOB_LAST_RUN = Metric(name="tutti_job_last_run_timestamp_seconds", text="when a run ended last")
 JOB_DURATION = Metric(
     name="tutti_job_last_run_duration_seconds", text="duration of the last attempt"
 )
@@ -70,9 +62,7 @@ HUB_REFUSED = Metric(
 )
 
 
-def add_node(
-    out: Exposition, row: NodeRow, latest: Mapping[str, float], expires_at: float
-) -> None:
+def add_node(out: Exposition, row: NodeRow, latest: Mapping[str, float], expires_at: float) -> None:
     """Add a device's status, and its latest metrics while it is online.
 
     An offline device exports no metrics, because stale values would look current.
@@ -98,11 +88,7 @@ def add_jobs(out: Exposition, row: NodeRow, replicas: Iterable[ReplicaStatus]) -
         if (job := replica.job) is None:
             continue
         labels = {"deployment": replica.deployment, "workload": replica.workload}
-        labels |= {
-            "replica": replica_of(replica.slot),
-            "node": row.name,
-            "site": row.site,
-        }
+        labels |= {"replica": replica_of(replica.slot), "node": row.name, "site": row.site}
         out.add(JOB_LAST_SUCCESS, job.done_at, labels)
         if job.ended_at:
             out.add(JOB_LAST_RUN, job.ended_at, labels)
@@ -130,22 +116,16 @@ def add_hub(out: Exposition, version: str, refused: Mapping[str, int]) -> None:
         out.add(HUB_REFUSED, count, {"reason": reason})
 
 
-def _add_sample(
-    out: Exposition, full_key: str, value: float, labels: Mapping[str, str]
-) -> None:
+def _add_sample(out: Exposition, full_key: str, value: float, labels: Mapping[str, str]) -> None:
     workload, _, key = full_key.rpartition("/")
     if workload:
         deployment, _, name = workload.partition("/")
         labels = {"deployment": deployment, "workload": name, **labels}
     if key in METRICS_BY_NAME:
-        metric, factor = _metric(
-            METRICS_BY_NAME[key], "workload" if workload else "node"
-        )
+        metric, factor = _metric(METRICS_BY_NAME[key], "workload" if workload else "node")
         out.add(metric, value * factor, labels)
     elif workload and keys.is_metric_name(key):
-        out.add(
-            WORKLOAD_PUBLISHED, value, {"name": key.removeprefix(APP_PREFIX), **labels}
-        )
+        out.add(WORKLOAD_PUBLISHED, value, {"name": key.removeprefix(APP_PREFIX), **labels})
 
 
 @cache

@@ -20,14 +20,8 @@ def find_integration(token: str, ledger: Ledger, revoked: str = "") -> str:
     """
     digest = f"sha256:{hashlib.sha256(token.encode()).hexdigest()}"
     for name, integration in sorted(ledger.integrations.items()):
-        matches = bool(integration.token) and hmac.compare_digest(
-            integration.token, digest
-        )
-        if (
-            matches
-            and integration.is_on
-            and not _is_revoked(integration, ledger, revoked)
-        ):
+        matches = bool(integration.token) and hmac.compare_digest(integration.token, digest)
+        if matches and integration.is_on and not _is_revoked(integration, ledger, revoked):
             return name
     return ""
 

@@ -72,9 +72,7 @@ def private_scalar(ca: Authority) -> bytes:
 def key_from_scalar(secret: bytes) -> bytes:
     """Return the PEM key for a private scalar; raise `ConfigError` if invalid."""
     try:
-        return _private_pem(
-            ec.derive_private_key(int.from_bytes(secret), ec.SECP256R1())
-        )
+        return _private_pem(ec.derive_private_key(int.from_bytes(secret), ec.SECP256R1()))
     except ValueError as error:
         raise ConfigError("cannot use the CA key: invalid P-256 scalar") from error
 
@@ -102,9 +100,7 @@ def load(certificate_pem: bytes, key_pem: bytes) -> Authority:
     return Authority(certificate=certificate, key=key)
 
 
-def issue_server(
-    ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: Validity
-) -> bytes:
+def issue_server(ca: Authority, hosts: Sequence[str], key_pem: bytes, validity: Validity) -> bytes:
     """Issue the broker's and API's certificate for these host names and addresses."""
     if not hosts:
         raise ConfigError("cannot issue a server certificate without a host or address")
@@ -114,9 +110,7 @@ def issue_server(
     return _signed(ca, builder.add_extension(names_of_server, critical=False))
 
 
-def issue_client(
-    ca: Authority, name: str, public_key: bytes, validity: Validity
-) -> bytes:
+def issue_client(ca: Authority, name: str, public_key: bytes, validity: Validity) -> bytes:
     """Return a device's certificate for its raw 32-byte Ed25519 public key."""
     return _client(ca, _valid_name(name, "device"), _ed25519(public_key), validity)
 
@@ -126,9 +120,7 @@ def issue_hub(ca: Authority, public_key: bytes, validity: Validity) -> bytes:
     return _client(ca, names.HUB_IDENTITY, _ed25519(public_key), validity)
 
 
-def issue_viewer(
-    ca: Authority, name: str, public_key: bytes, validity: Validity
-) -> bytes:
+def issue_viewer(ca: Authority, name: str, public_key: bytes, validity: Validity) -> bytes:
     """Return a dashboard's certificate, named ``view.<name>`` (raw Ed25519 key)."""
     cn = VIEWER_PREFIX + _valid_name(name, "dashboard")
     return _client(ca, cn, _ed25519(public_key), validity)
@@ -141,9 +133,7 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
     name. Discard the certificate right afterwards.
     """
     key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(
-        not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_LIFETIME
-    )
+    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_LIFETIME)
     bare = name.removeprefix(VIEWER_PREFIX)
     prefix = name[: len(name) - len(bare)]
     cn = prefix + _valid_name(bare, "device")
@@ -154,9 +144,7 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
 def issue_probe(ca: Authority, name: str, now: float) -> Credential:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
     key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(
-        not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_LIFETIME
-    )
+    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_LIFETIME)
     cn = PROBE_PREFIX + _valid_name(name.removeprefix(PROBE_PREFIX), "probe")
     certificate = _client(ca, cn, key.public_key(), window)
     return Credential(certificate=certificate, key=_private_pem(key))
@@ -186,9 +174,7 @@ def serial(certificate_pem: bytes) -> int:
     return _certificate(certificate_pem).serial_number
 
 
-def identify_holder(
-    certificate: bytes, cas: Iterable[bytes]
-) -> tuple[str, bytes] | None:
+def identify_holder(certificate: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None:
     """Return the name and raw key in a DER certificate issued by one of these CAs.
 
     Expiry is ignored. Returns None for a foreign or invalid certificate.
@@ -210,11 +196,7 @@ def _client(ca: Authority, cn: str, key: PublicKey, validity: Validity) -> bytes
 
 
 def _leaf(
-    ca: Authority,
-    cn: str,
-    key: PublicKey,
-    validity: Validity,
-    purpose: x509.ObjectIdentifier,
+    ca: Authority, cn: str, key: PublicKey, validity: Validity, purpose: x509.ObjectIdentifier
 ) -> x509.CertificateBuilder:
     subject, issuer = _common_name(cn), ca.certificate.subject
     constraints = x509.BasicConstraints(ca=False, path_length=None)
@@ -247,9 +229,7 @@ def _builder(
 def _read_common_name(certificate: x509.Certificate) -> str:
     attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     if len(attributes) != 1:
-        raise ConfigError(
-            f"cannot use a certificate with {len(attributes)} common names"
-        )
+        raise ConfigError(f"cannot use a certificate with {len(attributes)} common names")
     return str(attributes[0].value)
 
 
@@ -309,9 +289,7 @@ def _general_name(host: str) -> x509.GeneralName:
     try:
         return x509.DNSName(host)
     except ValueError as error:
-        raise ConfigError(
-            f"cannot put {host!r} into a certificate: not ASCII"
-        ) from error
+        raise ConfigError(f"cannot put {host!r} into a certificate: not ASCII") from error
 
 
 def _valid_name(name: str, kind: str) -> str:
@@ -352,9 +330,7 @@ def _certificate(certificate_pem: bytes) -> x509.Certificate:
 
 def _private_pem(key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey) -> bytes:
     return key.private_bytes(
-        serialization.Encoding.PEM,
-        serialization.PrivateFormat.PKCS8,
-        serialization.NoEncryption(),
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 

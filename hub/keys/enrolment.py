@@ -69,8 +69,7 @@ def revoked_serials(
         each.serial
         for subject, certificates in issued.items()
         for each in certificates
-        if each.not_after > now
-        and (each.key in revoked_keys or is_revoked(subject, ledger))
+        if each.not_after > now and (each.key in revoked_keys or is_revoked(subject, ledger))
     )
 
 
@@ -86,9 +85,7 @@ def revoked_names(ledger: Ledger) -> tuple[str, ...]:
     return tuple(sorted(name for name in ledger.names if is_revoked(name, ledger)))
 
 
-def clone_alarm(
-    report: Report, newest: Report, last: ReportCounter | None
-) -> str | None:
+def clone_alarm(report: Report, newest: Report, last: ReportCounter | None) -> str | None:
     """Return an alarm text if an outdated report shows a cloned key, else None.
 
     ``last`` is the newest counter received from the daemon instance that sent it.

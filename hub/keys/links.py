@@ -52,9 +52,7 @@ def digest(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def valid_links(
-    links: Sequence[GuestLink], ledger: Ledger, now: float
-) -> tuple[GuestLink, ...]:
+def valid_links(links: Sequence[GuestLink], ledger: Ledger, now: float) -> tuple[GuestLink, ...]:
     """Return the links that currently grant access, sorted by name."""
     keys = readers.unscoped_keys(ledger)
     valid = (each for each in links if each.ends_at > now and each.key in keys)

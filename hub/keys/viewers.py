@@ -85,9 +85,7 @@ class Viewers(Struct, kw_only=True):
             if each.not_after > now
         )
 
-    def _operators(
-        self, certificate: IssuedCertificate, ledger: Ledger
-    ) -> tuple[str, ...]:
+    def _operators(self, certificate: IssuedCertificate, ledger: Ledger) -> tuple[str, ...]:
         keys = ledger.operators.keys() & self.signers.get(certificate.key, frozenset())
         return tuple(sorted(readers.operator_name(ledger, key) for key in keys))
 

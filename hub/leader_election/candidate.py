@@ -52,12 +52,8 @@ class Leadership:
 
     def is_hub(self, address: str) -> bool:
         """Return whether an address belongs to a hub connected to the database."""
-        peers = (
-            settings.parse_host_port(each.address, 0) for each in self.heartbeat.hubs
-        )
-        return any(
-            each.host == proxy_protocol.normalise_address(address) for each in peers
-        )
+        peers = (settings.parse_host_port(each.address, 0) for each in self.heartbeat.hubs)
+        return any(each.host == proxy_protocol.normalise_address(address) for each in peers)
 
     async def track_hubs(self, writer: StateWriter) -> None:
         """Keep the writer's list of hubs current and emit events, until cancelled."""
@@ -115,9 +111,7 @@ class LeaderCandidate:
                 async with _background_tasks() as tasks:
                     tasks.create_task(pulse.run())
                     tasks.create_task(forwarder.watch_leader())
-                    accept_loop = connections_listener.accept(
-                        listener, tasks, forwarder.forward
-                    )
+                    accept_loop = connections_listener.accept(listener, tasks, forwarder.forward)
                     accepting = tasks.create_task(accept_loop)
                     if not await self._follow(follower, pulse):
                         return False
@@ -126,9 +120,7 @@ class LeaderCandidate:
                     await asyncio.wait({accepting})
                     forwarder.is_accepting = False
                     return await self.lead(
-                        Leadership(
-                            store=store, state=state, listener=listener, heartbeat=pulse
-                        )
+                        Leadership(store=store, state=state, listener=listener, heartbeat=pulse)
                     )
 
     async def _follow(self, follower: FollowerState, pulse: HubHeartbeat) -> bool:
@@ -142,9 +134,7 @@ class LeaderCandidate:
             await pulse.wait_for_beat()
             leader = roles.find_leader(pulse.hubs)
             if not pulse.has_lock:
-                self._log_once(
-                    f"following {leader.address}" if leader else NO_LEADER_MESSAGE
-                )
+                self._log_once(f"following {leader.address}" if leader else NO_LEADER_MESSAGE)
         return not self.stop.is_set()
 
     def _begin_term(self, store: Database, follower: FollowerState) -> HubState:
@@ -172,9 +162,7 @@ class LeaderCandidate:
 def check_database_owner(store: Database, config: Settings) -> str:
     """Return the hub's key; raise `StoreError` if the database is another hub's."""
     key, meta = identity.load(config.state).key.public, store.meta()
-    if restored_keys := meta.get(
-        adoption.RESTORED_KEYS
-    ):  # they may be installed already
+    if restored_keys := meta.get(adoption.RESTORED_KEYS):  # they may be installed already
         is_installed = hubkeys.parse(restored_keys).public == key
         meta |= {connect.OWNER_KEY: key} if is_installed else {}
     connect.check_owner(store.engine.name, meta, key)

@@ -29,9 +29,7 @@ LIMITS = ConnectionLimits()
 class LeaderProxy:
     """Forwards connections to the leader; ``address`` is this hub's own address."""
 
-    def __init__(
-        self, pulse: HubHeartbeat, address: str, log: Callable[[str], None]
-    ) -> None:
+    def __init__(self, pulse: HubHeartbeat, address: str, log: Callable[[str], None]) -> None:
         self._log = log
         self._unreachable_leader = ""
         self.is_accepting = True
@@ -61,9 +59,7 @@ class LeaderProxy:
         ):
             if not reservation.grow(1):
                 return
-            header = proxy_protocol.encode_header(
-                accepted.getpeername(), accepted.getsockname()
-            )
+            header = proxy_protocol.encode_header(accepted.getpeername(), accepted.getsockname())
             upstream = await self._wait_for_leader(header)
             with closing(upstream[1]):
                 client = await asyncio.open_connection(sock=accepted.dup())
@@ -97,10 +93,7 @@ class LeaderProxy:
         # The leader may be our own previous process, whose database session lingers.
         if not self._leader or (self.is_accepting and self._leader == self._address):
             return None
-        leader, upstream = (
-            settings.parse_host_port(self._leader, settings.API_PORT),
-            None,
-        )
+        leader, upstream = (settings.parse_host_port(self._leader, settings.API_PORT), None)
         with suppress(OSError):
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 source = (self._host, 0)

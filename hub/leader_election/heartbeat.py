@@ -70,9 +70,7 @@ class HubHeartbeat:
                     self._server.terminate_session(leader)
             if now - self._loop_alive_at > LOOP_HANG_TIMEOUT:
                 self._server.abort()
-                raise StoreAway(
-                    f"cannot continue: the hub hung for over {LOOP_HANG_TIMEOUT:g} s"
-                )
+                raise StoreAway(f"cannot continue: the hub hung for over {LOOP_HANG_TIMEOUT:g} s")
             loop.call_soon_threadsafe(self._publish, hubs)
             stop.wait(LEADER_INTERVAL if self.has_lock else FOLLOWER_INTERVAL)
 

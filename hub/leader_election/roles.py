@@ -46,9 +46,7 @@ def hub_rows(hubs: Sequence[HubSession], meta: Mapping[str, str]) -> tuple[HubRo
     return tuple(_row(each, meta, now) for each in ordered)
 
 
-def role_changes(
-    before: Sequence[HubRow], after: Sequence[HubRow]
-) -> list[tuple[str, str]]:
+def role_changes(before: Sequence[HubRow], after: Sequence[HubRow]) -> list[tuple[str, str]]:
     """Return (address, event text) for each hub that joined, left or changed role."""
     gone = {each.address for each in before} - {each.address for each in after}
     return [
@@ -62,8 +60,5 @@ def _row(hub: HubSession, meta: Mapping[str, str], now: float) -> HubRow:
         return HubRow(address=hub.address, role="silent", since=hub.last_seen)
     if not hub.has_lock:
         return HubRow(address=hub.address, role="follower", since=hub.since)
-    since, term = (
-        float(meta.get(LEADER_SINCE_KEY, hub.since)),
-        int(meta.get(TERM_KEY, 1)),
-    )
+    since, term = (float(meta.get(LEADER_SINCE_KEY, hub.since)), int(meta.get(TERM_KEY, 1)))
     return HubRow(address=hub.address, role="leader", since=since, term=term)

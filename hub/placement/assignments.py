@@ -71,9 +71,7 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """All numbered slots, including unplaced ones, because terms never decrease."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
     """Device id → a sequence number already used, if ``last`` was lost."""
-    taken_over: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(
-        default_factory=dict
-    )
+    taken_over: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(default_factory=dict)
     """Slots that devices took over, in terms above those in ``slot_owners``."""
     reported_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The highest term reported for each slot."""
@@ -100,9 +98,7 @@ class AssignmentPlan(Struct, frozen=True, kw_only=True):
     """Whether a move is waiting for a device's report."""
 
 
-def plan_assignments(
-    desired: DesiredPlacement, current: CurrentPlacement
-) -> AssignmentPlan:
+def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> AssignmentPlan:
     """Return the assignments that must be signed; empty if nothing changed."""
     taken_over = _takeover_owners(current)
     previous = previous_places(current)
@@ -120,10 +116,7 @@ def plan_assignments(
     lingering = _kept_during_drain(desired, current, previous, places)
     contents = _replicas_by_node(desired, places, owners)
     contents = {
-        node: [
-            _with_finished_runs(each, desired, current, previous, node)
-            for each in replicas
-        ]
+        node: [_with_finished_runs(each, desired, current, previous, node) for each in replicas]
         for node, replicas in contents.items()
     }
     for node, place in lingering:
@@ -143,9 +136,7 @@ def plan_assignments(
     )
 
 
-def stable_places(
-    desired: DesiredPlacement, current: CurrentPlacement
-) -> dict[Slot, NodeName]:
+def stable_places(desired: DesiredPlacement, current: CurrentPlacement) -> dict[Slot, NodeName]:
     """Return the places, leaving replicas where they are unless they must move."""
     owners = {**current.slot_owners, **_takeover_owners(current)}
     return _revert_causeless_moves(desired, current, previous_places(current), owners)
@@ -170,10 +161,7 @@ def owners_by_slot(
     taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
 ) -> dict[Slot, NodeName]:
     """Return each slot's owner: the device that took it over or was last assigned."""
-    assigned = {
-        slot: _holder(owners, slot, each)
-        for slot, each in _previous_places(last).items()
-    }
+    assigned = {slot: _holder(owners, slot, each) for slot, each in _previous_places(last).items()}
     return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
@@ -236,16 +224,11 @@ def _colocated(
 ) -> dict[Slot, NodeName]:
     """Return the places, with co-located slots following the one that stays."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
-    return dict(
-        sorted(colocation.keep_together(desired.deployments, places, current).items())
-    )
+    return dict(sorted(colocation.keep_together(desired.deployments, places, current).items()))
 
 
 def _may_leave(
-    desired: DesiredPlacement,
-    slot: Slot,
-    place: ReplicaPlace,
-    node: DeviceStatus | None,
+    desired: DesiredPlacement, slot: Slot, place: ReplicaPlace, node: DeviceStatus | None
 ) -> bool:
     """Return whether there is a cause for a slot to leave a device.
 
@@ -324,9 +307,7 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a slot's deployment and workload, at the revision the slot gets."""
-    spec = moves.spec_for(desired.deployments, slot) or moves.spec_for(
-        desired.previous, slot
-    )
+    spec = moves.spec_for(desired.deployments, slot) or moves.spec_for(desired.previous, slot)
     version = desired.versions.get(slot)
     if spec is None or version is None:
         return spec
@@ -355,9 +336,7 @@ def _new_owners(
             continue
         highest = max(owner.term if owner else 0, reported.get(slot, 0))
         stays = owner is not None and owner.node == node
-        owners[slot] = (
-            owner if owner and stays else SlotOwner(node=node, term=highest + 1)
-        )
+        owners[slot] = owner if owner and stays else SlotOwner(node=node, term=highest + 1)
     return owners
 
 
@@ -370,10 +349,7 @@ def _fenced_slots(
     """Return the ``strict`` slots that may still run elsewhere, with their targets."""
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
-        statuses=current.statuses,
-        last=current.last,
-        plans=current.plans,
-        voters=current.voters,
+        statuses=current.statuses, last=current.last, plans=current.plans, voters=current.voters
     )
     for slot, node in places.items():
         owner = owners.get(slot)
@@ -388,9 +364,7 @@ def _fenced_slots(
 
 
 def _replicas_by_node(
-    desired: DesiredPlacement,
-    places: Mapping[Slot, NodeName],
-    owners: Mapping[Slot, SlotOwner],
+    desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: Mapping[Slot, SlotOwner]
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
@@ -425,9 +399,7 @@ def _with_finished_runs(
     nodes = previous.get(Slot(place.slot), {})
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
-    reports = (
-        current.statuses[each].latest for each in nodes if each in current.statuses
-    )
+    reports = (current.statuses[each].latest for each in nodes if each in current.statuses)
     ended = (
         status.ended
         for latest in reports
@@ -492,13 +464,9 @@ def _within_limit(
 
 
 def _differs(
-    last: Assignment | None,
-    replicas: tuple[ReplicaPlace, ...],
-    desired: DesiredPlacement,
+    last: Assignment | None, replicas: tuple[ReplicaPlace, ...], desired: DesiredPlacement
 ) -> bool:
     if last is None:
         return bool(replicas)
-    is_invalid = (
-        last.generation != desired.generation or last.term in desired.stale_terms
-    )
+    is_invalid = last.generation != desired.generation or last.term in desired.stale_terms
     return is_invalid or last.replicas != replicas

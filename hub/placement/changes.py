@@ -47,9 +47,7 @@ def find_changes(
         if spec is not None:
             cause = _eviction_cause(ledger, before, spec[1]) if before else ""
             rule = cause or _rule(spec[1])
-            yield PlacementChange(
-                place=place, node=node, previous_node=before, rule=rule
-            )
+            yield PlacementChange(place=place, node=node, previous_node=before, rule=rule)
 
 
 def _previous_nodes(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:

@@ -38,9 +38,7 @@ def keep_together(
 
 
 def extend_takeovers(
-    deployments: Mapping[str, Deployment],
-    taken: TakenOverSlots,
-    terms: Mapping[Slot, int],
+    deployments: Mapping[str, Deployment], taken: TakenOverSlots, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
     """Extend each takeover to its whole group; ``terms`` are the known terms.
 

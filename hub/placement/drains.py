@@ -39,11 +39,7 @@ class DrainInput(Struct, frozen=True, kw_only=True):
 
 def slots_left_to_neighbours(inputs: DrainInput, now: float) -> frozenset[Slot]:
     """Return the slots of drained devices that the hub does not move now."""
-    draining = {
-        name
-        for name, each in inputs.statuses.items()
-        if _is_draining(inputs, each, now)
-    }
+    draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
         return frozenset()
     loads = _loads(inputs)
@@ -79,17 +75,13 @@ def _has_successor(
 ) -> bool:
     spec = moves.spec_for(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
-    is_planned = plan is not None and any(
-        neighbour.slot == slot for neighbour in plan.slots
-    )
+    is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
         return False
     needs = schemas.required_schema(spec[0])
     ask = placement.ask(*spec, needs)
     for neighbour in _neighbours(inputs, holder):
-        view = devices.node_view(
-            neighbour, inputs.sealed.get(neighbour.device, frozenset())
-        )
+        view = devices.node_view(neighbour, inputs.sealed.get(neighbour.device, frozenset()))
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
             return True
     return False

@@ -34,9 +34,7 @@ class FencingInput(Struct, frozen=True, kw_only=True):
     """Site → the voters whose quorum grants leases there."""
 
 
-def blocking_reason(
-    inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
-) -> str:
+def blocking_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
     """Return why a slot may not move between two devices yet, or "" if it may."""
     statuses = inputs.statuses
     holder, successor = statuses.get(before), statuses.get(after)
@@ -76,9 +74,7 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     return f"waits until most voters of site {site} have learned of the move"
 
 
-def _count_confirmed(
-    statuses: Iterable[DeviceStatus], voters: Voters, plan: Plan
-) -> int:
+def _count_confirmed(statuses: Iterable[DeviceStatus], voters: Voters, plan: Plan) -> int:
     return sum(each.device in voters.voters and _holds(each, plan) for each in statuses)
 
 
@@ -86,6 +82,5 @@ def _holds(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports this document, or a newer one of its stream."""
     held = status.latest.report.held if status.latest else ()
     return any(
-        each.stream == document.stream and each.version >= document.counter[-1]
-        for each in held
+        each.stream == document.stream and each.version >= document.counter[-1] for each in held
     )

@@ -72,10 +72,7 @@ def plan_gateways(
         if gateway_a is None or gateway_b is None:
             continue
         port = ports.get((site_a, site_b)) or free.pop()
-        outbound, inbound = (
-            calls.get((site_a, site_b), ()),
-            calls.get((site_b, site_a), ()),
-        )
+        outbound, inbound = (calls.get((site_a, site_b), ()), calls.get((site_b, site_a), ()))
         ends = _link_ends(
             sites, (site_a, gateway_a), (site_b, gateway_b), port, (outbound, inbound)
         )
@@ -109,9 +106,7 @@ def _link_ends(
 
 
 def _calls_between_sites(
-    sites: GatewayInput,
-    deployments: Mapping[str, Deployment],
-    exposed: frozenset[WorkloadKey],
+    sites: GatewayInput, deployments: Mapping[str, Deployment], exposed: frozenset[WorkloadKey]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
     """Return (calling site, called site) → the services it may call, if any.
 
@@ -124,11 +119,7 @@ def _calls_between_sites(
     return {
         (caller, callee): services
         for callers, callees in product(groups.values(), serving)
-        if (
-            services := _callable_services(
-                sites, deployments, exposed, callers[0], callees[0]
-            )
-        )
+        if (services := _callable_services(sites, deployments, exposed, callers[0], callees[0]))
         for caller, callee in product(callers, callees)
         if caller != callee
     }
@@ -159,9 +150,7 @@ def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus
     """Return a site's gateway towards another site; None if no device is eligible."""
     last = sites.last.get(site)
     before = {each.site: each.by for each in last.doors} if last else {}
-    eligible = [
-        each for each in sites.members[site] if _is_eligible(each, sites.numbers)
-    ]
+    eligible = [each for each in sites.members[site] if _is_eligible(each, sites.numbers)]
     unchanged = (each for each in eligible if each.device == before.get(remote))
     return next(unchanged, eligible[0] if eligible else None)
 

@@ -17,14 +17,7 @@ from msgspec import Struct, field
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
-from edge.placement import (
-    colocation,
-    eligible,
-    locality,
-    replica_counts,
-    slot_kinds,
-    volumes,
-)
+from edge.placement import colocation, eligible, locality, replica_counts, slot_kinds, volumes
 from edge.placement.replica_counts import ReplicaCounts
 from hub.fleet.devices import DeviceStatus
 
@@ -50,9 +43,7 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
             }
             for revisions in (self.deployments, self.previous)
         )
-        return PlacementTargets(
-            deployments=after, previous=before, rolling=self.rolling
-        )
+        return PlacementTargets(deployments=after, previous=before, rolling=self.rolling)
 
     def spec_for(self, slot: Slot) -> WorkloadSpec | None:
         """Return a slot's deployment and workload, or None if it was removed."""
@@ -88,15 +79,10 @@ def has_cause_to_leave(
     is_older = deployment.version > place.version and not is_staged
     if is_older or not slot_kinds.has_slot_kind(workload, place.slot):
         return True
-    return not (
-        slot_kinds.is_allowed_at_site(place.slot, node.site)
-        and is_allowed_on(spec, node)
-    )
+    return not (slot_kinds.is_allowed_at_site(place.slot, node.site) and is_allowed_on(spec, node))
 
 
-def is_move_requested(
-    spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None
-) -> bool:
+def is_move_requested(spec: WorkloadSpec | None, place: ReplicaPlace, target: str | None) -> bool:
     """Return whether a newer revision moves a replica back to its data on a device."""
     if spec is None or target is None or spec[0].version <= place.version:
         return False
@@ -104,9 +90,7 @@ def is_move_requested(
     return locality.requested_move(ask, Slot(place.slot)) == target
 
 
-def follows_service(
-    spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None
-) -> bool:
+def follows_service(spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None) -> bool:
     """Return whether a slot is a job that may move to the service it shares data with.
 
     A device that reports no volumes is too old to give a job up for that reason.
@@ -129,11 +113,7 @@ def is_allowed_on(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     The workloads co-located with it must be allowed too.
     """
     return all(
-        eligible(
-            each,
-            site=node.site,
-            labels={**_unknown_facts(each, node), **node.all_labels},
-        )
+        eligible(each, site=node.site, labels={**_unknown_facts(each, node), **node.all_labels})
         is None
         for each in colocation.colocated_workloads(*spec)
     )
@@ -160,20 +140,14 @@ def stays_during_drain(
     is_same = deployment.version == place.version
     if workload.failover != "available" or not (is_same or is_staged):
         return False
-    return successor is None or not _is_healthy(
-        successor, place.slot, deployment.version
-    )
+    return successor is None or not _is_healthy(successor, place.slot, deployment.version)
 
 
 def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
     """Return required facts as satisfied while a device has reported no facts."""
     if node.facts_labels:
         return {}
-    return {
-        key: value
-        for key, value in workload.require.items()
-        if key.startswith(FACT_PREFIX)
-    }
+    return {key: value for key, value in workload.require.items() if key.startswith(FACT_PREFIX)}
 
 
 def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:

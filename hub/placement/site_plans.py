@@ -127,15 +127,9 @@ def plan_sites(inputs: SitePlanInput, now: float = 0.0) -> SitePlanUpdate:
         new_plan, problem = _fit_plan(inputs, site, members, slots, network)
         problem = "; ".join(filter(None, (problem, unsupported)))
         last = inputs.last.get(site)
-        if (
-            last
-            and last.term not in inputs.stale_terms
-            and _is_unchanged(last, new_plan)
-        ):
+        if last and last.term not in inputs.stale_terms and _is_unchanged(last, new_plan):
             continue
-        wake_at = _postponed_until(
-            last, members, inputs.signed_at.get(site, -math.inf), now
-        )
+        wake_at = _postponed_until(last, members, inputs.signed_at.get(site, -math.inf), now)
         if wake_at > now and not _is_urgent(last, new_plan):
             postponed.append(wake_at)
             continue
@@ -154,9 +148,7 @@ def min_plan_interval(members: int) -> float:
     return members**2 / MEMBER_ENTRIES_PER_SECOND
 
 
-def allocate_numbers(
-    devices: Iterable[str], last: Mapping[str, Plan]
-) -> dict[str, int]:
+def allocate_numbers(devices: Iterable[str], last: Mapping[str, Plan]) -> dict[str, int]:
     """Give each device a unique number, from which its containers' addresses derive.
 
     ``last`` are the plans of all sites: a device keeps its number while a plan names
@@ -171,10 +163,7 @@ def allocate_numbers(
     existing = {device: number for number, device in owners.items()}
     used = {existing[device] for device in ordered if device in existing}
     free = (number for number in range(1, DEVICE_NUMBER_MAX + 1) if number not in used)
-    return {
-        device: existing[device] if device in existing else next(free, 0)
-        for device in ordered
-    }
+    return {device: existing[device] if device in existing else next(free, 0) for device in ordered}
 
 
 def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceStatus]]:
@@ -187,9 +176,7 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
 
 
 def _gateway_input(
-    inputs: SitePlanInput,
-    sites: Mapping[str, list[DeviceStatus]],
-    numbers: Mapping[str, int],
+    inputs: SitePlanInput, sites: Mapping[str, list[DeviceStatus]], numbers: Mapping[str, int]
 ) -> gateways.GatewayInput:
     """Return the devices and workloads of each site."""
     places = (
@@ -199,11 +186,7 @@ def _gateway_input(
     )
     running = gateways.workloads_by_site(places)
     return gateways.GatewayInput(
-        members=sites,
-        running=running,
-        numbers=numbers,
-        last=inputs.last,
-        relay=inputs.relay,
+        members=sites, running=running, numbers=numbers, last=inputs.last, relay=inputs.relay
     )
 
 
@@ -224,11 +207,7 @@ def _movable(inputs: SitePlanInput) -> dict[str, list[_Movable]]:
             continue
         holder = inputs.statuses[name]
         entry = PlanSlot(
-            slot=slot,
-            node=name,
-            device=holder.device,
-            version=place.version,
-            term=place.term,
+            slot=slot, node=name, device=holder.device, version=place.version, term=place.term
         )
         sites.setdefault(holder.site, []).append(_Movable(slot=entry, workload=spec[1]))
     return sites
@@ -257,10 +236,7 @@ def _supported_slots(
     if len(supported) == len(movable):
         return movable, ""
     omitted = join_some(each.slot.slot for each in movable if each not in supported)
-    return (
-        supported,
-        f"{omitted} cannot fail over: upgrade edge-node on {join_some(old)}",
-    )
+    return (supported, f"{omitted} cannot fail over: upgrade edge-node on {join_some(old)}")
 
 
 def _fit_plan(
@@ -273,9 +249,7 @@ def _fit_plan(
     """Return a site's plan, cut to fit one document, and what was omitted."""
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
     included = slots[:SLOTS_MAX]
-    is_supported = all(
-        each.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED] for each in members
-    )
+    is_supported = all(each.schema >= schemas.FEATURE_SCHEMAS[schemas.NUMBERED] for each in members)
     is_needed = any(is_reached_via_peers(each.workload) for each in slots)
     if not is_supported or not (is_needed or network.gateways):
         network = SiteNetwork()
@@ -318,9 +292,7 @@ def _build_plan(
         generation=inputs.generation,
         term=inputs.term,
         seq=max(last.seq if last else 0, floor) + 1,
-        members=tuple(
-            _member(inputs, each, needs, network.numbers) for each in members
-        ),
+        members=tuple(_member(inputs, each, needs, network.numbers) for each in members),
         slots=tuple(sorted((each.slot for each in movable), key=lambda it: it.slot)),
         doors=network.gateways,
     )
@@ -364,29 +336,21 @@ def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
 
 def _needs(movable: Iterable[_Movable]) -> _Needs:
     workloads = {
-        (deployment_of(each.slot.slot), each.workload.name): each.workload
-        for each in movable
+        (deployment_of(each.slot.slot), each.workload.name): each.workload for each in movable
     }
     return _Needs(
         secrets=frozenset(
-            f"{owner}/{name}"
-            for (owner, _), each in workloads.items()
-            for name in each.secrets
+            f"{owner}/{name}" for (owner, _), each in workloads.items() for name in each.secrets
         ),
         devices=frozenset(d for each in workloads.values() for d in each.devices),
         ports=frozenset(
-            (port.host, port.protocol)
-            for each in workloads.values()
-            for port in each.ports
+            (port.host, port.protocol) for each in workloads.values() for port in each.ports
         ),
     )
 
 
 def _member(
-    inputs: SitePlanInput,
-    status: DeviceStatus,
-    needs: _Needs,
-    numbers: Mapping[str, int],
+    inputs: SitePlanInput, status: DeviceStatus, needs: _Needs, numbers: Mapping[str, int]
 ) -> SiteMember:
     fixed = tuple(_fixed(inputs, status))
     sealed = inputs.sealed.get(status.device, frozenset())
@@ -413,9 +377,7 @@ def _fixed(inputs: SitePlanInput, status: DeviceStatus) -> Iterator[Workload]:
             yield spec[1]
 
 
-def _facts(
-    facts: Facts | None, fixed: Iterable[Workload], needs: _Needs
-) -> Facts | None:
+def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Facts | None:
     """Return a device's facts, without those that are volatile or not needed."""
     if facts is None:
         return None
@@ -426,9 +388,7 @@ def _facts(
         memory=0 if "memory" in facts.unlimited else facts.memory,
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
-        devices=device_files.available_paths(
-            needs.devices, facts.devices, facts.device_marks
-        ),
+        devices=device_files.available_paths(needs.devices, facts.devices, facts.device_marks),
         ports=_ports(p for p in used if (p.host, p.protocol) in needs.ports),
     )
 

@@ -41,16 +41,11 @@ def find_takeovers(
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
-    return dict(
-        sorted(colocation.extend_takeovers(targets.deployments, taken, terms).items())
-    )
+    return dict(sorted(colocation.extend_takeovers(targets.deployments, taken, terms).items()))
 
 
 def valid_claims(
-    ledger: Ledger,
-    owners: Mapping[Slot, SlotOwner],
-    report: Report,
-    targets: PlacementTargets,
+    ledger: Ledger, owners: Mapping[Slot, SlotOwner], report: Report, targets: PlacementTargets
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas that a device validly reports in a higher term."""
     for replica in report.replicas:
@@ -60,9 +55,7 @@ def valid_claims(
         if not is_newer or replica.state in IDLE_STATES:
             continue
         spec = targets.spec_for(Slot(replica.slot))
-        if spec is not None and _may_hold(
-            ledger, owner, report, (replica.slot, spec[1])
-        ):
+        if spec is not None and _may_hold(ledger, owner, report, (replica.slot, spec[1])):
             yield replica
 
 

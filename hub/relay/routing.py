@@ -54,9 +54,7 @@ class PortRouter(Struct, kw_only=True):
         if len(datagram) == HANDSHAKE_SIZES.get(kind):
             return self._route_handshake(datagram, source)
         return (
-            self._route_reply(datagram[FIRST_INDEX], source)
-            if kind in {COOKIE, TRANSPORT}
-            else ()
+            self._route_reply(datagram[FIRST_INDEX], source) if kind in {COOKIE, TRANSPORT} else ()
         )
 
     def check_activity(self) -> bool:
@@ -86,9 +84,7 @@ class PortRouter(Struct, kw_only=True):
         self._sessions.setdefault(index, (end, source))
         if len(self._sessions) > MAX_SESSIONS:
             confirmed = self.confirmed.values()
-            unconfirmed = (
-                each for each, (_, at) in self._sessions.items() if at not in confirmed
-            )
+            unconfirmed = (each for each, (_, at) in self._sessions.items() if at not in confirmed)
             del self._sessions[next(unconfirmed, next(iter(self._sessions)))]
 
     def _route_reply(self, index: bytes, source: Address) -> tuple[Address, ...]:
@@ -110,9 +106,7 @@ class PortRouter(Struct, kw_only=True):
     def _candidate_addresses(self, end: int, source: Address) -> tuple[Address, ...]:
         """Return the addresses at which one end may be."""
         addresses = (self.confirmed.get(end), self._unconfirmed.get(end))
-        targets = (
-            dict.fromkeys(each for each in addresses if each) or self._unknown_sources
-        )
+        targets = dict.fromkeys(each for each in addresses if each) or self._unknown_sources
         return tuple(each for each in targets if each != source)
 
 

@@ -24,10 +24,7 @@ def port_table(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, st
     ports = {}
     for plan in plans:
         for gateway in plan.doors:
-            ends = [
-                ledger.members.get(each)
-                for each in sorted((gateway.by, gateway.device))
-            ]
+            ends = [ledger.members.get(each) for each in sorted((gateway.by, gateway.device))]
             keys = [each.member.keys.wireguard for each in ends if each]
             if len(keys) == len(ends):
                 ports[gateway.port] = (keys[0], keys[1])
@@ -53,10 +50,7 @@ async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
 async def _run_process(writer: StateWriter) -> None:
     """Run the relay process until it exits; it also exits with the hub."""
     process = await asyncio.create_subprocess_exec(
-        *COMMAND,
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        env={**os.environ},
+        *COMMAND, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, env={**os.environ}
     )
     assert process.stdin is not None  # noqa: S101 - pipes were asked for
     assert process.stdout is not None  # noqa: S101
@@ -110,10 +104,7 @@ def link_events(
         for gateway in plan.doors:
             if site < gateway.site and gateway.port in before ^ now:
                 change = "up" if gateway.port in now else "down"
-                yield (
-                    f"relay link to site {gateway.site} is {change}",
-                    EventFields(site=site),
-                )
+                yield (f"relay link to site {gateway.site} is {change}", EventFields(site=site))
 
 
 def _current_ports(writer: StateWriter) -> dict[int, tuple[str, str]]:

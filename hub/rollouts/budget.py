@@ -70,9 +70,7 @@ def max_unavailable(rollout: Rollout, fleet: RolloutScope) -> int:
     return waves.allowed(rollout.max_unavailable, count)
 
 
-def select_updates(
-    inputs: RolloutInput, candidates: Iterable[RolloutUnit]
-) -> BudgetDecision:
+def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> BudgetDecision:
     """Select the ``candidates`` that the budget allows to update now."""
     fleet, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
@@ -96,17 +94,13 @@ def select_updates(
         unit
         for unit in fleet.units
         if unit.slot not in exempt
-        and _counts_as_unavailable(
-            inputs, unit, changing.get(unit.slot), is_over=is_over
-        )
+        and _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=is_over)
     ]
     usage = _BudgetUsage(counted=counted, changing=changing)
     return _decision(inputs, usage, _select(inputs, usage, candidates), withdrawn)
 
 
-def select_rollbacks(
-    inputs: RolloutInput, candidates: Sequence[RolloutUnit]
-) -> BudgetDecision:
+def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutUnit]) -> BudgetDecision:
     """Select the units to roll back now; unhealthy ones roll back at once."""
     fleet, memory = inputs.scope, inputs.memory
     changing = {
@@ -117,18 +111,14 @@ def select_rollbacks(
         and (unit.slot in memory.changing or unit.online)
     }
     unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
-    rolled_back = {
-        each.slot for each in candidates if _is_healthy_at(each, fleet.fallback)
-    }
+    rolled_back = {each.slot for each in candidates if _is_healthy_at(each, fleet.fallback)}
     counted = [
         unit
         for unit in fleet.units
         if unit.slot not in memory.failing
         and (
             unit.slot in unhealthy
-            or _counts_as_unavailable(
-                inputs, unit, changing.get(unit.slot), is_over=True
-            )
+            or _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=True)
         )
     ]
     usage = _BudgetUsage(counted=counted, changing=changing | unhealthy)
@@ -232,18 +222,13 @@ def _is_exempt(memory: RolloutMemory, unit: RolloutUnit) -> bool:
     return unit.is_new or unit.slot in memory.ignored_slots
 
 
-def _order(
-    fleet: RolloutScope, unit: RolloutUnit
-) -> tuple[int, bool, int, str, int, str]:
+def _order(fleet: RolloutScope, unit: RolloutUnit) -> tuple[int, bool, int, str, int, str]:
     position = lot(fleet.deployment, unit.node)
     return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 
 
 def _decision(
-    inputs: RolloutInput,
-    usage: _BudgetUsage,
-    starting: frozenset[str],
-    withdrawn: frozenset[str],
+    inputs: RolloutInput, usage: _BudgetUsage, starting: frozenset[str], withdrawn: frozenset[str]
 ) -> BudgetDecision:
     ongoing = {slot: at for slot, at in usage.changing.items() if slot not in withdrawn}
     changing = {**dict.fromkeys(sorted(starting), inputs.now), **ongoing}

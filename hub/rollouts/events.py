@@ -10,9 +10,7 @@ from hub.rollouts.models import RolloutMemory
 RolloutStates = Mapping[str, RolloutState]
 
 
-def progress_events(
-    before: RolloutRecords, after: RolloutStates
-) -> Iterator[tuple[str, str]]:
+def progress_events(before: RolloutRecords, after: RolloutStates) -> Iterator[tuple[str, str]]:
     """Yield (deployment, event text) for each new wave and each change of phase."""
     for name, rollout in sorted(after.items()):
         record = before.get(name)

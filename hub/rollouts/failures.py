@@ -96,13 +96,9 @@ def _refresh_memory(fleet: RolloutScope, memory: RolloutMemory) -> RolloutMemory
     units = {unit.slot: unit for unit in fleet.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
     healthy = {
-        slot
-        for slot, unit in units.items()
-        if unit.proved or _is_healthy_on_old(fleet, unit)
+        slot for slot, unit in units.items() if unit.proved or _is_healthy_on_old(fleet, unit)
     }
-    unhealthy = {
-        slot for slot in unseen & units.keys() if _is_failing_on_old(fleet, units[slot])
-    }
+    unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(fleet, units[slot])}
     finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
     doubted = {
         slot: since

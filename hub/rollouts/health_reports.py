@@ -101,16 +101,12 @@ def evidence_for_device(
     if assignment is None or not names:
         return DeviceEvidence()
     controls = [
-        each
-        for name in names
-        for each in status.filter_readable(_control_document(sources, name))
+        each for name in names for each in status.filter_readable(_control_document(sources, name))
     ]
     needed = [
         proof
         for name in names
-        for proof in status.filter_readable(
-            _needed_proofs(sources, name, status, assignment)
-        )
+        for proof in status.filter_readable(_needed_proofs(sources, name, status, assignment))
         if proof.device != status.device
     ]
     all_proofs = [each for name in names for each in sources.evidence[name].proofs]
@@ -145,12 +141,8 @@ def _select(
         bad = _still_valid(sources, bad)
         for schema in schemas.supported_schemas():
             if not any(devices.filter_readable(bad, schema)):
-                failures = _readable_results(
-                    sources, _failure_results(sources, fleet), schema
-                )
-                bad += _current_proofs(
-                    sources, evidence.pick(name, rollout, 0, failures)
-                )
+                failures = _readable_results(sources, _failure_results(sources, fleet), schema)
+                bad += _current_proofs(sources, evidence.pick(name, rollout, 0, failures))
     selected = RolloutEvidence(version=fleet.version, waves=waves, bad=bad)
     return replace(selected, stranded=_blocked_devices(sources, state, selected))
 
@@ -166,14 +158,10 @@ def _blocked_devices(
     fleet, memory = state.scope, state.step.memory
     if memory.is_rollback:
         informed = {
-            n
-            for n in schemas.supported_schemas()
-            if any(devices.filter_readable(selected.bad, n))
+            n for n in schemas.supported_schemas() if any(devices.filter_readable(selected.bad, n))
         }
         waiting = () if fleet.is_aborted else fleet.nodes_on_new_revision
-        blocked = {
-            node for node in waiting if _device_schema(sources, node) not in informed
-        }
+        blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
         return tuple(sorted(blocked - {unit.node for unit in fleet.units if unit.bad}))
     closed = {
         (wave, schema)
@@ -181,12 +169,8 @@ def _blocked_devices(
         for schema in schemas.supported_schemas()
         if not _is_wave_justified(state, selected, wave, schema)
     }
-    behind = (
-        u for u in fleet.units if closed and u.running != fleet.version and not u.bad
-    )
-    stuck = {
-        u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed
-    }
+    behind = (u for u in fleet.units if closed and u.running != fleet.version and not u.bad)
+    stuck = {u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed}
     return tuple(sorted(stuck))
 
 
@@ -194,11 +178,7 @@ def _device_schema(sources: EvidenceSources, node: str) -> int:
     """Return a device's schema number, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
-    schema = (
-        schemas.reported_schema(latest.report.schemas)
-        if latest
-        else schemas.FIRST_SCHEMA
-    )
+    schema = schemas.reported_schema(latest.report.schemas) if latest else schemas.FIRST_SCHEMA
     return min(schema, schemas.newest_schema())
 
 
@@ -234,10 +214,7 @@ def _failure_results(sources: EvidenceSources, fleet: RolloutScope) -> list[Seen
 
 
 def _wave_proofs(
-    sources: EvidenceSources,
-    state: RolloutState,
-    before: tuple[HealthProof, ...],
-    wave: int,
+    sources: EvidenceSources, state: RolloutState, before: tuple[HealthProof, ...], wave: int
 ) -> tuple[HealthProof, ...]:
     """Return a wave's proofs: the earlier selection, topped up if insufficient.
 
@@ -249,22 +226,16 @@ def _wave_proofs(
         readable = tuple(devices.filter_readable(selected, schema))
         if _is_enough(state, readable, wave):
             continue
-        proved = [
-            each for each in progress.device_results(state.scope.units) if each.proved
-        ]
+        proved = [each for each in progress.device_results(state.scope.units) if each.proved]
         included = {each.node for each in readable}
         candidates = _readable_results(sources, proved, schema)
         chosen = evidence.pick(name, rollout, wave, candidates)
-        more = _current_proofs(
-            sources, (node for node in chosen if node not in included)
-        )
+        more = _current_proofs(sources, (node for node in chosen if node not in included))
         selected += more[: evidence.PROOFS_MAX - len(readable)]
     return selected
 
 
-def _readable_results(
-    sources: EvidenceSources, results: Iterable[Seen], schema: int
-) -> list[Seen]:
+def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema: int) -> list[Seen]:
     """Return the results whose reports a device with this schema can read."""
     by_node = {each.node: each for each in results}
     proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
@@ -283,9 +254,7 @@ def _is_valid(ledger: Ledger, proof: HealthProof) -> bool:
     return is_same and not ledger.is_revoked(proof.device)
 
 
-def _current_proofs(
-    sources: EvidenceSources, nodes: Iterable[str]
-) -> tuple[HealthProof, ...]:
+def _current_proofs(sources: EvidenceSources, nodes: Iterable[str]) -> tuple[HealthProof, ...]:
     proofs: list[HealthProof] = []
     for node in nodes:
         enrolled = sources.ledger.member_named(node)
@@ -352,7 +321,4 @@ def _documents(
     streams = [f"voucher/{each}" for each in vouchers]
     streams += [f"member/{each}" for each in signer_ids]
     signers = (cache.get(stream) for stream in streams)
-    return (
-        *(each for each in signers if each),
-        *(reports[key] for key in sorted(reports)),
-    )
+    return (*(each for each in signers if each), *(reports[key] for key in sorted(reports)))

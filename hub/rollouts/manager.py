@@ -80,9 +80,7 @@ def rollout_specs(
 
 
 def placement_targets(
-    deployments: Mapping[str, Deployment],
-    specs: Mapping[str, RolloutSpec],
-    records: RolloutRecords,
+    deployments: Mapping[str, Deployment], specs: Mapping[str, RolloutSpec], records: RolloutRecords
 ) -> PlacementTargets:
     """Return the revisions that placement should follow, given the records."""
     followed, before = dict(deployments), {}
@@ -94,9 +92,7 @@ def placement_targets(
             followed[name] = spec.previous
         elif memory is None or memory.verdict != "done":
             before[name] = spec.previous
-    return PlacementTargets(
-        deployments=followed, previous=before, rolling=frozenset(specs)
-    )
+    return PlacementTargets(deployments=followed, previous=before, rolling=frozenset(specs))
 
 
 def step_all(
@@ -117,9 +113,7 @@ def step_all(
         built = units.build_units(spec, snapshot, by_owner[name])
         memory = _memory(records, name, spec.newest.version)
         stage = state_machine.step(spec.rollout, memory, built.scope, now)
-        states[name] = RolloutState(
-            spec=spec, scope=built.scope, step=stage, pinned=built.pinned
-        )
+        states[name] = RolloutState(spec=spec, scope=built.scope, step=stage, pinned=built.pinned)
     return states
 
 
@@ -146,14 +140,10 @@ def affects_rollout(
     active = {name for name, each in states.items() if each.is_in_progress}
     if not active:
         return False
-    return _rollout_facts(active, after) != (
-        _rollout_facts(active, before) if before else set()
-    )
+    return _rollout_facts(active, after) != (_rollout_facts(active, before) if before else set())
 
 
-def involves_device(
-    states: Mapping[str, RolloutState], assigned: Assignment | None
-) -> bool:
+def involves_device(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
     """Return whether a device has a replica in a rollout that is in progress."""
     places = assigned.replicas if assigned else ()
     matches = (states.get(each.deployment) for each in places)
@@ -190,11 +180,7 @@ def next_wake_time(states: Iterable[RolloutState]) -> float | None:
 def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, ...]]:
     """Return the parts of a report that can affect these deployments' rollouts."""
     replicas = [each for each in report.replicas if each.deployment in names]
-    failures = {
-        (each.slot, each.version)
-        for each in report.failures
-        if each.deployment in names
-    }
+    failures = {(each.slot, each.version) for each in report.failures if each.deployment in names}
     return units.rollout_facts(replicas) | failures
 
 

@@ -17,14 +17,7 @@ from edge.model import SealedText
 from edge.rollout.shapes import Rollout
 
 Phase = Literal[
-    "rolling",
-    "waiting",
-    "paused",
-    "promotable",
-    "done",
-    "going-back",
-    "failed",
-    "aborted",
+    "rolling", "waiting", "paused", "promotable", "done", "going-back", "failed", "aborted"
 ]
 """``waiting``: no window is open.
 

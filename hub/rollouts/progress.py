@@ -58,9 +58,7 @@ def update_deadline(
     return memory, inputs.deadline_from(max([memory.progress_at, *started]))
 
 
-def _start_times(
-    inputs: RolloutInput, active: Iterable[RolloutUnit]
-) -> Iterable[float]:
+def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterable[float]:
     """Return when the units that are updating started.
 
     A unit that waits for an offline unit's share of the budget starts when that times
@@ -109,10 +107,7 @@ def awaits_promote(inputs: RolloutInput) -> bool:
     """Return whether the old (blue) replicas stay until the operator promotes."""
     control = inputs.scope.control
     is_promoted = control is not None and control.action == "promote"
-    return (
-        strategies.get_strategy(inputs.rollout.strategy).has_two_sets
-        and not is_promoted
-    )
+    return strategies.get_strategy(inputs.rollout.strategy).has_two_sets and not is_promoted
 
 
 def is_promotable(inputs: RolloutInput) -> bool:
@@ -155,9 +150,7 @@ def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
     if is_over or not inputs.scope.units:
         return False
     is_closed = any(at != inputs.now for at in windows.values())
-    return bool(_active_units(inputs, windows)) or not (
-        is_closed or offline_units(inputs)
-    )
+    return bool(_active_units(inputs, windows)) or not (is_closed or offline_units(inputs))
 
 
 def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUnit]:
@@ -185,7 +178,5 @@ def _describe(unit: RolloutUnit, *, is_given: bool) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     if not is_given:
         return "waits for its turn"
-    state = (
-        "healthy, but not for long enough" if unit.healthy else unit.state or "silent"
-    )
+    state = "healthy, but not for long enough" if unit.healthy else unit.state or "silent"
     return f"{state}{why}"

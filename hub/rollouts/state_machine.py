@@ -89,9 +89,7 @@ def _apply_control(inputs: RolloutInput) -> RolloutMemory:
     )
 
 
-def _apply_verdict(
-    inputs: RolloutInput, blamed: Sequence[RolloutUnit]
-) -> RolloutMemory:
+def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutUnit]) -> RolloutMemory:
     """Start a rollback or pause after a failure or an abort."""
     fleet, memory = inputs.scope, inputs.memory
     if memory.is_rollback:
@@ -126,9 +124,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
         if inputs.is_presence_known
     ]
     budget = rollouts_budget.select_rollbacks(inputs, candidates)
-    versions = {
-        unit.slot: _rollback_revision(fleet, unit, budget) for unit in fleet.units
-    }
+    versions = {unit.slot: _rollback_revision(fleet, unit, budget) for unit in fleet.units}
     is_over = memory.phase == memory.verdict or _is_rollback_complete(inputs, budget)
     phase: Phase = "going-back"
     if is_over:
@@ -138,9 +134,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     return _with_wake_time(stage, inputs, deadline)
 
 
-def _rollback_revision(
-    fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision
-) -> int:
+def _rollback_revision(fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
     """Return the revision that a unit runs during a rollback.
 
     A serving replica keeps running until its turn. An offline one is left alone, or a
@@ -188,9 +182,7 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     inputs = replace(inputs, memory=updated)
     windows = _window_times(inputs)
     is_timed = inputs.is_presence_known and not halted
-    updated, deadline = progress.update_deadline(
-        inputs, windows, is_halted=not is_timed
-    )
+    updated, deadline = progress.update_deadline(inputs, windows, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
         halted, deadline = progress.stall_reason(inputs, windows), None
         updated = update_memory(updated, paused=halted)
@@ -199,22 +191,14 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     ready = [
         unit
         for unit in inputs.scope.units
-        if windows.get(unit.slot) == inputs.now
-        and inputs.is_presence_known
-        and not is_held
+        if windows.get(unit.slot) == inputs.now and inputs.is_presence_known and not is_held
     ]
     budget = rollouts_budget.select_updates(inputs, ready)
-    phase = _phase(
-        inputs, halted, is_moving=bool(ready or budget.changing), windows=windows
-    )
+    phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    updated = update_memory(
-        inputs.memory, reason=reason, new=_new_slots(inputs, budget)
-    )
+    updated = update_memory(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
     inputs = replace(inputs, memory=updated)
-    versions = {
-        u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units
-    }
+    versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
     stage = _result(inputs, phase, versions, budget)
     return _with_deadlines(stage, inputs, windows, deadline)
 
@@ -239,9 +223,7 @@ def _window_times(inputs: RolloutInput) -> WindowTimes:
     }
 
 
-def _phase(
-    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowTimes
-) -> Phase:
+def _phase(inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowTimes) -> Phase:
     if inputs.memory.verdict == "done":
         return "done"
     if halted:
@@ -274,15 +256,11 @@ def _wait_reason(inputs: RolloutInput) -> str:
 
 
 def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
-    starting = (
-        u.slot for u in inputs.scope.units if u.slot in budget.starting and u.is_new
-    )
+    starting = (u.slot for u in inputs.scope.units if u.slot in budget.starting and u.is_new)
     return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
 
 
-def _forward_revision(
-    fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision
-) -> int:
+def _forward_revision(fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
     """Return the new revision for a unit that has or gets it, else its current one."""
     is_given = fleet.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
@@ -316,27 +294,19 @@ def _result(
 
 
 def _with_deadlines(
-    stage: RolloutStep,
-    inputs: RolloutInput,
-    windows: WindowTimes,
-    deadline: float | None,
+    stage: RolloutStep, inputs: RolloutInput, windows: WindowTimes, deadline: float | None
 ) -> RolloutStep:
     """Return the result with its deadline and its next wake-up time."""
-    opens_at = min(
-        (at for at in windows.values() if at and at > inputs.now), default=None
-    )
+    opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
     reported = opens_at if stage.memory.phase == "waiting" else deadline
     undecided = [at + OLD_FAILURE_GRACE for at in inputs.memory.doubted.values()]
     undecided += [inputs.deadline_from(at) for at in inputs.memory.doubted.values()]
     return replace(
-        _with_wake_time(stage, inputs, opens_at, deadline, *undecided),
-        deadline=reported,
+        _with_wake_time(stage, inputs, opens_at, deadline, *undecided), deadline=reported
     )
 
 
-def _with_wake_time(
-    stage: RolloutStep, inputs: RolloutInput, *times: float | None
-) -> RolloutStep:
+def _with_wake_time(stage: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
     """Return the result, set to wake at the earliest of these future times."""
     known_at = inputs.scope.presence_known_at
     candidates = (stage.wake_at, None if math.isinf(known_at) else known_at, *times)

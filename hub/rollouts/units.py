@@ -60,9 +60,7 @@ class RolloutFleetView(Struct, frozen=True, kw_only=True):
             self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
 
-    def slots_at_revision(
-        self, deployment: str, version: int
-    ) -> Iterable[ReportedSlot]:
+    def slots_at_revision(self, deployment: str, version: int) -> Iterable[ReportedSlot]:
         """Return the slots that are reported at a revision, with their devices."""
         if not self._runs:
             for status in self.statuses.values():
@@ -140,25 +138,18 @@ def build_units(
 
 def is_failing(status: ReplicaStatus) -> bool:
     """Return whether a replica was started but does not stay healthy."""
-    return not status.healthy and (
-        status.state in FAILING_STATES or status.restarts > 0
-    )
+    return not status.healthy and (status.state in FAILING_STATES or status.restarts > 0)
 
 
 def rollout_facts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
     return {
-        (each.slot, each.version, each.healthy, each.proved, is_failing(each))
-        for each in statuses
+        (each.slot, each.version, each.healthy, each.proved, is_failing(each)) for each in statuses
     }
 
 
 def _unit(
-    spec: RolloutSpec,
-    snapshot: RolloutFleetView,
-    slot: Slot,
-    device: DeviceStatus,
-    wave: int,
+    spec: RolloutSpec, snapshot: RolloutFleetView, slot: Slot, device: DeviceStatus, wave: int
 ) -> RolloutUnit:
     newest, name = spec.newest, device.name
     source, place = _source(snapshot, slot, name)
@@ -194,9 +185,7 @@ def _strays(
         for slot, node in snapshot.slots_at_revision(newest.name, newest.version)
         if (slot, node) not in unit_keys
     }
-    return tuple(
-        StrayReplica(node=n, online=is_up) for n, is_up in sorted(online.items())
-    )
+    return tuple(StrayReplica(node=n, online=is_up) for n, is_up in sorted(online.items()))
 
 
 def _source(

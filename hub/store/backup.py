@@ -28,9 +28,7 @@ from hub.store.engines import sqlite
 from hub.store.engines.sqlite import BUSY_TIMEOUT_MS
 
 FILES_TABLE = "files"
-CREATE_FILES_TABLE = (
-    f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
-)
+CREATE_FILES_TABLE = f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
 BACKED_UP_FILES = (*identity.FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
 """The files in the state folder that are backed up with the database."""
 
@@ -51,15 +49,11 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
             database = _copy_from_server(
                 config, temp_folder / f"{target.name}.db", _public_key(contents)
             )
-        with closing(
-            sqlite3.connect(database, timeout=BUSY_TIMEOUT_MS / 1000)
-        ) as source:
+        with closing(sqlite3.connect(database, timeout=BUSY_TIMEOUT_MS / 1000)) as source:
             source.execute("VACUUM INTO ?", [str(temp_file)])
         with closing(sqlite3.connect(temp_file)) as copy, copy:
             copy.execute(CREATE_FILES_TABLE)
-            copy.executemany(
-                f"INSERT INTO {FILES_TABLE} VALUES (?, ?)", contents.items()
-            )  # noqa: S608 - a constant
+            copy.executemany(f"INSERT INTO {FILES_TABLE} VALUES (?, ?)", contents.items())  # noqa: S608 - a constant
         _sync(temp_file)
         temp_file.replace(target)
         files.sync_folder(target.parent)
@@ -161,10 +155,7 @@ def _copy_from_server(config: Settings, path: Path, key: str) -> Path:
 
 def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
     """Copy an SQLite file into PostgreSQL; False if this fleet is already there."""
-    with (
-        closing(connect.open_database(config)) as postgres,
-        closing(Database(path)) as copy,
-    ):
+    with closing(connect.open_database(config)) as postgres, closing(Database(path)) as copy:
         is_empty = not postgres.meta().get(OWNER_KEY)
         if is_empty:
             with postgres.engine.exclusive():
@@ -179,9 +170,7 @@ def _public_key(contents: Mapping[str, bytes]) -> str:
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    pairs = (
-        (n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BACKED_UP_FILES
-    )
+    pairs = ((n, files.read(folder / n, at_most=identity.FILE_MAX)) for n in BACKED_UP_FILES)
     return {name: content for name, content in pairs if content is not None}
 
 

@@ -36,9 +36,7 @@ def connect_postgres(settings: Settings, *, writes: bool = True) -> "PostgresEng
     except ImportError as error:
         advice = f"{sys.executable} -m pip install 'tutti-edge[hub,postgres]'"
         raise ConfigError(f"cannot use PostgreSQL without psycopg: {advice}") from error
-    return PostgresEngine(
-        settings.database, settings.state / PGPASS_FILE, writes=writes
-    )
+    return PostgresEngine(settings.database, settings.state / PGPASS_FILE, writes=writes)
 
 
 def check_owner(name: str, meta: Mapping[str, str], key: str) -> None:

@@ -27,9 +27,7 @@ def revoke_all(state: HubState, meta: Mapping[str, str], now: float) -> WriteBat
         if each.is_on and each.token and each.token not in revoked_tokens
     ]
     revoked_tokens.update(each.token for each in integrations)
-    valid_links = links.valid_links(
-        links.parse(meta.get(links.LINKS_KEY, "")), ledger, now
-    )
+    valid_links = links.valid_links(links.parse(meta.get(links.LINKS_KEY, "")), ledger, now)
     rows = state.viewers.rows(state.issued, ledger, now)
     names = {
         "dashboard link": [each.name for each in valid_links],

@@ -80,15 +80,10 @@ class Database:
 
     def __init__(self, target: Path | DatabaseEngine) -> None:
         """Open an engine or an SQLite file; raise `StoreError` if it is unusable."""
-        self.engine: DatabaseEngine = (
-            SqliteEngine(target) if isinstance(target, Path) else target
-        )
+        self.engine: DatabaseEngine = SqliteEngine(target) if isinstance(target, Path) else target
         try:
             if not self.is_migrated():
-                with (
-                    self.engine.exclusive(),
-                    self.engine.transaction("open") as connection,
-                ):
+                with self.engine.exclusive(), self.engine.transaction("open") as connection:
                     _migrate(connection)
         except StoreError:
             self.close()  # also removes SQLite's -wal and -shm files
@@ -99,9 +94,7 @@ class Database:
         with self.engine.transaction("open") as connection:
             revision = _schema(connection)
         if revision > SCHEMA_REVISION:
-            raise files.newer_format_error(
-                self.engine.name, revision, SCHEMA_REVISION, "edge-hub"
-            )
+            raise files.newer_format_error(self.engine.name, revision, SCHEMA_REVISION, "edge-hub")
         return revision == SCHEMA_REVISION
 
     def close(self) -> None:
@@ -167,9 +160,7 @@ class Database:
         with self.engine.transaction("read") as connection:
             times = connection.execute(sa.select(REPORTS.c.device, REPORTS.c.at)).all()
         new = [device for device, at in times if known.get(device) != at]
-        batches = (
-            new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH)
-        )
+        batches = (new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH))
         queries = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in batches)
         return tuple(_report(row) for query in queries for row in self._read(query))
 
@@ -211,13 +202,9 @@ class Database:
         self, after: int | None, limit: int, sought: EventFilter = NO_FILTER
     ) -> tuple[Event, ...]:
         """Return the events after an id, oldest first; None returns the latest."""
-        query = sa.select(EVENTS).where(
-            EVENTS.c.id > (after or 0), *_event_filters(sought)
-        )
+        query = sa.select(EVENTS).where(EVENTS.c.id > (after or 0), *_event_filters(sought))
         order = EVENTS.c.id.desc() if after is None else EVENTS.c.id.asc()
-        matches = (
-            Event(**row) for row in self._read(query.order_by(order).limit(limit))
-        )
+        matches = (Event(**row) for row in self._read(query.order_by(order).limit(limit)))
         return tuple(sorted(matches, key=lambda event: event.id))
 
     def meta(self) -> dict[str, str]:
@@ -241,9 +228,7 @@ def _event_filters(sought: EventFilter) -> Iterator[sa.ColumnElement[bool]]:
     if sought.kind:
         yield columns.kind == sought.kind
     if sought.since:
-        happened_at = sa.case(
-            (columns.happened_at > 0, columns.happened_at), else_=columns.at
-        )
+        happened_at = sa.case((columns.happened_at > 0, columns.happened_at), else_=columns.at)
         yield happened_at >= sought.since
 
 
@@ -286,15 +271,9 @@ def _write_documents(connection: Connection, documents: Sequence[DocumentRow]) -
     connection.execute(sa.insert(DOCUMENTS), rows)
 
 
-def _delete_old_versions(
-    connection: Connection, documents: Sequence[DocumentRow]
-) -> None:
+def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow]) -> None:
     parameters = [
-        {
-            "of": each.stream,
-            "up_to": _newest_obsolete(each),
-            "spared": each.pinned_version,
-        }
+        {"of": each.stream, "up_to": _newest_obsolete(each), "spared": each.pinned_version}
         for each in documents
         if kinds.versions_to_keep(each.stream)
     ]
@@ -317,9 +296,7 @@ def _newest_obsolete(document: DocumentRow) -> int:
     return document.counter[0] - (limit if limit > 1 else 0)
 
 
-def _upsert(
-    connection: Connection, table: sa.Table, rows: Sequence[Mapping[str, object]]
-) -> None:
+def _upsert(connection: Connection, table: sa.Table, rows: Sequence[Mapping[str, object]]) -> None:
     """Insert rows, replacing those with the same key, in portable SQL."""
     if not rows:
         return
@@ -338,17 +315,11 @@ def _placement_rows(batch: WriteBatch) -> list[dict[str, object]]:
 
 
 def _certificate_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [
-        {**structs.asdict(each), "serial": f"{each.serial:x}"}
-        for each in batch.certificates
-    ]
+    return [{**structs.asdict(each), "serial": f"{each.serial:x}"} for each in batch.certificates]
 
 
 def _report_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [
-        {**asdict(each), "instances": " ".join(each.instances)}
-        for each in batch.reports
-    ]
+    return [{**asdict(each), "instances": " ".join(each.instances)} for each in batch.reports]
 
 
 def _rollout_rows(batch: WriteBatch) -> list[dict[str, object]]:
@@ -372,11 +343,7 @@ def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
 
 def _evidence_rows(batch: WriteBatch) -> list[dict[str, object]]:
     return [
-        {
-            "deployment": name,
-            "version": evidence.version,
-            "proofs": msgspec.json.encode(evidence),
-        }
+        {"deployment": name, "version": evidence.version, "proofs": msgspec.json.encode(evidence)}
         for name, evidence in batch.evidence.items()
     ]
 
@@ -396,9 +363,7 @@ def _value_rows(batch: WriteBatch) -> list[dict[str, object]]:
 def _write_events(connection: Connection, events: Sequence[Event]) -> None:
     if not events:
         return
-    rows = [
-        {key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events
-    ]
+    rows = [{key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events]
     connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
     # Count rows rather than ids: PostgreSQL also uses up ids for failed writes.
     newest = sa.select(EVENTS.c.id).order_by(EVENTS.c.id.desc())
@@ -410,9 +375,7 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
 def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
     """Replace NUL characters, which PostgreSQL rejects and untrusted text may have."""
     return {
-        key: each.replace("\0", "\N{REPLACEMENT CHARACTER}")
-        if isinstance(each, str)
-        else each
+        key: each.replace("\0", "\N{REPLACEMENT CHARACTER}") if isinstance(each, str) else each
         for key, each in row.items()
     }
 

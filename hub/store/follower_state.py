@@ -47,6 +47,4 @@ class FollowerState:
             self._state = state.load_state(self._state.hub, DatabaseSnapshot(meta=meta))
         self._reports |= {each.device: each.at for each in reports}
         self._document = max(documents, default=self._document)
-        return DatabaseSnapshot(
-            meta=meta, documents=documents.values(), reports=reports
-        )
+        return DatabaseSnapshot(meta=meta, documents=documents.values(), reports=reports)

@@ -16,14 +16,7 @@ from edge.settings import FILE_MAX
 from hub import settings
 from hub.settings import FILE, Settings
 from hub.store import connect
-from hub.store.connect import (
-    IN_USE,
-    MOVED_AWAY,
-    OWNER_KEY,
-    SQLITE_FILE,
-    UNUSED_COPY,
-    USAGE_KEY,
-)
+from hub.store.connect import IN_USE, MOVED_AWAY, OWNER_KEY, SQLITE_FILE, UNUSED_COPY, USAGE_KEY
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 
@@ -80,8 +73,6 @@ def _updated_toml(config: Settings, target: str) -> bytes:
         for line in content.removeprefix(b"\xef\xbb\xbf").splitlines()
         if line.partition(b"=")[0].strip(b" \t\"'") != b"database"
     )
-    text = (
-        b"".join(other_lines) + settings.render_toml(Settings(database=target)).encode()
-    )
+    text = b"".join(other_lines) + settings.render_toml(Settings(database=target)).encode()
     settings.load({}, state, text)
     return text

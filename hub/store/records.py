@@ -80,9 +80,7 @@ def accepted_row(accepted: Accepted, at: float) -> DocumentRow:
     return document_row(accepted.document, accepted.digest, accepted.envelope, at)
 
 
-def document_row(
-    document: Document, digest: str, envelope: bytes, at: float
-) -> DocumentRow:
+def document_row(document: Document, digest: str, envelope: bytes, at: float) -> DocumentRow:
     """Return the database row for a document."""
     return DocumentRow(
         kind=documents.kind_of(type(document)),

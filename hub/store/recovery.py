@@ -94,9 +94,7 @@ class RecoveryTracker(Struct, kw_only=True):
     def summary(self) -> str:
         """Describe what the hub is waiting for, or return "" if nothing."""
         streams = kinds.in_verification_order(self.requests)
-        streams += [
-            f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)
-        ]
+        streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
             return "documents that more devices may hold" if self.is_active else ""
         return join_some(streams)
@@ -124,9 +122,7 @@ class RecoveryTracker(Struct, kw_only=True):
             request = self.requests.get(stream)
             cached = cache.get(stream)
             # A hub document with a higher term but a lower number has replaced it.
-            is_replaced = (
-                cached and len(cached.counter) > 1 and number == cached.counter[-1]
-            )
+            is_replaced = cached and len(cached.counter) > 1 and number == cached.counter[-1]
             is_match = request and (is_replaced or number >= request.held.version)
             if (
                 request
@@ -143,9 +139,7 @@ class RecoveryTracker(Struct, kw_only=True):
             if device in request.devices:
                 self.requests[stream] = replace(request, until=now + REQUEST_TIMEOUT)
 
-    def expire(
-        self, cache: DocumentCache, online: Iterable[str], now: float
-    ) -> ExpiredRequests:
+    def expire(self, cache: DocumentCache, online: Iterable[str], now: float) -> ExpiredRequests:
         """Drop fulfilled and timed-out requests; distrust the ``online`` devices.
 
         An offline device could not answer; its next report starts a new request.
@@ -160,8 +154,7 @@ class RecoveryTracker(Struct, kw_only=True):
         for stream in expired:
             del self.requests[stream]
         return ExpiredRequests(
-            streams=tuple(kinds.in_verification_order(expired)),
-            distrusted=tuple(distrusted),
+            streams=tuple(kinds.in_verification_order(expired)), distrusted=tuple(distrusted)
         )
 
     def _request(self, held: Held, device: str, now: float) -> None:
@@ -169,9 +162,7 @@ class RecoveryTracker(Struct, kw_only=True):
         if request is None or held.version > request.held.version:
             if request is None and len(self.requests) >= MAX_REQUESTS:
                 return
-            new = DocumentRequest(
-                held=held, devices=(device,), until=now + REQUEST_TIMEOUT
-            )
+            new = DocumentRequest(held=held, devices=(device,), until=now + REQUEST_TIMEOUT)
             self.requests[held.stream] = new
         elif held == request.held and len(request.devices) < DEVICES_PER_STREAM:
             devices = tuple(sorted({*request.devices, device}))
@@ -223,11 +214,7 @@ def lost_streams(cache: DocumentCache, report: Report) -> tuple[str, ...]:
 
     Devices keep their documents, so this means that the hub lost some.
     """
-    return tuple(
-        sorted(
-            each.stream for each in report.held if _is_newer_or_different(cache, each)
-        )
-    )
+    return tuple(sorted(each.stream for each in report.held if _is_newer_or_different(cache, each)))
 
 
 def _is_newer_or_different(cache: DocumentCache, held: Held) -> bool:

@@ -12,15 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import model
-from edge.documents import (
-    Assignment,
-    Beacon,
-    Control,
-    Deployment,
-    Document,
-    Plan,
-    Report,
-)
+from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
@@ -224,9 +216,7 @@ class HubState(Struct, kw_only=True):
         self.viewers.record(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
 
-    def add_own_document(
-        self, document: Document, digest: str, envelope: bytes
-    ) -> None:
+    def add_own_document(self, document: Document, digest: str, envelope: bytes) -> None:
         """Add a document that the hub has just signed."""
         own = Known(document=document, digest=digest, envelope=envelope)
         self.ledger.record(own)
@@ -236,13 +226,9 @@ class HubState(Struct, kw_only=True):
         """Store a device's latest report, keeping its old facts if it has none."""
         before = self.reports.get(report.device)
         latest_facts = facts or report.facts or (before.facts if before else None)
-        self.reports[report.device] = devices.record_report(
-            report, at, latest_facts, before
-        )
+        self.reports[report.device] = devices.record_report(report, at, latest_facts, before)
         instances = self.instances.get(report.device, ())
-        self.instances[report.device] = enrolment.add_instance(
-            instances, report.instance
-        )
+        self.instances[report.device] = enrolment.add_instance(instances, report.instance)
 
     def report_row(self, device: str) -> ReportRow | None:
         """Return the database row for a device's latest report."""
@@ -283,9 +269,7 @@ class HubState(Struct, kw_only=True):
             self.term, self.stale_terms = term, self.stale_terms | {self.term}
 
     def _record_dependencies(self, plan: Plan, digest: str) -> None:
-        self.plan_dependencies[digest] = plan_dependencies(
-            self.ledger, self.cache, plan
-        )
+        self.plan_dependencies[digest] = plan_dependencies(self.ledger, self.cache, plan)
         if len(self.plan_dependencies) > PLAN_HISTORY_MAX + len(self.ledger.plans):
             heads = self.ledger.heads
             newest = {heads[old.stream].digest for old in self.ledger.plans.values()}

@@ -84,8 +84,5 @@ EVENTS = sa.Table(
     sa.Column("took", sa.Double),
 )
 META_VALUES = sa.Table(
-    "meta",
-    METADATA,
-    sa.Column("key", sa.Text, primary_key=True),
-    sa.Column("value", sa.Text),
+    "meta", METADATA, sa.Column("key", sa.Text, primary_key=True), sa.Column("value", sa.Text)
 )

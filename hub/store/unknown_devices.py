@@ -36,9 +36,7 @@ class UnknownDevices:
     distrusted: dict[str, float] = field(default_factory=dict)
     """Name → until when it is not asked again."""
 
-    def request_identity(
-        self, node: str, message: MqttMessage, until: float, now: float
-    ) -> bool:
+    def request_identity(self, node: str, message: MqttMessage, until: float, now: float) -> bool:
         """Ask an unknown device for its documents; return whether it was asked."""
         if now < self.distrusted.get(node, 0.0) or self._is_full(node):
             return False
@@ -63,9 +61,7 @@ class UnknownDevices:
         """Return whether its ``wanted`` topic may hold a request from this hub."""
         return node in self.waiting or node in self.distrusted
 
-    def mark_answered(
-        self, node: str, distrust_until: float, *, is_known: bool
-    ) -> UnknownDevice:
+    def mark_answered(self, node: str, distrust_until: float, *, is_known: bool) -> UnknownDevice:
         """Record a device's answer; distrust the device if it is still unknown."""
         if not is_known:
             self.distrusted[node] = distrust_until
@@ -94,12 +90,7 @@ def parse_unverified_report(data: bytes) -> Report | None:
 
 def _identity_streams(report: Report) -> tuple[str, ...]:
     """Return the identity streams to request, if it has its member document."""
-    identity = {
-        f"member/{report.device}",
-        f"node/{report.device}",
-        "trust",
-        "revocation",
-    }
+    identity = {f"member/{report.device}", f"node/{report.device}", "trust", "revocation"}
     listed = [
         each.stream
         for each in report.held

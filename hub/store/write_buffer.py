@@ -31,22 +31,13 @@ class WriteBuffer(Struct, kw_only=True):
     reports: dict[str, ReportRow] = field(default_factory=dict)
     """Device id → its newest report."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
-    refusals: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=REFUSAL_EVENT_RATE)
-    )
+    refusals: RateLimiter = field(default_factory=lambda: RateLimiter(rate=REFUSAL_EVENT_RATE))
 
     def add_event(
-        self,
-        kind: str,
-        subject: str,
-        text: str,
-        now: float,
-        **parts: Unpack[EventFields],
+        self, kind: str, subject: str, text: str, now: float, **parts: Unpack[EventFields]
     ) -> None:
         all_parts: EventFields = {**fields_from_subject(subject), **parts}
-        event = Event(
-            at=now, happened_at=now, kind=kind, subject=subject, text=text, **all_parts
-        )
+        event = Event(at=now, happened_at=now, kind=kind, subject=subject, text=text, **all_parts)
         self.events.append(event)
 
     def record_refusal(self, refused: Refused, now: float) -> None:

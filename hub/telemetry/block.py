@@ -57,9 +57,7 @@ def points(row: "array[float]") -> Iterator[Point]:
 def pack(rows: OpenBlock) -> bytes:
     """Compress an open block for storage."""
     columns = {
-        key: b"".join(
-            row[column::POINT_WIDTH].tobytes() for column in range(POINT_WIDTH)
-        )
+        key: b"".join(row[column::POINT_WIDTH].tobytes() for column in range(POINT_WIDTH))
         for key, row in rows.items()
     }
     return zlib.compress(msgspec.msgpack.encode(columns), level=1)

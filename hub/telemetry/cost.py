@@ -57,9 +57,7 @@ def counter_increase(points: Iterable[Point]) -> float:
     return total
 
 
-def cost_row(
-    history: MetricsHistory, traffic: MqttTraffic, node: str, site: str
-) -> CostRow:
+def cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str) -> CostRow:
     """Return a device's cost over the last day, or since its first metrics."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in COUNTERS]

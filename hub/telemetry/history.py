@@ -83,9 +83,7 @@ class MetricsHistory:
             for key in TRAFFIC_KEYS:
                 if counter := accepted.get(key):
                     before = device.traffic.get(key)
-                    device.traffic[key] = _update_counter(
-                        before, measured_at, counter.last
-                    )
+                    device.traffic[key] = _update_counter(before, measured_at, counter.last)
         self.unsaved_hours.add(hour)
         return len(values) - len(accepted)
 
@@ -177,9 +175,7 @@ class MetricsHistory:
         return device.open[hour]
 
 
-def _update_counter(
-    before: _CounterSample | None, at: float, value: float
-) -> _CounterSample:
+def _update_counter(before: _CounterSample | None, at: float, value: float) -> _CounterSample:
     """Return a counter's new value and rate, allowing for a reset at boot."""
     if before is None or at <= before.at:
         return before or _CounterSample(at, value)

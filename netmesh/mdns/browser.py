@@ -70,9 +70,7 @@ class _Browser(Struct, kw_only=True):
     async def run(self) -> None:
         """Run until standard input ends; restart when the local addresses change."""
         loop, stdin = asyncio.get_running_loop(), asyncio.StreamReader()
-        await loop.connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin
-        )
+        await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(stdin), sys.stdin)
         async with asyncio.TaskGroup() as group:
             browsing = group.create_task(self._browse())
             while line := await stdin.readline():
@@ -101,9 +99,7 @@ class _Browser(Struct, kw_only=True):
         )
         async with AsyncZeroconf(list(own)) as zeroconf:
             # Keep the name even if another host claims it.
-            announcing = await zeroconf.async_register_service(
-                info, cooperating_responders=True
-            )
+            announcing = await zeroconf.async_register_service(info, cooperating_responders=True)
             self.pause = INTERVAL_MIN
             await asyncio.gather(announcing, self._query_round(zeroconf))
             while own_addresses() == own:
@@ -135,11 +131,7 @@ class _Browser(Struct, kw_only=True):
                 print(device, address, port, flush=True)  # noqa: T201
 
     def _properties(self, device: str) -> dict[bytes, bytes]:
-        return {
-            b"fleet": self.fleet.encode(),
-            b"device": device.encode(),
-            b"v": VERSION.encode(),
-        }
+        return {b"fleet": self.fleet.encode(), b"device": device.encode(), b"v": VERSION.encode()}
 
 
 def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:

@@ -116,9 +116,7 @@ async def browse(fleet: FleetName, *, within: float) -> tuple[str, ...]:
                 task = group.create_task(search.resolve(zeroconf, name))
                 search.names[name] = task
 
-        browser = AsyncServiceBrowser(
-            client.zeroconf, SERVICE_TYPE, handlers=[on_service]
-        )
+        browser = AsyncServiceBrowser(client.zeroconf, SERVICE_TYPE, handlers=[on_service])
         with suppress(TimeoutError):
             async with asyncio.timeout(within):
                 await search.has_found.wait()
@@ -139,9 +137,7 @@ def candidate_urls(
     advertised = properties.get(b"fleet"), properties.get(b"v")
     if advertised != (fleet.encode(), VERSION.encode()) or not port:
         return ()
-    usable = [
-        address for address in advertised_addresses if addresses.is_usable(address)
-    ]
+    usable = [address for address in advertised_addresses if addresses.is_usable(address)]
     return tuple(_url(address, port) for address in usable[:ADDRESSES_MAX])
 
 
@@ -217,9 +213,7 @@ async def _output(process: asyncio.subprocess.Process) -> bytes:
 
 
 def _url(address: str, port: int) -> str:
-    return (
-        f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
-    )
+    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
 
 
 if __name__ == "__main__":

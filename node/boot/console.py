@@ -73,9 +73,7 @@ def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
         ("device", fingerprint(info)),
     )
     # Values cannot start a new line, or a malicious hub could fake a device ID.
-    lines = [
-        f"{label:<8}{text_utils.one_line(str(text))}" for label, text in rows if text
-    ]
+    lines = [f"{label:<8}{text_utils.one_line(str(text))}" for label, text in rows if text]
     return "\r\n".join(("", *lines, *qr_code.splitlines(), ""))
 
 
@@ -84,9 +82,7 @@ def fingerprint(info: Mapping[str, Any]) -> str:
     return str(info["status"].get("device") or info["note"]["device"] or "")
 
 
-def _format_state(
-    join: Mapping[str, str], status: Mapping[str, Any], running: int
-) -> str:
+def _format_state(join: Mapping[str, str], status: Mapping[str, Any], running: int) -> str:
     if not status:
         return STATE_LABELS.get(join["state"] or "starts", join["state"])
     ready = "not ready" if status.get("trouble") else "ready"

@@ -34,9 +34,7 @@ HOSTNAME_HASH_BYTES = 4
 HOSTNAME_PATTERN = re.compile(r"tutti-[0-9a-f]{8}")
 
 
-def write_boot_config(
-    root: Path, is_mounted: Callable[[Path], bool] = Path.is_mount
-) -> str:
+def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_mount) -> str:
     """Write the configuration below ``root``/run; return the host name to set.
 
     ``is_mounted`` distinguishes a card from its empty mount point.

@@ -60,16 +60,12 @@ def install(opts: InstallOptions) -> int:
     starts = tuple(each for each in pending if isinstance(each, StartUnit))
     before = [each for each in pending if each not in starts]
     if opts.join is not None and opts.join.is_file() and str(opts.join) != JOIN_FILE:
-        before.append(
-            RemoveFile(str(opts.join.absolute()))
-        )  # a secret, and already copied
+        before.append(RemoveFile(str(opts.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the
     # rules.
     reload = (APPARMOR_STEP,) if apparmor.loaded_podman_profiles() else ()
     if opts.dry_run:
-        runner.print_plan(
-            (*before, *reload, SELFTEST_STEP, *starts), as_json=opts.as_json
-        )
+        runner.print_plan((*before, *reload, SELFTEST_STEP, *starts), as_json=opts.as_json)
         return 0
     runner.perform_steps(before, assume_yes=opts.assume_yes)
     if reload:
@@ -110,9 +106,7 @@ def _read_join_file(options: InstallOptions) -> str:
     if not devices.is_member(state):
         return text
     if devices.pinned_fleet(state) != fleet:
-        problem = (
-            f"cannot join {fleet!r}: this device is in {devices.pinned_fleet(state)!r}"
-        )
+        problem = f"cannot join {fleet!r}: this device is in {devices.pinned_fleet(state)!r}"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
 
@@ -121,29 +115,17 @@ def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     if not options.settings_to_save:
         return ()
     before = decode_text(files.read(DEFAULT_FILE, at_most=FILE_MAX) or b"")
-    return (
-        FileSpec(
-            path=str(DEFAULT_FILE), text=update_text(before, options.settings_to_save)
-        ),
-    )
+    return (FileSpec(path=str(DEFAULT_FILE), text=update_text(before, options.settings_to_save)),)
 
 
 def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> Requirements:
     home = system.environment_path(PROGRAM)
     unit_files = sorted(path for path in UNIT_DIR.rglob("*") if path.is_file())
-    hook_file = FileSpec(
-        path=f"{oci_hook.HOOKS_DIR}/{oci_hook.FILE_NAME}", text=oci_hook.render()
-    )
+    hook_file = FileSpec(path=f"{oci_hook.HOOKS_DIR}/{oci_hook.FILE_NAME}", text=oci_hook.render())
     secret = (FileSpec(path=JOIN_FILE, text=join, mode=0o600),) if join else ()
     return Requirements(
         packages=packages.DEVICE_PACKAGES,
-        files=(
-            packages.PODMAN_CONFIG,
-            apparmor.RULES_FILE,
-            hook_file,
-            *extra_files,
-            *secret,
-        ),
+        files=(packages.PODMAN_CONFIG, apparmor.RULES_FILE, hook_file, *extra_files, *secret),
         units=tuple(
             FileSpec(
                 path=str(path.relative_to(UNIT_DIR)),
@@ -168,9 +150,7 @@ def _wait_for_enrolment(opts: InstallOptions) -> str:
         if time.monotonic() > deadline:
             if is_member:
                 break
-            log = system.run_command(
-                "journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat"
-            ).strip()
+            log = system.run_command("journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat").strip()
             problem = f"cannot join yet: {log or 'edge-node has logged nothing'}"
             advice = f"it keeps trying, see `journalctl -u {UNIT_NAME}`"
             raise Unreachable(f"{problem}; {advice}")
@@ -209,9 +189,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
 
 def _purge(settings: Settings) -> None:
     """Remove containers and state. Volumes hold user data and are kept."""
-    ids = system.run_command(
-        "podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}"
-    ).split()
+    ids = system.run_command("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
     if ids:
         system.run_command("podman", "rm", "--force", "--time", "10", *ids)
     for folder in (settings.state, settings.run):

@@ -15,14 +15,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge import files, text_utils
-from edge.errors import (
-    ConfigError,
-    Damaged,
-    EdgeError,
-    RequestError,
-    StoreError,
-    TemporaryError,
-)
+from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreError, TemporaryError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
 from node.device import device as devices
@@ -99,9 +92,7 @@ class UnattendedEnrolment:
             return device
         join, problem = self._read_join_file()
         if join is None:
-            raise problem or ConfigError(
-                "cannot join: there is no join file on the card"
-            )
+            raise problem or ConfigError("cannot join: there is no join file on the card")
         device = devices.open_device(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
@@ -117,9 +108,7 @@ class UnattendedEnrolment:
     def _enrolled_device(self) -> Device | None:
         """Return the device if it is already enrolled, regardless of the card."""
         try:
-            device = devices.open_device(
-                self.settings, None, os.urandom, self.deps.clock
-            )
+            device = devices.open_device(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:
             raise
         except ConfigError:
@@ -138,9 +127,7 @@ class UnattendedEnrolment:
 
     def _enrol(self, device: Device, join: JoinFile) -> None:
         name = self._name()
-        known = hub_discovery.configured_urls(
-            self.settings.hub, join.hubs, device.ledger
-        )
+        known = hub_discovery.configured_urls(self.settings.hub, join.hubs, device.ledger)
         self.status_fields = {"device": device.identity.device, "fleet": join.fleet}
         self._report("looking", f"contacting {', '.join(known) or 'mDNS'}")
         candidates = hub_discovery.candidate_urls(join.fleet, known)
@@ -162,12 +149,7 @@ class UnattendedEnrolment:
 
     def _report(self, state: str, text: str) -> None:
         text = text_utils.one_line(text)  # the text may come from an untrusted server
-        status = {
-            "state": state,
-            "text": text,
-            "name": self._name(),
-            **self.status_fields,
-        }
+        status = {"state": state, "text": text, "name": self._name(), **self.status_fields}
         self.deps.log(text)
         systemd.notify("WATCHDOG=1", f"STATUS={state}: {text}")
         with suppress(OSError):  # only the console misses out

@@ -44,9 +44,7 @@ EXIT_MESSAGES = {
     "other rule denies signals, and reboot to reload Podman's profile",
 }
 OUTPUT_MAX = 300  # characters of the container's log in an error
-HIDE_PROFILES_SCRIPT = (
-    f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
-)
+HIDE_PROFILES_SCRIPT = f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
 
 
 def reload_profiles() -> None:
@@ -98,9 +96,7 @@ def render_spec(folder: Path) -> dict[str, Any]:
     """Return a default workload's container, with ``folder``/rootfs as its image."""
     workload = Workload(
         name=WorkloadName(CONTAINER_NAME),
-        image=Image(
-            reference=CONTAINER_NAME, digest=f"sha256:{64 * '0'}", platforms=()
-        ),
+        image=Image(reference=CONTAINER_NAME, digest=f"sha256:{64 * '0'}", platforms=()),
         command=("/bin/bash", "-c", TEST_SCRIPT),
         volumes=(Volume(source="/usr", target="/usr", read_only=True),),
     )

@@ -25,15 +25,7 @@ from msgspec import Struct
 
 from edge import secret_files
 from edge.errors import ConfigError
-from edge.model import (
-    MIB,
-    SIGNALS,
-    Resources,
-    Tmpfs,
-    Ulimit,
-    Volume,
-    Workload,
-)
+from edge.model import MIB, SIGNALS, Resources, Tmpfs, Ulimit, Volume, Workload
 from edge.names import DeploymentName, Slot, WorkloadName, replica_of
 from edge.placement import platforms
 from edge.rollout import replacement
@@ -206,9 +198,7 @@ def render(
         ],
         "volumes": _named_volumes(replica),
         "resource_limits": _limits(workload.resources, host),
-        "log_configuration": log_config.render(
-            workload.log, container_name(replica), host.logs
-        ),
+        "log_configuration": log_config.render(workload.log, container_name(replica), host.logs),
         "healthconfig": {"Test": ["NONE"]},
         "systemd": "false",
         "stop_timeout": round(workload.stop_after),
@@ -248,9 +238,7 @@ def volume_name(deployment: str, source: str) -> str:
 
 def _labels(replica: Replica, host: HostConfig) -> dict[str, str]:
     attempt = replica.attempt
-    run = (
-        {RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
-    )
+    run = {RUN_LABEL: attempt.run, ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
     return run | {
         FLEET_LABEL: host.fleet,
         SLOT_LABEL: replica.slot,
@@ -266,9 +254,7 @@ def _with_hardware(
     spec: dict[str, Any], workload: Workload, devices: ResolvedDevices
 ) -> dict[str, Any]:
     """Add host devices to the spec, and the SELinux option needed for host access."""
-    hardware = passthrough.render(
-        devices if workload.disk else workload.devices, devices
-    )
+    hardware = passthrough.render(devices if workload.disk else workload.devices, devices)
     if workload.security.read_only:
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
@@ -289,15 +275,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
         "Type": "tmpfs",
         "Source": "tmpfs",
         "Destination": "/dev/shm",  # noqa: S108 - the container's own
-        "Options": [
-            "rw",
-            "nosuid",
-            "nodev",
-            "noexec",
-            "notmpcopyup",
-            "mode=1777",
-            size,
-        ],
+        "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size],
     }
 
 
@@ -308,11 +286,7 @@ def _device_label(devices: ResolvedDevices) -> dict[str, str]:
 
 def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
     attempt = replica.attempt
-    run = (
-        {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)}
-        if attempt
-        else {}
-    )
+    run = {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)} if attempt else {}
     run |= {"EDGE_TOPIC": replica.message.topic} if replica.message else {}
     return run | {
         "EDGE_NODE": host.node,
@@ -355,17 +329,11 @@ def _security(workload: Workload) -> dict[str, Any]:
     # the API reads.
     secured: dict[str, Any] = {
         "cap_drop": ["all"],
-        "cap_add": [
-            f"CAP_{word.removeprefix('CAP_')}" for word in security.capabilities
-        ],
+        "cap_add": [f"CAP_{word.removeprefix('CAP_')}" for word in security.capabilities],
         "no_new_privileges": not security.privileges,
         "read_only_filesystem": security.read_only,
     }
-    return (
-        secured
-        if security.seccomp
-        else secured | {"seccomp_profile_path": "unconfined"}
-    )
+    return secured if security.seccomp else secured | {"seccomp_profile_path": "unconfined"}
 
 
 def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a document
@@ -401,10 +369,7 @@ def _limits(resources: Resources, host: HostConfig) -> dict[str, Any]:
 
 def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     paths = [volume for volume in workload.volumes if volume.source.startswith("/")]
-    return [
-        _mount(volume.source, volume.target, ("rbind", _access(volume)))
-        for volume in paths
-    ]
+    return [_mount(volume.source, volume.target, ("rbind", _access(volume))) for volume in paths]
 
 
 def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
@@ -435,9 +400,7 @@ def _file_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
 def _run_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
     paths = run_mounts.host_paths(host.outputs_folder, replica)
     return [
-        _mount(
-            path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS)
-        )
+        _mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
         for target, (path, is_written) in paths.items()
     ]
 
@@ -468,30 +431,15 @@ def _in_memory(folder: Tmpfs) -> dict[str, Any]:
     options += [] if folder.exec else ["noexec"]
     options += [f"size={folder.size}"] if folder.size else []
     options.append(f"mode={folder.mode or TMP_MODE:o}")
-    return {
-        "Type": "tmpfs",
-        "Source": "tmpfs",
-        "Destination": folder.target,
-        "Options": options,
-    }
+    return {"Type": "tmpfs", "Source": "tmpfs", "Destination": folder.target, "Options": options}
 
 
 def _mask(path: str) -> dict[str, Any]:
-    return {
-        "Type": "tmpfs",
-        "Source": "tmpfs",
-        "Destination": path,
-        "Options": list(MASK_OPTIONS),
-    }
+    return {"Type": "tmpfs", "Source": "tmpfs", "Destination": path, "Options": list(MASK_OPTIONS)}
 
 
 def _mount(source: str, target: str, options: tuple[str, ...]) -> dict[str, Any]:
-    return {
-        "Type": "bind",
-        "Source": source,
-        "Destination": target,
-        "Options": list(options),
-    }
+    return {"Type": "bind", "Source": source, "Destination": target, "Options": list(options)}
 
 
 def _named_volumes(replica: Replica) -> list[dict[str, Any]]:

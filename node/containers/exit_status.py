@@ -65,9 +65,7 @@ class ExitTracker:
     def prune(self, containers: Iterable[str]) -> None:
         """Forget containers that are gone."""
         existing = frozenset(containers)
-        self._cache = {
-            name: each for name, each in self._cache.items() if name in existing
-        }
+        self._cache = {name: each for name, each in self._cache.items() if name in existing}
 
     def last_exit(self, run: ListedProcess) -> LastExit:
         """Return why the container last exited, whether or not it is running again."""
@@ -96,9 +94,7 @@ class ExitTracker:
             ending = self._describe(run.container, inspected, run.exit_code)
             cached = _CachedExit(pid=0, finished_at=finished_at, ending=ending)
             self._cache[run.container] = cached
-        return LastExit(
-            exit_reason=cached.ending, restart_pending=_is_restart_pending(inspected)
-        )
+        return LastExit(exit_reason=cached.ending, restart_pending=_is_restart_pending(inspected))
 
     def _missed(self, run: ListedProcess, cached: _CachedExit) -> str:
         """Describe an exit between two observations, if Podman recorded it."""

@@ -45,9 +45,7 @@ class ImageStore:
         """Drop an image from the cache, because it may be gone."""
         self._seen.discard(image_id)
 
-    def pull(
-        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None
-    ) -> str:
+    def pull(self, image: Image, platform: PlatformImage, proxy: ProxyPull | None) -> str:
         """Pull the signed image and return its ID; any other image is removed.
 
         The ID is needed when only the manifest digest was signed.
@@ -86,9 +84,7 @@ class ImageStore:
         Podman refuses if the image has gained another name or a container uses it.
         """
         names = self._names(image_id)
-        used_in = {
-            _repository(each) for each in names if not runtime.is_proxy_name(each)
-        }
+        used_in = {_repository(each) for each in names if not runtime.is_proxy_name(each)}
         if not used_in <= repositories:
             return False
         self._seen.discard(image_id)

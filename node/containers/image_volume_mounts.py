@@ -72,9 +72,7 @@ class ImageVolumeMounts:
                 # An older release prepared it; started, it would hide the slot's data.
                 return replace(container, spec="")
             lock = self._lock(inspected.slot)
-            if lock.acquire(
-                blocking=False
-            ):  # otherwise the next observation adopts them
+            if lock.acquire(blocking=False):  # otherwise the next observation adopts them
                 try:
                     self._adopt(inspected)
                 finally:
@@ -118,9 +116,7 @@ class ImageVolumeMounts:
             if not replica.is_blue and all(each.is_replaced for each in siblings):
                 for volume in volumes:
                     self._store.make_current(volume)
-            mounts = [
-                {"Name": e.data, "Dest": e.path, "Options": ["rw"]} for e in volumes
-            ]
+            mounts = [{"Name": e.data, "Dest": e.path, "Options": ["rw"]} for e in volumes]
             try:
                 yield {**spec, "volumes": [*named, *mounts]}
             except Exception:
@@ -139,9 +135,7 @@ class ImageVolumeMounts:
             return
         with self._lock(inspected.slot):
             if inspected.is_disposable:
-                anonymous = filter(
-                    stored_volumes.is_anonymous, inspected.volumes.values()
-                )
+                anonymous = filter(stored_volumes.is_anonymous, inspected.volumes.values())
                 yield {*anonymous} == {*self._unadopted(inspected).values()}
             else:
                 self._adopt(inspected)
@@ -198,9 +192,7 @@ class ImageVolumeMounts:
         data = self._store.inventory().data_name(replica.deployment, volume)
         return mount | {"Name": data}
 
-    def _siblings(
-        self, slot: str, replaces: Collection[Container]
-    ) -> list[SiblingContainer]:
+    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SiblingContainer]:
         """Return the slot's containers, with their anonymous volumes adopted."""
         replaced = {each.id for each in replaces}
         siblings = {
@@ -231,9 +223,7 @@ class ImageVolumeMounts:
         filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
         filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
         query = {"all": "true", "filters": msgspec.json.encode(filters).decode()}
-        listed = (
-            self._api.call(PodmanCall("GET", "/containers/json", query)).json() or ()
-        )
+        listed = self._api.call(PodmanCall("GET", "/containers/json", query)).json() or ()
         ours = [e for e in listed if e["Labels"].get(SLOT_LABEL) == slot]
         return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
 
@@ -267,9 +257,7 @@ class ImageVolumeMounts:
             slot=identity.slot,
             version=identity.version,
             is_running=details["State"]["Running"],
-            volumes={
-                image_volumes.normalize(e["Destination"]): e["Name"] for e in mounts
-            },
+            volumes={image_volumes.normalize(e["Destination"]): e["Name"] for e in mounts},
             is_disposable=is_unused or container_spec.read_attempt(labels) is not None,
         )
 

@@ -18,9 +18,7 @@ class ContainerMount(NamedTuple):
     target: str
 
 
-def paths_to_mask(
-    mounts: Sequence[ContainerMount], private: Iterable[str]
-) -> tuple[str, ...]:
+def paths_to_mask(mounts: Sequence[ContainerMount], private: Iterable[str]) -> tuple[str, ...]:
     """Return the container paths to mask so that ``private`` folders stay hidden."""
     paths = {
         _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
@@ -32,9 +30,7 @@ def paths_to_mask(
     return tuple(sorted(each for each in paths if not _is_inside(each, paths)))
 
 
-def masked_host_paths(
-    mounts: Iterable[ContainerMount], masks: Iterable[str]
-) -> tuple[str, ...]:
+def masked_host_paths(mounts: Iterable[ContainerMount], masks: Iterable[str]) -> tuple[str, ...]:
     """Return the host folders that lie under the given masks."""
     paths = (
         _below(mount.source, mask.removeprefix(mount.target.rstrip("/")))
@@ -45,9 +41,7 @@ def masked_host_paths(
     return tuple(paths)
 
 
-def _is_visible(
-    mount: ContainerMount, folder: str, mounts: Iterable[ContainerMount]
-) -> bool:
+def _is_visible(mount: ContainerMount, folder: str, mounts: Iterable[ContainerMount]) -> bool:
     """Return whether the folder is not already hidden by another mount."""
     path = _below(mount.target, folder.removeprefix(mount.source.rstrip("/")))
     return not any(

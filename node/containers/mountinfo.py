@@ -2,11 +2,7 @@
 
 from typing import NamedTuple
 
-DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = (
-    2,
-    3,
-    4,
-)  # fields of mountinfo before the separator
+DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = (2, 3, 4)  # fields of mountinfo before the separator
 SEPARATOR = " - "
 ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 
@@ -59,9 +55,7 @@ def _origin(line: str) -> _Origin | None:
     if len(fields) <= MOUNT_POINT_FIELD:
         return None
     return _Origin(
-        fields[DEVICE_FIELD],
-        _unescape(fields[ROOT_FIELD]),
-        _unescape(fields[MOUNT_POINT_FIELD]),
+        fields[DEVICE_FIELD], _unescape(fields[ROOT_FIELD]), _unescape(fields[MOUNT_POINT_FIELD])
     )
 
 

@@ -99,9 +99,7 @@ class PodmanApi:
         if self._session is None:
             self._session = _client_class()(base_url=self.url, version=API_VERSION)
 
-    def call(
-        self, request: PodmanCall, *, missing_is_fine: bool = False
-    ) -> PodmanReply:
+    def call(self, request: PodmanCall, *, missing_is_fine: bool = False) -> PodmanReply:
         """Send one request and return the response.
 
         Raises `Unreachable` if Podman does not respond, and `RuntimeFailure` for an
@@ -185,9 +183,7 @@ def _read(reply: "APIResponse") -> bytes:
     for chunk in reply.iter_content(CHUNK_BYTES):
         size += len(chunk)
         if size > MAX_RESPONSE_BYTES:
-            problem = (
-                f"cannot read Podman's answer: more than {MAX_RESPONSE_BYTES} bytes"
-            )
+            problem = f"cannot read Podman's answer: more than {MAX_RESPONSE_BYTES} bytes"
             raise RuntimeFailure(problem)
         parts.append(chunk)
     return b"".join(parts)
@@ -237,9 +233,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-async def run_in_thread(
-    function: Callable[P, T], *args: P.args, **kwargs: P.kwargs
-) -> T:
+async def run_in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a blocking function in a new daemon thread and await its result.
 
     Cancelling stops the wait, but the function runs to completion.
@@ -263,8 +257,6 @@ async def run_in_thread(
     return await future
 
 
-def _deliver(
-    future: asyncio.Future[T], deliver: Callable[..., None], outcome: object
-) -> None:
+def _deliver(future: asyncio.Future[T], deliver: Callable[..., None], outcome: object) -> None:
     if not future.done():
         deliver(outcome)

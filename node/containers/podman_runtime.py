@@ -31,15 +31,7 @@ from node.containers import (
     secret_mounts,
     user_ids,
 )
-from node.containers.actions import (
-    ContainerAction,
-    Create,
-    Pull,
-    Reload,
-    Remove,
-    Start,
-    Stop,
-)
+from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import HostConfig
@@ -94,9 +86,7 @@ class _Listed(msgspec.Struct, frozen=True):
 class PodmanRuntime:
     """Runs one node's containers through a Podman socket."""
 
-    def __init__(
-        self, url: str, host: HostConfig, private: PrivateFolders | None = None
-    ) -> None:
+    def __init__(self, url: str, host: HostConfig, private: PrivateFolders | None = None) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
         ``private`` holds the host folders that containers must not see.
@@ -180,18 +170,14 @@ class PodmanRuntime:
             name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
-            await asyncio.to_thread(
-                run_files.prepare, self._host.outputs_folder, replica
-            )
+            await asyncio.to_thread(run_files.prepare, self._host.outputs_folder, replica)
         masks = self._private.masks_for(replica.workload)
         devices = devfs.resolve_for_workload(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
         spec = container_spec.render(replica, self._host, masks, devices, attachment)
         if replica.workload.secrets:
             spec = await podman_api.run_in_thread(self._adapt_to_secrets, spec, replica)
-        return await podman_api.run_in_thread(
-            self._create_with_volumes, spec, replica, replaces
-        )
+        return await podman_api.run_in_thread(self._create_with_volumes, spec, replica, replaces)
 
     async def reload(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
@@ -264,9 +250,7 @@ class PodmanRuntime:
         details = answer.json()
         return str(details["Id"]), Path(details["PidFile"])
 
-    async def execute(
-        self, container: str, command: Iterable[str], *, within: float
-    ) -> int:
+    async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
         """Run a command in a container and return its exit code.
 
         Fails while the previous command still runs: the API cannot kill commands, and
@@ -274,14 +258,10 @@ class PodmanRuntime:
         """
         await self._check_finished(container)
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
-        created = await self._call(
-            PodmanCall("POST", f"/containers/{container}/exec", body=body)
-        )
+        created = await self._call(PodmanCall("POST", f"/containers/{container}/exec", body=body))
         session = str(created.json()["Id"])
         self._running_commands[container] = session
-        await self._call(
-            PodmanCall("POST", f"/exec/{session}/start", body={}, within=within)
-        )
+        await self._call(PodmanCall("POST", f"/exec/{session}/start", body={}, within=within))
         finished = await self._call(PodmanCall("GET", f"/exec/{session}/json"))
         del self._running_commands[container]
         return int(finished.json()["ExitCode"])
@@ -347,9 +327,7 @@ class PodmanRuntime:
         masks = details["HostConfig"].get("Tmpfs") or ()
         return not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
 
-    async def _call(
-        self, request: PodmanCall, *, missing_is_fine: bool = False
-    ) -> PodmanReply:
+    async def _call(self, request: PodmanCall, *, missing_is_fine: bool = False) -> PodmanReply:
         return await podman_api.run_in_thread(
             self._api.call, request, missing_is_fine=missing_is_fine
         )
@@ -366,9 +344,7 @@ class PodmanRuntime:
         return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),
             images=present,
-            volume_paths={
-                e: paths for e in present if (paths := self._volume_paths(e))
-            },
+            volume_paths={e: paths for e in present if (paths := self._volume_paths(e))},
             used=frozenset(image_store.with_prefix(entry.image_id) for entry in listed)
             | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),
@@ -397,9 +373,7 @@ class PodmanRuntime:
         labels = entry.labels or {}
         address = labels.get(veth.ADDRESS_LABEL, "")
         last = self._exits.last_exit(
-            ListedProcess(
-                entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at
-            )
+            ListedProcess(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         )
         return Container(
             id=entry.id,
@@ -459,9 +433,7 @@ class PodmanRuntime:
         with self._image_volumes.creating(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
 
-    def _create(
-        self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]
-    ) -> tuple[str, ...]:
+    def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
         joined = self._ipv6_network.join(spec)
         request = PodmanCall("POST", "/containers/create", body=joined)
         try:
@@ -475,14 +447,10 @@ class PodmanRuntime:
             answer = self._api.call(request)
         for each in tmpfs:
             query, path = {"path": each.target}, f"/containers/{spec['name']}/archive"
-            self._api.call(
-                PodmanCall("PUT", path, query, container_spec.tmpfs_mode_archive(each))
-            )
+            self._api.call(PodmanCall("PUT", path, query, container_spec.tmpfs_mode_archive(each)))
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
-    def _adapt_to_secrets(
-        self, spec: dict[str, Any], replica: Replica
-    ) -> dict[str, Any]:
+    def _adapt_to_secrets(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
         try:
             return self._secrets.adapt(spec, replica)
         except RuntimeFailure:
@@ -496,9 +464,7 @@ class PodmanRuntime:
         After a power cut, Podman does not list it but would refuse its name forever.
         """
         path = f"/containers/{name}"
-        reply = self._api.call(
-            PodmanCall("GET", f"{path}/exists"), missing_is_fine=True
-        )
+        reply = self._api.call(PodmanCall("GET", f"{path}/exists"), missing_is_fine=True)
         if reply.status != NOT_FOUND:
             return False
         request = PodmanCall("DELETE", path, query={"force": "true"})
@@ -517,19 +483,13 @@ class PodmanRuntime:
         """Return a small text file of a container, "" if it has none."""
         request = PodmanCall("GET", f"/containers/{container}/archive", {"path": path})
         answer = self._api.call(request, missing_is_fine=True)
-        return (
-            ""
-            if answer.status == NOT_FOUND
-            else user_ids.extract_single_file(answer.body)
-        )
+        return "" if answer.status == NOT_FOUND else user_ids.extract_single_file(answer.body)
 
     async def _check_finished(self, container: str) -> None:
         session = self._running_commands.get(container)
         if session is None:
             return
-        answer = await self._call(
-            PodmanCall("GET", f"/exec/{session}/json"), missing_is_fine=True
-        )
+        answer = await self._call(PodmanCall("GET", f"/exec/{session}/json"), missing_is_fine=True)
         if answer.status != NOT_FOUND and answer.json()["Running"]:
             problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
@@ -559,9 +519,7 @@ def _unframed(body: bytes) -> bytes:
     pieces, at = [], 0
     while len(body) >= at + FRAME_HEADER_BYTES:
         end = (
-            at
-            + FRAME_HEADER_BYTES
-            + int.from_bytes(body[at + 4 : at + FRAME_HEADER_BYTES], "big")
+            at + FRAME_HEADER_BYTES + int.from_bytes(body[at + 4 : at + FRAME_HEADER_BYTES], "big")
         )
         pieces.append(body[at + FRAME_HEADER_BYTES : end])
         at = end

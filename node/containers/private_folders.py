@@ -38,9 +38,7 @@ class PrivateFolders:
         if not isinstance(document, Deployment) or not _has_paths(document.workloads):
             return None
         names = self._names()
-        return host_access.check_protected_mounts(
-            document, lambda path: _folder_of(path, names)
-        )
+        return host_access.check_protected_mounts(document, lambda path: _folder_of(path, names))
 
     def masks_for(self, workload: Workload) -> tuple[str, ...]:
         """Return the paths to mask in a workload's container."""
@@ -48,9 +46,7 @@ class PrivateFolders:
             return ()
         volumes = [
             ContainerMount(
-                os.path.realpath(each.source)
-                if host_access.is_host_path(each.source)
-                else "",
+                os.path.realpath(each.source) if host_access.is_host_path(each.source) else "",
                 os.path.normpath(each.target),
             )
             for each in workload.volumes

@@ -101,19 +101,13 @@ class Prober:
         if not address:
             address = await self._runtime.address(container.id)
             newest = list(cached.items())[-1:]
-            self._addresses[container.slot] = dict(
-                [*newest, (container.process_key, address)]
-            )
+            self._addresses[container.slot] = dict([*newest, (container.process_key, address)])
         return address
 
-    async def _command(
-        self, container: Container, workload: Workload, health: Health
-    ) -> str:
+    async def _command(self, container: Container, workload: Workload, health: Health) -> str:
         # The command may need the same secret variables as the main process.
         words = secret_mounts.wrap_command(
-            workload.secrets.values(),
-            health.command,
-            has_device_shell=container.has_device_shell,
+            workload.secrets.values(), health.command, has_device_shell=container.has_device_shell
         )
         code = await self._runtime.execute(container.id, words, within=health.timeout)
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
@@ -124,9 +118,7 @@ async def _connect(target: DialTarget, within: float) -> Streams:
     failure = OSError()
     for _, address in await dial.resolve(target, within):
         try:
-            return await asyncio.open_connection(
-                str(address[0]), int(address[1]), limit=LINE_MAX
-            )
+            return await asyncio.open_connection(str(address[0]), int(address[1]), limit=LINE_MAX)
         except OSError as error:
             failure = error
     raise failure

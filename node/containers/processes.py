@@ -151,9 +151,7 @@ def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
 
-def find_orphans(
-    running: Iterable[Conmon], containers: Iterable[str]
-) -> tuple[Conmon, ...]:
+def find_orphans(running: Iterable[Conmon], containers: Iterable[str]) -> tuple[Conmon, ...]:
     """Return the monitors whose container Podman does not list.
 
     Look for monitors first and list containers after: a container is in Podman's

@@ -14,9 +14,7 @@ from edge.names import DeploymentName, Slot, WorkloadName
 
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
-STARTABLE_STATES = frozenset(
-    {"created", "configured", "initialized", "exited", "stopped"}
-)
+STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 BLUE_KEY_SUFFIX = " elder"
 """Appended to a slot to identify the old (blue) replica of a blue-green rollout."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})

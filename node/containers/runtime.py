@@ -30,9 +30,7 @@ class ProxyPull(NamedTuple):
 def is_proxy_name(name: str) -> bool:
     """Return whether an image name points to the proxy, as left by a power cut."""
     host, _, path = name.partition("/")
-    return host.partition(":")[0] == PROXY_HOST and path.startswith(
-        f"{PROXY_NAMESPACE}/"
-    )
+    return host.partition(":")[0] == PROXY_HOST and path.startswith(f"{PROXY_NAMESPACE}/")
 
 
 class Runtime(Protocol):
@@ -66,9 +64,7 @@ class Runtime(Protocol):
     async def address(self, container: str) -> str:
         """Return the IP address a running container is reached at, "" for none."""
 
-    async def execute(
-        self, container: str, command: Iterable[str], *, within: float
-    ) -> int:
+    async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
         """Run a command in a container and return its exit code.
 
         Raises `RuntimeFailure` after ``within`` seconds.

@@ -52,15 +52,12 @@ def host_folder(root: str, container: str, folder: str) -> str:
     return f"{root}/{container}/{flat or '_root'}"
 
 
-def host_file_paths(
-    root: str, container: str, targets: Iterable[str]
-) -> dict[str, str]:
+def host_file_paths(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
     """Map each secret's target to the path of its file on the host."""
     targets = tuple(targets)
     mounted = secret_folders(targets)
     return {
-        each: _host_file_path(root, container, container_path(each), mounted)
-        for each in targets
+        each: _host_file_path(root, container, container_path(each), mounted) for each in targets
     }
 
 
@@ -70,9 +67,7 @@ def files_in(
     """Return (container path, host path) for each secret in one mounted folder."""
     prefix = host_folder(root, container, folder) + "/"
     places = host_file_paths(root, container, targets).items()
-    return sorted(
-        (container_path(each), path) for each, path in places if path.startswith(prefix)
-    )
+    return sorted((container_path(each), path) for each, path in places if path.startswith(prefix))
 
 
 def image_folders(workload: Workload) -> tuple[str, ...]:
@@ -145,9 +140,7 @@ def container_path(target: str) -> str:
     return target
 
 
-def _host_file_path(
-    root: str, container: str, target: str, mounted: tuple[str, ...]
-) -> str:
+def _host_file_path(root: str, container: str, target: str, mounted: tuple[str, ...]) -> str:
     above = next((each for each in mounted if target.startswith(f"{each}/")), "")
     return host_folder(root, container, above) + target.removeprefix(above)
 

@@ -56,12 +56,8 @@ class SecretSetup:
             secret_mounts.host_folder(root, name, folder): folder
             for folder in secret_mounts.secret_folders(targets)
         }
-        others = [
-            e["Destination"] for e in spec["mounts"] if e["Source"] not in folders
-        ]
-        unmountable = secret_mounts.unmountable_folders(
-            replica.workload, existing, others
-        )
+        others = [e["Destination"] for e in spec["mounts"] if e["Source"] not in folders]
+        unmountable = secret_mounts.unmountable_folders(replica.workload, existing, others)
         mounts = []
         for mount in spec["mounts"]:
             folder = folders.get(mount["Source"])
@@ -78,18 +74,14 @@ class SecretSetup:
     ) -> dict[str, Any]:
         """Start the program through a shell that sets the secret variables."""
         workload = replica.workload
-        image = self._api.call(
-            PodmanCall("GET", f"/images/{spec['image']}/json")
-        ).json()
+        image = self._api.call(PodmanCall("GET", f"/images/{spec['image']}/json")).json()
         config: Mapping[str, Any] = image.get("Config") or {}
         command = [*workload.entrypoint, *workload.command]
         if not workload.entrypoint:  # an entrypoint also overrides the image's command
             arguments = workload.command or config.get("Cmd") or ()
             command = [*(config.get("Entrypoint") or ()), *arguments]
         if not command:
-            raise ConfigError(
-                "cannot start it: its image has no command; set `command`"
-            )
+            raise ConfigError("cannot start it: its image has no command; set `command`")
         names = [each.partition("=")[0] for each in config.get("Env") or ()]
         has_device_shell = secret_mounts.needs_device_shell(
             [*names, *spec["env"]], has_shell=secret_mounts.SHELL in existing
@@ -122,9 +114,7 @@ class SecretSetup:
                 self._exists |= self._inspect(image, paths)
             return frozenset(path for path in paths if self._exists[image, path])
 
-    def _inspect(
-        self, image: str, paths: Collection[str]
-    ) -> dict[tuple[str, str], bool]:
+    def _inspect(self, image: str, paths: Collection[str]) -> dict[tuple[str, str], bool]:
         name = f"{container_spec.PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
         url = f"/containers/{name}"
         remove = PodmanCall("DELETE", url, {"force": "true"})

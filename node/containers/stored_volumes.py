@@ -124,10 +124,7 @@ class VolumeListing:
         """Return the volumes of all deployments; other programs' are left out."""
         volumes = [
             StoredVolume(
-                each.deployment,
-                each.name,
-                each.slot,
-                each.data if each.is_adopted else "",
+                each.deployment, each.name, each.slot, each.data if each.is_adopted else ""
             )
             for each in self.image_volumes.values()
         ]
@@ -161,8 +158,7 @@ class VolumeListing:
         return sorted(
             name
             for name, each in self.podman.items()
-            if name != volume.data
-            and (each.labels or {}).get(DATA_LABEL) == volume.data
+            if name != volume.data and (each.labels or {}).get(DATA_LABEL) == volume.data
         )
 
     def next_generation(self, slot: str) -> int:
@@ -187,9 +183,7 @@ class VolumeListing:
 
 
 def choose_image_volume(
-    replica: Replica,
-    volumes: Iterable[ImageVolume],
-    siblings: Collection[SiblingContainer],
+    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SiblingContainer]
 ) -> ImageVolume | None:
     """Return which of a path's volumes a new container gets; None means a fresh one.
 

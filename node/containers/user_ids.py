@@ -62,9 +62,7 @@ def extract_single_file(archive: bytes) -> str:
 def _find(text: str, word: str) -> list[str] | None:
     """Return the fields of the first entry with this name or number."""
     lines = [line.split(":") for line in text.splitlines()]
-    valid = [
-        line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()
-    ]
+    valid = [line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()]
     named = [line for line in valid if line[0] == word]
     numbered = [line for line in valid if line[UID] == word]
     matches = named or numbered

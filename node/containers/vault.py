@@ -97,11 +97,7 @@ class Vault:
             raise self._failure("prepare", error) from error
 
     def write_secrets(
-        self,
-        container: str,
-        files: Mapping[str, bytes],
-        access: SecretAccess,
-        digest: str,
+        self, container: str, files: Mapping[str, bytes], access: SecretAccess, digest: str
     ) -> None:
         """Replace a container's secrets with ``files`` (container path → content).
 
@@ -185,9 +181,7 @@ class Vault:
     def _check(self) -> None:
         if not self._is_memory():
             problem = f"cannot keep secrets in {self.root}: it is not in memory; "
-            raise ConfigError(
-                problem + "mount a tmpfs there, or choose a folder on one"
-            )
+            raise ConfigError(problem + "mount a tmpfs there, or choose a folder on one")
 
     def _failure(self, verb: str, error: OSError) -> RuntimeFailure:
         problem = f"cannot {verb} secrets in {self.root}: {error.strerror}"
@@ -261,8 +255,6 @@ def _mount(root: Path) -> None:
     for options in (f"{MOUNT_OPTIONS},noswap", MOUNT_OPTIONS):  # noswap: Linux 6.4
         words = ["mount", "-t", "tmpfs", "-o", options, "tutti-secrets", str(root)]
         with suppress(FileNotFoundError, subprocess.TimeoutExpired):
-            result = subprocess.run(
-                words, check=False, capture_output=True, timeout=MOUNT_TIMEOUT
-            )
+            result = subprocess.run(words, check=False, capture_output=True, timeout=MOUNT_TIMEOUT)
             if result.returncode == 0:
                 return

@@ -34,10 +34,7 @@ def render(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, 
         "labels": spec["labels"] | {DISK_LABEL: disk},
         "env": spec["env"] | _environment(workload),
         "image_volumes": [boot | {"ReadWrite": False}],
-        "mounts": [
-            *(_relocate(each, workload) for each in spec["mounts"]),
-            SCRATCH_MOUNT,
-        ],
+        "mounts": [*(_relocate(each, workload) for each in spec["mounts"]), SCRATCH_MOUNT],
         "groups": [*spec["groups"], KUBEVIRT_GROUP],
         "resource_limits": spec["resource_limits"] | memory,
     }

@@ -61,9 +61,7 @@ class VolumeStore:
         """Remove a volume by the name users see; Podman refuses one that is mounted."""
         inventory = self.inventory()
         volume = inventory.find(deployment, name)
-        request = PodmanCall(
-            "DELETE", f"/volumes/{inventory.data_name(deployment, name)}"
-        )
+        request = PodmanCall("DELETE", f"/volumes/{inventory.data_name(deployment, name)}")
         if volume and volume.is_adopted:
             self._delete(f"/containers/{_pin_name(volume)}")
         try:

@@ -17,11 +17,7 @@ from node.containers.replica import Replica
 
 
 def mark_paused(
-    replicas: Iterable[Replica],
-    wall: float,
-    running: AbstractSet[Slot],
-    *,
-    has_clock: bool,
+    replicas: Iterable[Replica], wall: float, running: AbstractSet[Slot], *, has_clock: bool
 ) -> tuple[Replica, ...]:
     """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
     return tuple(

@@ -79,9 +79,7 @@ class Agent:
         self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
         self.rollouts.load()
         for name in self.device.store.damaged:
-            self.emit_event(
-                "damaged", name, "moved to damaged/; the hub will send it again"
-            )
+            self.emit_event("damaged", name, "moved to damaged/; the hub will send it again")
         for name in self.device.store.repaired:
             self.emit_event("damaged", name, "restored from its copy")
         self._load_revisions()
@@ -176,20 +174,14 @@ class Agent:
         for slot, place in places.items():
             previous = before.get(slot, place).version
             if place.version < previous:
-                text = (
-                    f"rolled back from revision {previous} to revision {place.version}"
-                )
+                text = f"rolled back from revision {previous} to revision {place.version}"
                 self.emit_event("went back", slot, text)
 
     def offered_slots(self) -> dict[Slot, int]:
         """Return the valid slots in the hub's assignment, with their terms."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
-        return {
-            Slot(each.slot): each.term
-            for each in replicas
-            if each.slot in self._offered
-        }
+        return {Slot(each.slot): each.term for each in replicas if each.slot in self._offered}
 
     def retry_after_store_error(self) -> bool:
         """Retry after a failed write; return whether to request documents again.
@@ -228,9 +220,7 @@ class Agent:
         settled, gates = self.site_decision.ownership, self.rollouts.gates()
         status = replace(self.device_status(), ownership=settled, rollout_gates=gates)
         limits = SignedLimits(
-            deployments=self.ledger.deployments,
-            device=status,
-            revisions=self.revisions,
+            deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         trials, controls = self.rollouts.bake, self.ledger.controls
         return RollbackPolicy(bake=trials, controls=controls, limits=limits)
@@ -329,9 +319,7 @@ class Agent:
 
     def apply_due_updates(self) -> bool:
         """Apply updates whose window has opened; return whether there were any."""
-        if not self.deferred or not self.rollouts.is_due(
-            self.deferred, self.device.name
-        ):
+        if not self.deferred or not self.rollouts.is_due(self.deferred, self.device.name):
             return False
         self.decide()
         return True
@@ -402,9 +390,7 @@ class Agent:
             replicas=tuple(replicas),
             held=self.stored_documents(),
             schemas=schemas.encode_capabilities(
-                schemas.newest_schema(),
-                __version__,
-                (secret_files.SECRET_FILES_FEATURE,),
+                schemas.newest_schema(), __version__, (secret_files.SECRET_FILES_FEATURE,)
             ),
             neighbours=tuple(neighbours),
             failures=self.rollouts.failures(),
@@ -419,9 +405,7 @@ class Agent:
         places = (*self.assigned.values(), *self.rollback_targets())
         used = [(each.deployment, each.version) for each in places]
         newest, read = self.ledger.deployments, self._read_revision
-        self.revisions = desired_replicas.load_revisions(
-            newest, used, self.revisions, read
-        )
+        self.revisions = desired_replicas.load_revisions(newest, used, self.revisions, read)
         self._clear_cache()
 
     def _read_revision(self, name: str, version: int) -> documents.Deployment | None:

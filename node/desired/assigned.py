@@ -87,11 +87,7 @@ def apply_failover(
     the assignment removed for a valid cause is not added back.
     """
     settled = rules.device.ownership
-    places = {
-        slot: each
-        for slot, each in validated.places.items()
-        if slot not in settled.others
-    }
+    places = {slot: each for slot, each in validated.places.items() if slot not in settled.others}
     refused = list(validated.refused)
     for slot, term in sorted(settled.ours.items()):
         if slot in places:
@@ -107,9 +103,7 @@ def apply_failover(
     return ValidatedAssignment(places=places, refused=tuple(refused), deferred=later)
 
 
-def takeover_candidates(
-    slots: Mapping[str, int], rules: SignedLimits
-) -> tuple[ReplicaPlace, ...]:
+def takeover_candidates(slots: Mapping[str, int], rules: SignedLimits) -> tuple[ReplicaPlace, ...]:
     """Return other devices' slots as they would run here after a takeover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
@@ -124,11 +118,7 @@ def _taken_over(slot: str, term: int, rules: SignedLimits) -> ReplicaPlace:
             newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
     return ReplicaPlace(
-        slot=slot,
-        deployment=name,
-        workload=workload_of(slot),
-        version=version,
-        term=term,
+        slot=slot, deployment=name, workload=workload_of(slot), version=version, term=term
     )
 
 
@@ -150,19 +140,14 @@ def _accept_offered(
             accepted[slot] = place
         if current is not None:
             accepted.setdefault(slot, current)
-    return ValidatedAssignment(
-        places=accepted, refused=tuple(refused), deferred=deferred
-    )
+    return ValidatedAssignment(places=accepted, refused=tuple(refused), deferred=deferred)
 
 
 def _check_offer(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedLimits
 ) -> Refused | revision_rules.RevisionDecision:
     """Return whether the hub may put this revision into the slot."""
-    newest, status = (
-        rules.deployments.get(place.deployment),
-        rules.device,
-    )
+    newest, status = (rules.deployments.get(place.deployment), rules.device)
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
         return limits.out_of_limits(place, problem)
@@ -171,18 +156,12 @@ def _check_offer(
     )
     if decision.problem:
         return limits.out_of_limits(place, decision.problem)
-    if (
-        current is not None
-        and current.version == place.version
-        and not rules.deployment_for(place)
-    ):
+    if current is not None and current.version == place.version and not rules.deployment_for(place):
         return decision  # its document was lost, so leave it running
     return limits.check_limits(place, rules) or decision
 
 
-def _still_valid(
-    current: AssignedSlots, rules: SignedLimits
-) -> dict[str, ReplicaPlace]:
+def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, ReplicaPlace]:
     """Return the current slots that no signed document has ended."""
     return {
         slot: place
@@ -198,9 +177,7 @@ def _is_within(place: ReplicaPlace, rules: SignedLimits) -> bool:
     An older revision stays until the hub assigns the newer one, but only within its own
     limits: a label change takes effect without the hub.
     """
-    return (
-        rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
-    )
+    return rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
 
 
 def _has_cause(place: ReplicaPlace, rules: SignedLimits) -> bool:
@@ -209,12 +186,7 @@ def _has_cause(place: ReplicaPlace, rules: SignedLimits) -> bool:
     is_old = newest.version > place.version
     is_drained = rules.device.scheduling == "drained"
     is_spare = place.slot not in rules.device.planned and _is_extra(place, rules)
-    return (
-        is_old
-        or is_drained
-        or is_spare
-        or _is_dropped_by_rollback(place, newest, rules)
-    )
+    return is_old or is_drained or is_spare or _is_dropped_by_rollback(place, newest, rules)
 
 
 def _has_lost_service(
@@ -223,17 +195,10 @@ def _has_lost_service(
     """Return whether a job shares a volume with services, none of them ``present``."""
     signed = rules.deployment_for(place)
     job = limits.workload_of(place, signed) if signed else None
-    if (
-        signed is None
-        or job is None
-        or signed.together
-        or slot_kinds.is_per_device(job)
-    ):
+    if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):
         return False
     services = volumes.followed_services(signed.workloads, job)
-    return bool(services) and not any(
-        (signed.name, e.name) in present for e in services
-    )
+    return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
 def _is_extra(place: ReplicaPlace, rules: SignedLimits) -> bool:
@@ -242,9 +207,7 @@ def _is_extra(place: ReplicaPlace, rules: SignedLimits) -> bool:
     return workload is not None and slot_kinds.is_autoscaled_slot(workload, place.slot)
 
 
-def _is_dropped_by_rollback(
-    place: ReplicaPlace, newest: Deployment, rules: SignedLimits
-) -> bool:
+def _is_dropped_by_rollback(place: ReplicaPlace, newest: Deployment, rules: SignedLimits) -> bool:
     """Return whether a rollback removes this slot from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.

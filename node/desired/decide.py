@@ -76,9 +76,7 @@ def decide(inputs: DesiredStateInput) -> DesiredState:
     places = inputs.rollback_policy.apply(places, inputs.places)
     updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
     waiting = {
-        slot: each
-        for slot, each in updates.items()
-        if (slot, each.version) not in site.permits
+        slot: each for slot, each in updates.items() if (slot, each.version) not in site.permits
     }
     for slot, each in waiting.items():
         running = inputs.places[slot].version
@@ -102,8 +100,7 @@ def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
         place=place,
         current=current,
         newest=limits.deployments.get(place.deployment),
-        has_failed=current is not None
-        and trials.has_failed(current.slot, current.version),
+        has_failed=current is not None and trials.has_failed(current.slot, current.version),
         starts_first=desired_replicas.starts_first(place, limits.revisions),
         is_running_as_blue=place in blue_slots(inputs.places, trials.state),
     )

@@ -63,20 +63,14 @@ def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]
     if workload.run is None or not workload.needs:
         return ()
     jobs = [each.name for each in deployment.workloads if each.run is not None]
-    return tuple(
-        each.workload for each in dependencies.job_dependencies(workload, jobs)
-    )
+    return tuple(each.workload for each in dependencies.job_dependencies(workload, jobs))
 
 
-def substitute_labels(
-    replicas: Iterable[Replica], status: DeviceStatus
-) -> tuple[Replica, ...]:
+def substitute_labels(replicas: Iterable[Replica], status: DeviceStatus) -> tuple[Replica, ...]:
     """Replace label placeholders in the replicas with this device's values."""
     own = {substitution.SITE_LABEL: status.site, substitution.NODE_LABEL: status.name}
     labels = {**dict(status.labels), **own}
-    return tuple(
-        _configured(each, labels) if each.workload.values else each for each in replicas
-    )
+    return tuple(_configured(each, labels) if each.workload.values else each for each in replicas)
 
 
 def _configured(replica: Replica, labels: Mapping[str, str]) -> Replica:
@@ -86,9 +80,7 @@ def _configured(replica: Replica, labels: Mapping[str, str]) -> Replica:
     """
     if missing := substitution.missing_label(replica.workload, labels):
         return replace(replica, waits_for=f"this device's label {missing} is missing")
-    return replace(
-        replica, workload=substitution.substitute_workload(replica.workload, labels)
-    )
+    return replace(replica, workload=substitution.substitute_workload(replica.workload, labels))
 
 
 def mark_blue(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
@@ -191,9 +183,7 @@ def load_revisions(
     Revisions not in ``cached`` are loaded with ``read``; missing ones are omitted.
     """
     revisions = {(name, each.version): each for name, each in newest.items()}
-    rollbacks = [
-        (name, each.fallback) for name, each in newest.items() if each.fallback
-    ]
+    rollbacks = [(name, each.fallback) for name, each in newest.items() if each.fallback]
     for key in (*used, *rollbacks):
         old = revisions.get(key) or cached.get(key) or read(*key)
         if old is not None:

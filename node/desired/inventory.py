@@ -21,9 +21,7 @@ def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, .
     return tuple(
         Held(stream=stream, version=head.counter[-1], digest=head.digest)
         for stream, head in sorted(ledger.heads.items())
-        if head.digest
-        and stream not in missing
-        and _is_reported(stream, ledger, missing)
+        if head.digest and stream not in missing and _is_reported(stream, ledger, missing)
     )
 
 
@@ -63,9 +61,7 @@ def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
     return (node.version if node else 0) >= member.node_version
 
 
-def _is_known(
-    name: str, version: int, ledger: Ledger, missing: AbstractSet[str]
-) -> bool:
+def _is_known(name: str, version: int, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     """Return whether a deployment, or its later tombstone, is stored."""
     head = ledger.head(f"deployment/{name}")
     is_stored = head is not None and f"deployment/{name}" not in missing

@@ -38,9 +38,7 @@ class DocumentReceiver:
             self.emit("refused", refused.kind or "message", refused.problem)
         new = (*self._missing(received.rollback_targets, revisions), *received.accepted)
         try:
-            self.device.store.save_documents(
-                (*new, *received.known), self.device.ledger
-            )
+            self.device.store.save_documents((*new, *received.known), self.device.ledger)
         except StoreError as error:
             self.record_store_error(error)
             self._reload_ledger()

@@ -213,9 +213,7 @@ class SiteConfig(Struct, kw_only=True):
             if entry is not None and entry.co_located:
                 yield from (
                     each
-                    for each, _ in colocation.colocated_slots(
-                        entry.placement_request, entry.slot
-                    )
+                    for each, _ in colocation.colocated_slots(entry.placement_request, entry.slot)
                 )
 
     def _load(self, slots: Iterable[str]) -> None:

@@ -85,9 +85,7 @@ class DocumentVerifier(Struct, kw_only=True):
         """Count a refusal that was decided elsewhere (`node.desired.assigned`)."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
-    def rejected_statuses(
-        self, statuses: Iterable[ReplicaStatus]
-    ) -> tuple[ReplicaStatus, ...]:
+    def rejected_statuses(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
         """Return a failed status for each assigned replica that was rejected locally.
 
         Slots already in ``statuses`` are skipped. Without this, the operator would not
@@ -110,10 +108,7 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def _verify_all(
-        self,
-        envelopes: Iterable[bytes],
-        now: float,
-        transient: tuple[type[Document], ...],
+        self, envelopes: Iterable[bytes], now: float, transient: tuple[type[Document], ...]
     ) -> Iterator[Verdict]:
         """Yield a verdict per document; ``transient`` kinds use a scratch ledger."""
         scratch: Ledger | None = None
@@ -124,9 +119,7 @@ class DocumentVerifier(Struct, kw_only=True):
                 verdict = judge(data, scratch, now)
             verdict = self._allow_rollback_target(self._check_kind(verdict), data, now)
             verdict = self._check_locally(verdict)
-            if isinstance(verdict, Accepted) and not self._is_rollback_target(
-                verdict.document
-            ):
+            if isinstance(verdict, Accepted) and not self._is_rollback_target(verdict.document):
                 is_transient = isinstance(verdict.document, transient)
                 (scratch if scratch and is_transient else self.ledger).record(verdict)
             yield verdict
@@ -151,17 +144,13 @@ class DocumentVerifier(Struct, kw_only=True):
         kind = documents.kind_of(type(document))
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
 
-    def _allow_rollback_target(
-        self, verdict: Verdict, data: bytes, now: float
-    ) -> Verdict:
+    def _allow_rollback_target(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
         """Verify an outdated revision again, in case it is the rollback target."""
         cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
         if cause != ("deployment", "rolled-back"):
             return verdict
         again = judge(data, _ledger_before_rollbacks(self.ledger), now)
-        is_named = isinstance(again, Accepted) and self._is_rollback_target(
-            again.document
-        )
+        is_named = isinstance(again, Accepted) and self._is_rollback_target(again.document)
         return again if is_named else verdict
 
     def _is_rollback_target(self, document: Document) -> bool:
@@ -206,9 +195,7 @@ def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
         head = ledger.head(deployment.stream)
         if deployment.fallback and head is not None:
             before = (deployment.fallback - 1,)
-            heads[deployment.stream] = Head(
-                counter=before, digest=head.digest, scope=head.scope
-            )
+            heads[deployment.stream] = Head(counter=before, digest=head.digest, scope=head.scope)
     return replace(ledger, heads=heads)
 
 

@@ -42,9 +42,7 @@ def volume_statuses(
     result = []
     for volume in stored:
         deployment = deployments.get(volume.deployment)
-        owners = volumes.volume_owners(
-            deployment.workloads if deployment else (), volume.volume
-        )
+        owners = volumes.volume_owners(deployment.workloads if deployment else (), volume.volume)
         names = {owner.name for owner in owners}
         using = [
             slot
@@ -85,9 +83,7 @@ class VolumeInventory:
         self._listed: tuple[object, float] | None = None
         with suppress(StoreError, msgspec.MsgspecError):
             if content := checksum.read(self._path, at_most=FILE_MAX):
-                self._known = msgspec.json.decode(
-                    content, type=tuple[VolumeStatus, ...]
-                )
+                self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
 
     def invalidate(self) -> None:
         """Have the next `read` ask Podman."""
@@ -117,9 +113,7 @@ class VolumeInventory:
             self._listed = None
             return self._known
         before = self._known
-        self._known = volume_statuses(
-            stored, before or (), deployments, slots, containers
-        )
+        self._known = volume_statuses(stored, before or (), deployments, slots, containers)
         existing = {(each.deployment, each.volume) for each in stored}
         for volume in before or ():
             if (volume.deployment, volume.volume) not in existing:

@@ -39,6 +39,4 @@ def read(path: Path, *, at_most: int) -> bytes | None:
 
 
 def _trailer(content: bytes) -> bytes:
-    return (
-        TRAILER_PREFIX + hashlib.sha256(content).hexdigest().encode() + TRAILER_SUFFIX
-    )
+    return TRAILER_PREFIX + hashlib.sha256(content).hexdigest().encode() + TRAILER_SUFFIX

@@ -60,9 +60,7 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
     is_folder = path.is_dir()
     nodes = tuple(_nodes(sorted(path.rglob("*")) if is_folder else [path]))
     if nodes:
-        return ResolvedDevice(
-            path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder
-        )
+        return ResolvedDevice(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
     if path.exists():
         problem = f"cannot pass {name} to a container: not a character device"
         raise ConfigError(f"{problem}; mount it, and name its folder in `volumes`")
@@ -73,9 +71,7 @@ def resolve_for_workload(workload: Workload) -> dict[str, ResolvedDevice | None]
     """Resolve a workload's devices; a virtual machine gets KVM if the host has it."""
     if workload.disk is None:
         return resolve_devices(workload.devices)
-    return {
-        name: device for name, device in resolve_devices([KVM_DEVICE]).items() if device
-    }
+    return {name: device for name, device in resolve_devices([KVM_DEVICE]).items() if device}
 
 
 def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
@@ -85,8 +81,7 @@ def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
     """
     root = host_dev_folder()
     return {
-        entry: resolve_device(device_files.parse_mapping(entry).source, root)
-        for entry in entries
+        entry: resolve_device(device_files.parse_mapping(entry).source, root) for entry in entries
     }
 
 
@@ -122,11 +117,7 @@ def _folders(path: str) -> Iterator[str]:
     yield path
     for entry in _entries(path):
         is_folder = entry.is_dir(follow_symlinks=False)
-        if (
-            is_folder
-            and entry.name not in ALIAS_FOLDERS
-            and not os.path.ismount(entry.path)
-        ):
+        if is_folder and entry.name not in ALIAS_FOLDERS and not os.path.ismount(entry.path):
             yield from _folders(entry.path)
 
 

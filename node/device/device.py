@@ -82,17 +82,13 @@ class Device(Struct, frozen=True, kw_only=True):
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
 
-    def registry_access(
-        self, image: str, scopes: Collection[str] = ()
-    ) -> RegistryAccess | None:
+    def registry_access(self, image: str, scopes: Collection[str] = ()) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.
 
         ``image`` is the signed reference: ``registry.example:5000/shop/till``.
         ``scopes`` are the scopes of the deployments that use it.
         """
-        return access.select_access_for_scopes(
-            image, scopes, self._access, self._login_scope
-        )
+        return access.select_access_for_scopes(image, scopes, self._access, self._login_scope)
 
     def _login_scope(self, registry: str) -> str:
         stream = f"secret/{access.secret_name(registry)}/{self.identity.device}"
@@ -134,9 +130,7 @@ def open_device(
     if not fleet:
         problem = f"cannot open {folder}: this device has not joined a fleet yet"
         raise ConfigError(f"{problem}; run it with --join FILE once")
-    keys = identity.load(folder / KEYS_FILE) or identity.create(
-        folder / KEYS_FILE, random
-    )
+    keys = identity.load(folder / KEYS_FILE) or identity.create(folder / KEYS_FILE, random)
     ledger = Ledger(fleet=fleet, anchor=root, me=keys.device)
     store = StateStore(folder)
     store.load(ledger)

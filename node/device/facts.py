@@ -61,11 +61,7 @@ def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
     """
     uname = machine or os.uname().machine
     oci_name = ARCHITECTURES.get(uname, uname)
-    return (
-        oci_name
-        if maxsize > INT32_MAX
-        else ARCHITECTURES_32_BIT.get(oci_name, oci_name)
-    )
+    return oci_name if maxsize > INT32_MAX else ARCHITECTURES_32_BIT.get(oci_name, oci_name)
 
 
 def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
@@ -136,9 +132,7 @@ def parse_sockets(text: str, state: str) -> set[tuple[int, str]]:
         address, _, port = words[1].rpartition(":")
         number = int(port, 16)
         loopback = _loopback_address(address)
-        is_ephemeral = (
-            loopback or state == UDP_BOUND
-        ) and number >= FIRST_EPHEMERAL_PORT
+        is_ephemeral = (loopback or state == UDP_BOUND) and number >= FIRST_EPHEMERAL_PORT
         if words[3] == state and not is_ephemeral:
             sockets.add((number, loopback))
     return sockets

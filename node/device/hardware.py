@@ -46,9 +46,7 @@ def model(root: Path) -> str:
 def serial(root: Path) -> str:
     """Return the serial number, or "" if it is missing or a placeholder."""
     serials = (read_text(root / name) for name in SERIAL_FILES)
-    return next(
-        (each for each in serials if each.lower() not in PLACEHOLDER_SERIALS), ""
-    )
+    return next((each for each in serials if each.lower() not in PLACEHOLDER_SERIALS), "")
 
 
 def mac_address(root: Path) -> str:
@@ -110,12 +108,7 @@ def _node(device: Path) -> str:
     """Return a device's path below /dev, which may include a folder."""
     lines = read_text(device / "uevent").splitlines()
     node = next(
-        (
-            each[len(DEVNAME_PREFIX) :]
-            for each in lines
-            if each.startswith(DEVNAME_PREFIX)
-        ),
-        "",
+        (each[len(DEVNAME_PREFIX) :] for each in lines if each.startswith(DEVNAME_PREFIX)), ""
     )
     return node if LISTED_PATTERN.fullmatch(DEV + node) else ""
 

@@ -74,9 +74,7 @@ def load(path: Path) -> Identity | None:
 def create(path: Path, random: RandomBytes) -> Identity:
     """Generate a new identity, write it to disk and return it."""
     names = _Seeds.__struct_fields__
-    seeds = _Seeds(
-        **{name: sealing.to_text(random(sealing.SEED_BYTES)) for name in names}
-    )
+    seeds = _Seeds(**{name: sealing.to_text(random(sealing.SEED_BYTES)) for name in names})
     checksum.write(path, msgspec.json.encode(seeds))
     return _identity(seeds)
 

@@ -59,23 +59,13 @@ class Journal:
     """The value of ``sent`` that was last written to disk."""
 
     def add(
-        self,
-        kind: str,
-        subject: str,
-        text: str,
-        at: float,
-        **parts: Unpack[DeviceEventFields],
+        self, kind: str, subject: str, text: str, at: float, **parts: Unpack[DeviceEventFields]
     ) -> Event | None:
         """Append an event, unless it is a recent duplicate or over the rate limit."""
         if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
             return None
         event = Event(
-            seq=self.last_seq + 1,
-            at=at,
-            kind=kind,
-            subject=subject,
-            text=text[:TEXT_MAX],
-            **parts,
+            seq=self.last_seq + 1, at=at, kind=kind, subject=subject, text=text[:TEXT_MAX], **parts
         )
         self.events.append(event)
         self._append(event)
@@ -106,15 +96,12 @@ class Journal:
     def _is_repeat(self, kind: str, subject: str, text: str, at: float) -> bool:
         same = (kind, subject, text[:TEXT_MAX])
         return any(
-            (event.kind, event.subject, event.text) == same
-            and 0 <= at - event.at < DEDUP_WINDOW
+            (event.kind, event.subject, event.text) == same and 0 <= at - event.at < DEDUP_WINDOW
             for event in list(self.events)[-20:]
         )
 
     def _is_flood(self, kind: str, at: float) -> bool:
-        recent = takewhile(
-            lambda event: 0 <= at - event.at < DEDUP_WINDOW, reversed(self.events)
-        )
+        recent = takewhile(lambda event: 0 <= at - event.at < DEDUP_WINDOW, reversed(self.events))
         return sum(event.kind == kind for event in recent) >= MAX_EVENTS_PER_KIND
 
     def _append(self, event: Event) -> None:
@@ -138,9 +125,7 @@ def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
     A hub of the first release rejects events with any extra field, including the age.
     """
     if not with_parts:
-        return DeviceEvent(
-            at=event.at, kind=event.kind, subject=event.subject, text=event.text
-        )
+        return DeviceEvent(at=event.at, kind=event.kind, subject=event.subject, text=event.text)
     fields = {name: getattr(event, name) for name in Event.__struct_fields__}
     del fields["seq"]
     if (ago := round(now - event.at, 1)) >= REPORT_AGE_AFTER:
@@ -159,9 +144,7 @@ def load(path: Path) -> Journal:
     events = deque(_events(lines), maxlen=MAX_EVENTS)
     sent = files.read(path.with_suffix(".sent"), at_most=32) or b""
     number = int(sent) if sent.isdigit() else 0
-    return Journal(
-        path=path, events=events, sent=number, lines=len(lines), saved_cursor=number
-    )
+    return Journal(path=path, events=events, sent=number, lines=len(lines), saved_cursor=number)
 
 
 def _events(lines: list[bytes]) -> list[Event]:

@@ -102,9 +102,7 @@ def _mount(device: ResolvedDevice, requested: DeviceMapping) -> dict[str, Any]:
 
 def _rules(device: ResolvedDevice, requested: DeviceMapping) -> list[dict[str, Any]]:
     """Return device cgroup rules; for a folder, allow all devices of its drivers."""
-    numbers = {
-        (node.major, None if device.is_folder else node.minor) for node in device.nodes
-    }
+    numbers = {(node.major, None if device.is_folder else node.minor) for node in device.nodes}
     return [
         {"allow": True, "type": "c", "major": major, "access": requested.access}
         | ({} if minor is None else {"minor": minor})

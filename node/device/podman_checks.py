@@ -9,9 +9,7 @@ ProgramLookup = Callable[[str], object]
 """Returns a true value if the named program is installed."""
 
 
-def find_problem(
-    info: Mapping[str, Any], architecture: str, is_installed: ProgramLookup
-) -> str:
+def find_problem(info: Mapping[str, Any], architecture: str, is_installed: ProgramLookup) -> str:
     """Return why Podman cannot run containers here, or "" if it can.
 
     ``info`` is Podman's ``/info`` response; ``architecture`` is the daemon's OCI name.

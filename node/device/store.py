@@ -83,9 +83,7 @@ class StateStore:
             with suppress(StoreError):  # harmless, and the next start tries again
                 files.remove_temporary(folder)
 
-    def save_documents(
-        self, verdicts: Iterable[Accepted | Known], ledger: Ledger
-    ) -> None:
+    def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
         """Write new documents and then the counters; raise `StoreError` if it fails.
 
         A document that is known but whose file was lost is written again.
@@ -227,9 +225,7 @@ class StateStore:
             self.new_secrets.add(document.stream)
         elif isinstance(document, Tombstone):
             ended = f"secret/{document.name}/"
-            self.new_secrets = {
-                each for each in self.new_secrets if not each.startswith(ended)
-            }
+            self.new_secrets = {each for each in self.new_secrets if not each.startswith(ended)}
 
     def _remove_secrets(self, streams: Iterable[str], ledger: Ledger) -> None:
         for stream in streams:
@@ -240,9 +236,7 @@ class StateStore:
             ledger.forget_secret(stream)
 
     def _is_wanted(self, verdict: Accepted | Known) -> bool:
-        return isinstance(verdict, Accepted) or (
-            verdict.document.stream in self.missing
-        )
+        return isinstance(verdict, Accepted) or (verdict.document.stream in self.missing)
 
     def _in_order(self) -> list[Path]:
         """Return the paths of all documents and copies, in verification order."""
@@ -251,8 +245,7 @@ class StateStore:
         paths = [self.documents / each for each in names]
         ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
         return sorted(
-            ours,
-            key=lambda path: (kinds.verification_rank(_kind(path)), *_revision(path)),
+            ours, key=lambda path: (kinds.verification_rank(_kind(path)), *_revision(path))
         )
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
@@ -329,9 +322,7 @@ class StateStore:
                 self.missing.add(stream)
 
 
-def revisions_to_keep(
-    ledger: Ledger, places: Iterable[model.ReplicaPlace]
-) -> set[tuple[str, int]]:
+def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> set[tuple[str, int]]:
     """Return the newest revisions, the running ones and their rollback targets."""
     revisions = {(place.deployment, place.version) for place in places}
     for stream, head in ledger.heads.items():

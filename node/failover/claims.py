@@ -97,25 +97,16 @@ class ClaimAnnouncer(Struct):
     _sent: dict[Slot, bytes] = field(default_factory=dict)
     _recipients: frozenset[str] = frozenset()
 
-    def updates(
-        self, view: MeshView, current: Mapping[Slot, Claim]
-    ) -> dict[Slot, bytes]:
+    def updates(self, view: MeshView, current: Mapping[Slot, Claim]) -> dict[Slot, bytes]:
         """Return the gossip to send now, by slot; `WITHDRAWN` removes an entry."""
-        alive = frozenset(
-            each.device for each in view.peers.values() if each.state == "alive"
-        )
+        alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
         gone = sorted(self._sent.keys() - current.keys())
         # Ignore the running time, which is the only field that changes constantly.
         stable = {
-            slot: encode(replace(each, running_for=0.0))
-            for slot, each in sorted(current.items())
+            slot: encode(replace(each, running_for=0.0)) for slot, each in sorted(current.items())
         }
-        changed = [
-            slot for slot, body in stable.items() if self._sent.get(slot) != body
-        ]
+        changed = [slot for slot, body in stable.items() if self._sent.get(slot) != body]
         self._sent, self._recipients = stable, alive
         to_send = [*stable] if has_new_peer else changed
-        return dict.fromkeys(gone, WITHDRAWN) | {
-            slot: encode(current[slot]) for slot in to_send
-        }
+        return dict.fromkeys(gone, WITHDRAWN) | {slot: encode(current[slot]) for slot in to_send}

@@ -23,9 +23,7 @@ ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
 Value = TypeVar("Value")
 
 
-def step(
-    failover: FailoverMachine, inputs: FailoverInput, now: float
-) -> FailoverOutcome:
+def step(failover: FailoverMachine, inputs: FailoverInput, now: float) -> FailoverOutcome:
     """Run a failover step, treating each co-location group as one slot."""
     groups = find_groups(inputs.movable)
     if not groups:
@@ -52,9 +50,7 @@ def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, .
             slots = tuple(
                 sorted(
                     member
-                    for member, _ in colocation.colocated_slots(
-                        entry.placement_request, slot
-                    )
+                    for member, _ in colocation.colocated_slots(entry.placement_request, slot)
                 )
             )
             groups[slots[0]] = slots
@@ -77,9 +73,7 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
         ownership.owners.setdefault(slots[0], newest)
 
 
-def _copy_owner(
-    ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...]
-) -> None:
+def _copy_owner(ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...]) -> None:
     if owner := ownership.owners.get(first):
         ownership.owners.update(dict.fromkeys(slots, owner))
 
@@ -95,9 +89,7 @@ def collapse_groups(inputs: FailoverInput, groups: ColocationGroups) -> Failover
         assigned=_collapse_to_highest(inputs.assigned, groups, lambda each: each),
         local=_without_followers(inputs.local, groups)
         | {
-            first: _combine(
-                [inputs.local.get(slot, LocalReplicaState()) for slot in slots]
-            )
+            first: _combine([inputs.local.get(slot, LocalReplicaState()) for slot in slots])
             for first, slots in groups.items()
         },
     )
@@ -121,9 +113,7 @@ def expand_groups(
         outcome,
         owned=places,
         versions=ownership.last_revisions((*places, *standby), inputs.versions),
-        ended={
-            slot: ownership.ended[slot] for slot in places if slot in ownership.ended
-        },
+        ended={slot: ownership.ended[slot] for slot in places if slot in ownership.ended},
         waits=_expand(outcome.waits, groups),
         unschedulable=_expand(outcome.unschedulable, groups),
         standby=standby,
@@ -157,9 +147,7 @@ def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
     return replace(view, gossip=rumours)
 
 
-def _first_slot_claims(
-    entries: Mapping[str, bytes], groups: ColocationGroups
-) -> dict[str, bytes]:
+def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -> dict[str, bytes]:
     return {
         first: entries[slot]
         for first, slots in groups.items()
@@ -172,9 +160,7 @@ def _only(values: Mapping[Slot, Value], slots: frozenset[Slot]) -> dict[Slot, Va
     return {slot: each for slot, each in values.items() if slot in slots}
 
 
-def _without_followers(
-    values: Mapping[Slot, Value], groups: ColocationGroups
-) -> dict[Slot, Value]:
+def _without_followers(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
     """Drop the values of all group members but the first."""
     others = {slot for slots in groups.values() for slot in slots[1:]}
     return {slot: each for slot, each in values.items() if slot not in others}
@@ -192,12 +178,6 @@ def _collapse_to_highest(
     return _without_followers(values, groups) | highest
 
 
-def _expand(
-    values: Mapping[Slot, Value], groups: ColocationGroups
-) -> dict[Slot, Value]:
+def _expand(values: Mapping[Slot, Value], groups: ColocationGroups) -> dict[Slot, Value]:
     """Copy the value of each group's first slot to all its slots."""
-    return {
-        slot: each
-        for first, each in values.items()
-        for slot in groups.get(first, (first,))
-    }
+    return {slot: each for first, each in values.items() for slot in groups.get(first, (first,))}

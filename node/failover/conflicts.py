@@ -55,29 +55,21 @@ class Contender(Struct, frozen=True, kw_only=True):
     """In seconds; 0.0 while it is not running yet."""
 
 
-def choose_winner(
-    policy: Rejoin, contenders: Iterable[Contender], original: str
-) -> Contender:
+def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str) -> Contender:
     """Return the contender whose replica stays; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
         for contender in ordered:
             if contender.device == original:
                 return contender
-    by_term = max(
-        ordered, key=lambda contender: (contender.term, _device_hash(contender.device))
-    )
+    by_term = max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
     if policy != "keep_longest":
         return by_term
     longest = max(contender.running_for for contender in ordered)
     tied = [
-        contender
-        for contender in ordered
-        if contender.running_for >= longest - UPTIME_TOLERANCE
+        contender for contender in ordered if contender.running_for >= longest - UPTIME_TOLERANCE
     ]
-    return max(
-        tied, key=lambda contender: (contender.term, _device_hash(contender.device))
-    )
+    return max(tied, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
 def break_tie(contenders: Iterable[Contender]) -> Contender:
@@ -184,23 +176,15 @@ class ConflictResolver(Struct, kw_only=True):
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
         term = self.ownership.term(slot) + 1
-        return (
-            [replace(each, term=term) for each in reachable]
-            if len(reachable) == 1
-            else []
-        )
+        return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
-    def _is_held_by(
-        self, owner: str, holding: list[Claim], better: list[Claim]
-    ) -> bool:
+    def _is_held_by(self, owner: str, holding: list[Claim], better: list[Claim]) -> bool:
         """Return whether the owner is reachable and claims the slot itself."""
         if any(each.device == owner for each in better):
             return False
         if self._is_handing_over(owner):
             return False
-        return self._is_reachable(owner) and any(
-            each.device == owner for each in holding
-        )
+        return self._is_reachable(owner) and any(each.device == owner for each in holding)
 
     def _defend(self, slot: Slot, holding: list[Claim]) -> list[FailoverEvent]:
         """Resolve a conflict between this device's replica and others."""
@@ -214,9 +198,7 @@ class ConflictResolver(Struct, kw_only=True):
             return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
         self._note_race(slot, rivals)
         mine = Contender(
-            device=self.me,
-            term=self.ownership.term(slot),
-            running_for=self._own(slot).running_for,
+            device=self.me, term=self.ownership.term(slot), running_for=self._own(slot).running_for
         )
         stays = self._surviving_device(slot, mine, rivals, movable)
         other = next((each for each in rivals if each.device == stays), None)
@@ -291,10 +273,7 @@ class ConflictResolver(Struct, kw_only=True):
         peer = self.snapshot.view.peers[claim.device]
         since = self.ownership.since.get(slot, float("-inf"))
         was_lost = peer.lost_at >= since
-        is_rival = claim.device in {
-            owner.original,
-            *self.ownership.rivals.get(slot, ()),
-        }
+        is_rival = claim.device in {owner.original, *self.ownership.rivals.get(slot, ())}
         return not (self.snapshot.is_leaving or is_rival or was_lost)
 
     def _note_race(self, slot: Slot, rivals: Iterable[Claim]) -> None:

@@ -24,20 +24,11 @@ from node.desired.decide import SiteDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
 from node.failover.claims import WITHDRAWN, ClaimAnnouncer
-from node.failover.models import (
-    FailoverEvent,
-    FailoverInput,
-    FailoverOutcome,
-    LocalReplicaState,
-)
+from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, SavedState, SlotOwner
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
-from node.failover.reporting.site_view import (
-    FORWARD_INTERVAL,
-    HeartbeatForwarder,
-    RouteReporter,
-)
+from node.failover.reporting.site_view import FORWARD_INTERVAL, HeartbeatForwarder, RouteReporter
 from node.failover.state_machine import FailoverMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
 from node.failover.update_permits import MeshSender, PermitExchange, PermitSiteInput
@@ -103,17 +94,13 @@ class FailoverLoop:
     site_config: SiteConfig = field(init=False)
     failover: FailoverMachine = field(init=False)
     permits: PermitExchange = field(init=False)
-    _permit_inbox: deque[Letter] = field(
-        default_factory=lambda: deque(maxlen=INBOX_MAX)
-    )
+    _permit_inbox: deque[Letter] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: RouteReporter = field(init=False)
     _fault_announcer: podman_faults.FaultAnnouncer = field(init=False)
     _unsent: list[AddressedLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
-    _inbox: deque[tuple[str, bytes]] = field(
-        default_factory=lambda: deque(maxlen=INBOX_MAX)
-    )
+    _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
     _roster: Roster = field(default_factory=Roster)
     _announcer: ClaimAnnouncer = field(default_factory=ClaimAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
@@ -146,13 +133,9 @@ class FailoverLoop:
             mesh=self.mesh,
             switches=UpdatePermits(me=voter.me, name=name, started_at=now),
         )
-        self._forwarder = HeartbeatForwarder(
-            me=voter.me, interval=self.forward_interval
-        )
+        self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = RouteReporter(interval=self.forward_interval)
-        self._fault_announcer = podman_faults.FaultAnnouncer(
-            self.mesh.announce, self.mesh.withdraw
-        )
+        self._fault_announcer = podman_faults.FaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
         if not self._restore_promises():
             voter.abstain(now)
         self._restore_leases()
@@ -219,9 +202,7 @@ class FailoverLoop:
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
         view = self.mesh.view
-        recovered = self._peer_events.recovery_events(
-            self.outcome.owned, self.agent.observed, now
-        )
+        recovered = self._peer_events.recovery_events(self.outcome.owned, self.agent.observed, now)
         if events := (*self._peer_events.peer_changes(view), *recovered):
             self._emit(events)
             self.request_report()
@@ -274,24 +255,18 @@ class FailoverLoop:
         self._lease_of(slot)
         self.leases.ensure_running(self.clock())
         identity, pidfile = await inspect(container)
-        if not await wait_until(
-            self.clock, lambda: self.leases.is_guarded(self.clock())
-        ):
+        if not await wait_until(self.clock, lambda: self.leases.is_guarded(self.clock())):
             raise RuntimeFailure(f"cannot start {slot}: the lease guard is not running")
         held = self._lease_of(slot)  # it may have expired meanwhile
         self.leases.write(slot, held.kill_at, pidfile, identity)
         self._guarded[slot] = (pidfile, identity, held.kill_at)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(
-                f"cannot start {slot}: the guard has not seen its lease"
-            )
+            raise RuntimeFailure(f"cannot start {slot}: the guard has not seen its lease")
         leasing = self.failover.leasing
         if note:
             self.record_note(slot, note)
-            if not await wait_until(
-                self.clock, lambda: leasing.is_note_recorded(slot, note)
-            ):
+            if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
                 problem = f"cannot start {slot}: too few voters recorded the attempt"
                 raise RuntimeFailure(f"{problem}; do all of them run this release?")
         self._lease_of(slot)  # again: the guard may have been slow
@@ -314,9 +289,7 @@ class FailoverLoop:
 
     def neighbours(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's report."""
-        return self._detours.record_reported(
-            site_view.report_neighbours(self.mesh.view)
-        )
+        return self._detours.record_reported(site_view.report_neighbours(self.mesh.view))
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and slots for ``edge-node status``."""
@@ -345,18 +318,13 @@ class FailoverLoop:
         settled = SlotOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
-            others=frozenset(
-                slot for slot, each in owners if each.device not in {"", me}
-            ),
+            others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
         )
         return SiteDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={
-                str(slot): self.failover.ownership.term(slot) + 1
-                for slot in outcome.standby
-            },
+            standby={str(slot): self.failover.ownership.term(slot) + 1 for slot in outcome.standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},

@@ -64,10 +64,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         node, movable = self.nodes.get(me), self.movable.get(slot)
         if node is None or movable is None or movable.workload.failover == "strict":
             return False
-        return (
-            bool(node.trouble)
-            and not self.local.get(slot, LocalReplicaState()).is_healthy
-        )
+        return bool(node.trouble) and not self.local.get(slot, LocalReplicaState()).is_healthy
 
 
 class FailoverEvent(Struct, frozen=True, kw_only=True):

@@ -53,9 +53,7 @@ def encode(saved: SavedState) -> bytes:
 def decode(content: bytes) -> SavedState:
     """Decode the saved state; raise `WireError` if it is damaged."""
     if len(content) > STATE_FILE_MAX:
-        raise WireError(
-            f"cannot read the slot owners: larger than {STATE_FILE_MAX} bytes"
-        )
+        raise WireError(f"cannot read the slot owners: larger than {STATE_FILE_MAX} bytes")
     try:
         return msgspec.json.decode(content, type=SavedState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
@@ -87,13 +85,9 @@ class OwnershipTable(Struct):
     ended: dict[Slot, int] = field(default_factory=dict)
     """For jobs, the finished runs that the owner claimed; kept after it is gone."""
 
-    def last_revisions(
-        self, slots: Iterable[Slot], planned: Mapping[Slot, int]
-    ) -> dict[Slot, int]:
+    def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
         """Return the revision each slot last ran; claims override the plan."""
-        revisions = {
-            slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots
-        }
+        revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
     def term(self, slot: Slot) -> int:

@@ -93,8 +93,7 @@ class FailoverService:
             wakeup=self.wakeups.site,
             on_takeover_likely=self.runtime.wake,
             forward_interval=max(
-                FORWARD_INTERVAL,
-                self.settings.uplink_profile.report_every / FORWARDS_PER_REPORT,
+                FORWARD_INTERVAL, self.settings.uplink_profile.report_every / FORWARDS_PER_REPORT
             ),
         )
         self.exchange = DocumentSync(
@@ -123,9 +122,7 @@ class FailoverService:
 
     def leave(self) -> None:
         """Start handing over the movable replicas."""
-        self.agent.emit_event(
-            "leaving", self.agent.device.name, "handing over its replicas"
-        )
+        self.agent.emit_event("leaving", self.agent.device.name, "handing over its replicas")
         self.failover_loop.leave()
         self.report_due.set()
 
@@ -148,9 +145,7 @@ class FailoverService:
             if each.has_hub and each.state == "alive" and each.address
             if PROXIED_KEY not in view.gossip.get(device, {})
         )
-        return tuple(addresses) or hub_discovery.saved_proxy(
-            self.agent.device.store.folder
-        )
+        return tuple(addresses) or hub_discovery.saved_proxy(self.agent.device.store.folder)
 
     def record_note(self, slot: Slot, note: str) -> None:
         """Ask the voters to record the state of a ``strict`` job."""
@@ -158,21 +153,15 @@ class FailoverService:
 
     async def admit(self, slot: Slot, container: str, note: str) -> None:
         """Admit a container start; raise `RuntimeFailure` if it may not start."""
-        await self.failover_loop.admit(
-            slot, container, self.runtime.id_and_pid_file, note
-        )
+        await self.failover_loop.admit(slot, container, self.runtime.id_and_pid_file, note)
 
     def _create_mesh(self) -> Mesh:
         identity = self.agent.device.identity
         callbacks = MeshCallbacks(
             on_change=lambda: self._call_in_loop(self._on_view_change),
             on_messages=lambda messages: self._call_in_loop(self._dispatch, messages),
-            send_by_broker=lambda peer, data: self._call_in_loop(
-                self._publish, peer, data
-            ),
-            on_error=lambda text: self._call_in_loop(
-                self.agent.emit_event, "failed", "mesh", text
-            ),
+            send_by_broker=lambda peer, data: self._call_in_loop(self._publish, peer, data),
+            on_error=lambda text: self._call_in_loop(self.agent.emit_event, "failed", "mesh", text),
         )
         return Mesh(
             device=identity.device,
@@ -192,9 +181,7 @@ class FailoverService:
             schedule=SearchSchedule(rng=Random()),  # noqa: S311 - spreads load
         )
 
-    def _call_in_loop(
-        self, callback: Callable[..., object], *arguments: object
-    ) -> None:
+    def _call_in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
         with suppress(RuntimeError):  # the loop is closed: shutting down
             self._loop.call_soon_threadsafe(callback, *arguments)
 
@@ -206,9 +193,7 @@ class FailoverService:
 
     def _dispatch(self, messages: MessageBatch) -> None:
         """Route neighbours' messages to the document exchange or to failover."""
-        if rest := tuple(
-            each for each in messages if not self.exchange.handle_message(*each)
-        ):
+        if rest := tuple(each for each in messages if not self.exchange.handle_message(*each)):
             self.failover_loop.receive(rest)
 
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:

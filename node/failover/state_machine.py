@@ -16,18 +16,8 @@ from edge.placement import Load
 from netmesh.view import NEVER, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import Claim, ClaimState
-from node.failover.conflicts import (
-    ClaimsBySlot,
-    ConflictResolver,
-    display_name,
-    is_drained,
-)
-from node.failover.models import (
-    FailoverEvent,
-    FailoverInput,
-    FailoverOutcome,
-    LocalReplicaState,
-)
+from node.failover.conflicts import ClaimsBySlot, ConflictResolver, display_name, is_drained
+from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, SavedState, SlotOwner
 from node.failover.reporting import events
 from node.failover.takeover_order import TakeoverRanking
@@ -90,8 +80,7 @@ class FailoverMachine:
             owners={**self.ownership.owners},
             promised=dict(self.voter.terms),
             notes={
-                slot: (each.term, each.serial, each.text)
-                for slot, each in self.voter.notes.items()
+                slot: (each.term, each.serial, each.text) for slot, each in self.voter.notes.items()
             },
             longest=self.voter.longest_lease,
         )
@@ -123,12 +112,8 @@ class FailoverMachine:
         places, standby = self._places(inputs), self._standby(inputs)
         return FailoverOutcome(
             owned=places,
-            versions=self.ownership.last_revisions(
-                (*places, *standby), inputs.versions
-            ),
-            ended={
-                s: self.ownership.ended[s] for s in places if s in self.ownership.ended
-            },
+            versions=self.ownership.last_revisions((*places, *standby), inputs.versions),
+            ended={s: self.ownership.ended[s] for s in places if s in self.ownership.ended},
             waits=waits,
             lapsed=self._lapsed(inputs, now),
             standby=standby,
@@ -162,10 +147,7 @@ class FailoverMachine:
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
                 if is_ours and device != self.me and self._is_running(inputs, slot):
                     continue
-                if (
-                    self.ownership.update_owner(slot, device, term)
-                    and device == self.me
-                ):
+                if self.ownership.update_owner(slot, device, term) and device == self.me:
                     self.ownership.since[slot] = now
         for slot, owner in self.ownership.owners.items():
             if owner.device == self.me:
@@ -179,11 +161,7 @@ class FailoverMachine:
         """Apply the neighbours' claims and the voters' denials of ``strict`` slots."""
         events: list[FailoverEvent] = []
         for slot, owner in sorted(self.ownership.owners.items()):
-            denial = (
-                self.leasing.conflicting_holder(slot)
-                if owner.device == self.me
-                else None
-            )
+            denial = self.leasing.conflicting_holder(slot) if owner.device == self.me else None
             if not denial or self.leasing.held(now).get(slot):
                 continue  # a quorum backs this device, whatever one voter says
             device, term = denial
@@ -211,9 +189,7 @@ class FailoverMachine:
             ).resolve()
         )
 
-    def _is_reclaimed(
-        self, inputs: FailoverInput, slot: Slot, device: str, now: float
-    ) -> bool:
+    def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether another device has kept claiming a ``strict`` slot.
 
         It was unreachable for less than its lease, is not drained, and the hub did not
@@ -263,15 +239,12 @@ class FailoverMachine:
         if not orphans:
             return {}
         loads = takeover_order.loads_by_device(
-            {slot: each for slot, each in holders.items() if slot not in orphans},
-            inputs.movable,
+            {slot: each for slot, each in holders.items() if slot not in orphans}, inputs.movable
         )
         candidates = self._candidates(inputs)
         rankings: dict[Slot, TakeoverRanking] = {}
         # Jobs that follow a service come after it.
-        for slot in sorted(
-            orphans, key=lambda each: bool(inputs.movable[each].follows)
-        ):
+        for slot in sorted(orphans, key=lambda each: bool(inputs.movable[each].follows)):
             movable = inputs.movable[slot]
             ranking = takeover_order.rank_candidates(
                 movable, candidates, inputs.nodes, loads, holders
@@ -284,10 +257,7 @@ class FailoverMachine:
         return rankings
 
     def _take_over(
-        self,
-        inputs: FailoverInput,
-        rankings: Mapping[Slot, TakeoverRanking],
-        now: float,
+        self, inputs: FailoverInput, rankings: Mapping[Slot, TakeoverRanking], now: float
     ) -> list[FailoverEvent]:
         """Take over the orphaned slots for which it is this device's turn."""
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
@@ -329,12 +299,8 @@ class FailoverMachine:
                 continue
             backoff = LEASE_BACKOFF * self._rank_among_voters()
             term = self.ownership.term(slot)
-            wanted[slot] = DesiredLease(
-                term=term, lease=workload.lease, backoff=backoff
-            )
-        running = frozenset(
-            slot for slot in inputs.local if self._is_running(inputs, slot)
-        )
+            wanted[slot] = DesiredLease(term=term, lease=workload.lease, backoff=backoff)
+        running = frozenset(slot for slot in inputs.local if self._is_running(inputs, slot))
         mail = self.leasing.step(wanted, running, now)
         held = self.leasing.held(now)
         strict = [
@@ -342,11 +308,7 @@ class FailoverMachine:
             for slot in self._owned_slots(inputs)
             if inputs.movable[slot].workload.failover == "strict"
         ]
-        waits = {
-            slot: self.leasing.wait_reason(slot, now)
-            for slot in strict
-            if slot not in held
-        }
+        waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
         return mail, waits
 
     def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
@@ -407,9 +369,7 @@ class FailoverMachine:
         if peer is None:
             # It was revoked or left the site, unless the mesh has not added it yet or
             # its documents are still arriving (a restored disk lacks them).
-            return (
-                owner.device not in inputs.nodes and owner.device not in inputs.listed
-            )
+            return owner.device not in inputs.nodes and owner.device not in inputs.listed
         if peer.state == "unknown":
             return now >= self._unknown_deadline(peer)
         if self._is_unclaimed(inputs, slot, owner.device, now):
@@ -417,9 +377,7 @@ class FailoverMachine:
         is_gone = peer.state in {"dead", "leaving"}
         return is_gone or conflicts.is_drained(inputs, owner.device)
 
-    def _is_unclaimed(
-        self, inputs: FailoverInput, slot: Slot, device: str, now: float
-    ) -> bool:
+    def _is_unclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether a live owner has left its slot unclaimed for too long."""
         is_alive = inputs.view.peers[device].state == "alive"
         if not is_alive or self._has_claim(inputs, slot, device):
@@ -432,12 +390,9 @@ class FailoverMachine:
         return max(self.started_at, peer.since) + UNKNOWN_PEER_TIMEOUT
 
     def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
-        alive = {
-            each.device for each in inputs.view.peers.values() if each.state == "alive"
-        }
+        alive = {each.device for each in inputs.view.peers.values() if each.state == "alive"}
         return frozenset(
-            alive
-            | ({self.me} if inputs.can_take_over and not inputs.is_leaving else set())
+            alive | ({self.me} if inputs.can_take_over and not inputs.is_leaving else set())
         )
 
     def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
@@ -476,9 +431,7 @@ class FailoverMachine:
                 slots.append(slot)
         return tuple(slots)
 
-    def _claims(
-        self, inputs: FailoverInput, waits: Mapping[Slot, str]
-    ) -> dict[Slot, Claim]:
+    def _claims(self, inputs: FailoverInput, waits: Mapping[Slot, str]) -> dict[Slot, Claim]:
         own_claims: dict[Slot, Claim] = {}
         for slot in self._owned_slots(inputs):
             if inputs.is_stuck(self.me, slot):
@@ -514,10 +467,7 @@ class FailoverMachine:
         return min(times, default=None)
 
     def _isolation_events(
-        self,
-        inputs: FailoverInput,
-        brake: takeover_order.IsolationState,
-        has_orphans: bool,
+        self, inputs: FailoverInput, brake: takeover_order.IsolationState, has_orphans: bool
     ) -> list[FailoverEvent]:
         is_isolated = brake == "held" and has_orphans
         if is_isolated == self._is_isolated:
@@ -525,11 +475,7 @@ class FailoverMachine:
         self._is_isolated = is_isolated
         reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
         if not is_isolated:
-            return [
-                FailoverEvent(
-                    kind="brake", subject="site", text="takeovers are allowed again"
-                )
-            ]
+            return [FailoverEvent(kind="brake", subject="site", text="takeovers are allowed again")]
         text = f"takeovers suspended: only {reached} of {site} devices are reachable"
         return [FailoverEvent(kind="brake", subject="site", text=text)]
 
@@ -539,9 +485,7 @@ class FailoverMachine:
         if self._orphans.get(slot) != now:
             return []
         holder = self._name(inputs, self.ownership.holder(slot))
-        text = (
-            f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
-        )
+        text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
 
     @staticmethod

@@ -50,9 +50,7 @@ class FailoverStore:
         """Return all promises made since boot, or None if they are unknown."""
         try:
             content = (self._run / PROMISES_FILE).read_bytes()[:PROMISES_MAX]
-            entries = msgspec.json.decode(
-                content, type=dict[str, tuple[str, int, float, int]]
-            )
+            entries = msgspec.json.decode(content, type=dict[str, tuple[str, int, float, int]])
         except (OSError, msgspec.MsgspecError):
             return None
         return {

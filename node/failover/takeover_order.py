@@ -71,9 +71,7 @@ def loads_by_device(
 
 def add_to_load(load: Load, movable: MovableSlot) -> None:
     """Add a slot and its co-located slots to a device's load."""
-    for slot, ask in colocation.colocated_slots(
-        movable.placement_request, movable.slot
-    ):
+    for slot, ask in colocation.colocated_slots(movable.placement_request, movable.slot):
         load.add(slot, ask.workload)
 
 
@@ -94,8 +92,7 @@ def rank_candidates(
     hosts = {
         device
         for slot, device in (owners.items() if movable.follows else ())
-        if deployment_of(slot) == movable.deployment
-        and workload_of(slot) in movable.follows
+        if deployment_of(slot) == movable.deployment and workload_of(slot) in movable.follows
     }
     for device in sorted(candidates):
         node = nodes.get(device)
@@ -108,6 +105,4 @@ def rank_candidates(
             reasons[node.name] = problem
         else:
             eligible.append(device)
-    return TakeoverRanking(
-        order=sort_candidates(movable.slot, eligible, owners), reasons=reasons
-    )
+    return TakeoverRanking(order=sort_candidates(movable.slot, eligible, owners), reasons=reasons)

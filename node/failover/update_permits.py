@@ -14,12 +14,7 @@ from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.update_permits import (
-    WAITING_FOR_PERMIT,
-    LocalReplica,
-    PermitInput,
-    UpdatePermits,
-)
+from node.rollout.update_permits import WAITING_FOR_PERMIT, LocalReplica, PermitInput, UpdatePermits
 
 PREPARING_REASON = "waiting for its image and secrets"
 

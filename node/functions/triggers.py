@@ -41,9 +41,7 @@ class FunctionTriggers(Struct, kw_only=True):
     traffic: NetworkManager
     changed: asyncio.Event
     """Set after each reconcile pass."""
-    _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(
-        default_factory=dict
-    )
+    _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(default_factory=dict)
     _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
 
     async def run(self) -> None:
@@ -107,9 +105,9 @@ class FunctionTriggers(Struct, kw_only=True):
                 policy.reachable_services(ledger.deployments, deployment, workload),
                 self.traffic.container_info("").table,
             ),
-            route=lambda address, port: permissions.egress_policy(
-                self.agent, function
-            ).route(address, port),
+            route=lambda address, port: permissions.egress_policy(self.agent, function).route(
+                address, port
+            ),
             on_message=self.runs.wake_reconciler,
             on_problem=lambda trouble: self._set_problem(function.slot, trouble),
         ).run()
@@ -127,16 +125,12 @@ class FunctionTriggers(Struct, kw_only=True):
 
         def serve(payload: bytes, is_later: bool) -> FunctionResponse:
             answer = self._answer(function, payload, is_later=is_later)
-            return FunctionResponse(
-                *asyncio.run_coroutine_threadsafe(answer, loop).result()
-            )
+            return FunctionResponse(*asyncio.run_coroutine_threadsafe(answer, loop).result())
 
         async def listen(address: str, port: int, mark: int = 0) -> HttpTrigger:
             while True:
                 try:
-                    listeners.append(
-                        HttpTrigger(port, serve, address=address, mark=mark)
-                    )
+                    listeners.append(HttpTrigger(port, serve, address=address, mark=mark))
                 except OSError as error:
                     which = f"port {port}" if port else "a port"
                     self._set_problem(slot, f"cannot open {which}: {error.strerror}")
@@ -144,11 +138,7 @@ class FunctionTriggers(Struct, kw_only=True):
                 else:
                     return listeners[-1]
 
-        slot, workload, listeners = (
-            function.slot,
-            function.workload,
-            list[HttpTrigger](),
-        )
+        slot, workload, listeners = (function.slot, function.workload, list[HttpTrigger]())
         try:
             if ports.function_port(workload):
                 listener = await listen(ANY_IPV4, 0, FUNCTION_MARK)
@@ -191,9 +181,7 @@ class FunctionTriggers(Struct, kw_only=True):
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
         folder = self.runs.outputs_folder
-        content = run_files.read_response(
-            folder, function.deployment, name, function.workload.name
-        )
+        content = run_files.read_response(folder, function.deployment, name, function.workload.name)
         return HTTPStatus.OK, content
 
     def _set_problem(self, slot: Slot, trouble: str) -> None:

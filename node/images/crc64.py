@@ -7,12 +7,7 @@ integer, and each step folds half of it into the rest, using ``x**64 = x**4 + x*
 
 CRC_BITS = 64  # bits
 ONES = (1 << CRC_BITS) - 1
-TERMS = (
-    60,
-    61,
-    63,
-    64,
-)  # the shift of each polynomial term, counted from the lowest bit
+TERMS = (60, 61, 63, 64)  # the shift of each polynomial term, counted from the lowest bit
 
 
 def update(data: bytes, before: int = 0) -> int:

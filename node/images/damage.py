@@ -55,9 +55,7 @@ def check_image(store: Path, image_id: str) -> ImageDamage:
         for each in images.values()
         if not corrupt.keys().isdisjoint(podman_store.layer_chain(each, layers))
     )
-    return ImageDamage(
-        file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing))
-    )
+    return ImageDamage(file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing)))
 
 
 def _corrupt_files(store: Path, layer: str) -> Iterator[str]:

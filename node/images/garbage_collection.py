@@ -47,9 +47,7 @@ class PulledImages:
         """Load the record; if it is damaged, stay empty and raise `StoreError`."""
         content = checksum.read(self._path, at_most=FILE_MAX)
         try:
-            stored = msgspec.json.decode(
-                content or b"{}", type=dict[Digest, ImageNames]
-            )
+            stored = msgspec.json.decode(content or b"{}", type=dict[Digest, ImageNames])
         except (msgspec.MsgspecError, UnicodeError) as error:
             raise StoreError(f"cannot use {self._path}: {error}") from error
         self._images = dict(stored)
@@ -101,9 +99,7 @@ class ImageCollector(Struct, kw_only=True):
             self.pulled.load()
         except StoreError as error:
             self.agent.emit_event(
-                "damaged",
-                FILE,
-                f"{error}; images pulled earlier will not be garbage-collected",
+                "damaged", FILE, f"{error}; images pulled earlier will not be garbage-collected"
             )
 
     async def record_pull(self, pull: Pull) -> None:
@@ -123,11 +119,7 @@ class ImageCollector(Struct, kw_only=True):
             self._drop(pull.platform.image_id)
 
     def next_removal(
-        self,
-        replicas: Iterable[Replica],
-        used: Iterable[str],
-        space: FreeSpace,
-        now: float,
+        self, replicas: Iterable[Replica], used: Iterable[str], space: FreeSpace, now: float
     ) -> ImageRemoval:
         """Return the next image to remove; ``replicas`` includes the standbys.
 
@@ -144,13 +136,9 @@ class ImageCollector(Struct, kw_only=True):
         )
         images = retention.replica_image_ids(replicas, self.architecture)
         short = max((self.sizes.get(each, 0) for each in images), default=0)
-        need = replace(
-            retention.retained_images(usage, self.architecture, used), disk=short
-        )
+        need = replace(retention.retained_images(usage, self.architecture, used), disk=short)
         partial.prune(self.pulled.folder, retention.resumable_images(need, used, space))
-        removal = retention.choose_removal(
-            self.pulled.images, need, self._idle, space, now
-        )
+        removal = retention.choose_removal(self.pulled.images, need, self._idle, space, now)
         self._idle = removal.idle
         return removal
 
@@ -162,9 +150,7 @@ class ImageCollector(Struct, kw_only=True):
         self._idle = {**self._idle, removal.image: now}
         names = self.pulled.images.get(removal.image, ())
         is_gone = await self.runtime.remove_image(removal.image, names)
-        result = (
-            "removed" if is_gone else "kept: it has names that Tutti did not give it"
-        )
+        result = "removed" if is_gone else "kept: it has names that Tutti did not give it"
         self.agent.emit_event("image", removal.image, f"{result}; {removal.reason}")
         self._drop(removal.image)
 

@@ -40,9 +40,7 @@ def layer_digests(store: Path) -> frozenset[str]:
     return frozenset(result - {""})
 
 
-def layer_chain(
-    image: StorageEntry, layers: Mapping[str, StorageEntry]
-) -> Iterator[str]:
+def layer_chain(image: StorageEntry, layers: Mapping[str, StorageEntry]) -> Iterator[str]:
     """Yield the IDs of an image's layers, from the top down."""
     at, left = image.layer, len(layers)
     while at and left:

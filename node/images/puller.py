@@ -41,9 +41,7 @@ class ImagePuller(Struct, kw_only=True):
     @property
     def progress(self) -> dict[str, str]:
         """Return image ID → progress message, for slow pulls."""
-        messages = {
-            image: self.proxy.progress(ident) for image, ident in self._open.items()
-        }
+        messages = {image: self.proxy.progress(ident) for image, ident in self._open.items()}
         return {image: text for image, text in messages.items() if text}
 
     def take_retryable(self) -> frozenset[str]:
@@ -52,9 +50,7 @@ class ImagePuller(Struct, kw_only=True):
         Their backoff is reset, so that a new login takes effect immediately.
         """
         failed = self._failed.items()
-        changed = {
-            image for image, (name, login) in failed if self.access(name) != login
-        }
+        changed = {image for image, (name, login) in failed if self.access(name) != login}
         for image in changed:
             del self._failed[image]
         return frozenset(changed)
@@ -125,9 +121,7 @@ class ImagePuller(Struct, kw_only=True):
         registry, _, repository = reference.partition("/")
         settings = await self.runtime.registries()
         access = pull_route.proxy_access(reference, settings, self.access(reference))
-        if access is None or not signature_policy.load_policy().accepts_unsigned(
-            reference
-        ):
+        if access is None or not signature_policy.load_policy().accepts_unsigned(reference):
             return None
         return ServeImage(
             id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
@@ -150,9 +144,7 @@ class ImagePuller(Struct, kw_only=True):
             return
         self._check_room(pull, answer.needed)
         try:
-            via = ProxyPull(
-                answer.source, retention.local_name(pull.image, pull.platform)
-            )
+            via = ProxyPull(answer.source, retention.local_name(pull.image, pull.platform))
             await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
             trouble = self.proxy.pull_error(request.id)

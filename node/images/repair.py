@@ -74,9 +74,7 @@ class ImageRepairer(Struct, kw_only=True):
 
         ``now`` is a monotonic time.
         """
-        return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(
-            image, now
-        )
+        return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(image, now)
 
     async def repair(self, pull: Pull, now: float) -> bool:
         """Check an image; return whether it was corrupt and has been removed.
@@ -101,23 +99,16 @@ class ImageRepairer(Struct, kw_only=True):
         except (EdgeError, OSError) as error:
             self.emit_event("failed", image, str(error))
             return False
-        self.emit_event(
-            "image", image, "removed because it is corrupt; pulling it again"
-        )
+        self.emit_event("image", image, "removed because it is corrupt; pulling it again")
         return True
 
     async def _check(self, image: str) -> ImageDamage:
         store = str(await self.runtime.image_folder())
         process = await asyncio.create_subprocess_exec(
-            *self.command,
-            store,
-            image.removeprefix(SHA256),
-            stdout=asyncio.subprocess.PIPE,
+            *self.command, store, image.removeprefix(SHA256), stdout=asyncio.subprocess.PIPE
         )
         output, _ = await process.communicate()
-        return (
-            msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
-        )
+        return msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()
 
     def _check_ours(self, damage: ImageDamage) -> None:
         """Raise if the corrupt layer is in an image that Tutti did not pull."""
@@ -137,9 +128,7 @@ class ImageRepairer(Struct, kw_only=True):
             known = {}
         recent = {each: at for each, at in known.items() if now < at + DAY}
         if image in recent:
-            problem = (
-                "cannot pull it again: it was already repaired less than a day ago"
-            )
+            problem = "cannot pull it again: it was already repaired less than a day ago"
             raise StoreError(f"{problem}; replace the disk of this device")
         checksum.write(path, msgspec.json.encode({**recent, image: now}))
 

@@ -31,9 +31,7 @@ LOW_DISK_TTL = 60.0
 
 It is not zero, because standby replicas are known only a while after startup.
 """
-LOW_DISK_BYTES = (
-    disk_space.DISK_RESERVE + disk_space.UNPACK_FACTOR * disk_space.DEFAULT_IMAGE_BYTES
-)
+LOW_DISK_BYTES = disk_space.DISK_RESERVE + disk_space.UNPACK_FACTOR * disk_space.DEFAULT_IMAGE_BYTES
 """Free bytes below which a typical image could not be pulled safely."""
 TAG_MAX = 128  # characters, by the distribution specification
 SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
@@ -77,11 +75,7 @@ class ImageRemoval(Struct, frozen=True, kw_only=True):
 
 def replica_image_ids(replicas: Iterable[Replica], architecture: str) -> set[str]:
     """Return the IDs of all images that the replicas use."""
-    return {
-        image
-        for each in replicas
-        for image in container_spec.image_ids(each, architecture)
-    }
+    return {image for each in replicas for image in container_spec.image_ids(each, architecture)}
 
 
 def retained_images(
@@ -89,12 +83,8 @@ def retained_images(
 ) -> RetainedImages:
     """Return the images to keep; ``used`` are those of all existing containers."""
     deployed = {each.deployment for each in inputs.places}
-    newest = [
-        inputs.deployments[name] for name in deployed if name in inputs.deployments
-    ]
-    revisions = [
-        inputs.revisions.get((each.deployment, each.version)) for each in inputs.places
-    ]
+    newest = [inputs.deployments[name] for name in deployed if name in inputs.deployments]
+    revisions = [inputs.revisions.get((each.deployment, each.version)) for each in inputs.places]
     needed = {
         *used,
         *replica_image_ids(inputs.replicas, architecture),
@@ -135,13 +125,9 @@ def choose_removal(
 
     ``idle`` comes from the previous call, and ``now`` is a monotonic time.
     """
-    since = {
-        each: idle.get(each, now) for each in pulled if each not in retained.needed
-    }
+    since = {each: idle.get(each, now) for each in pulled if each not in retained.needed}
     is_full = _is_full(retained, space)
-    due = sorted(
-        (at + _ttl(each, retained, is_full=is_full), each) for each, at in since.items()
-    )
+    due = sorted((at + _ttl(each, retained, is_full=is_full), each) for each, at in since.items())
     if not due:
         return ImageRemoval(idle=since)
     at, image = due[0]
@@ -155,9 +141,7 @@ def choose_removal(
 
 
 def _is_full(retained: RetainedImages, space: FreeSpace) -> bool:
-    return space.disk_free < max(
-        LOW_DISK_BYTES, disk_space.DISK_RESERVE + retained.disk
-    )
+    return space.disk_free < max(LOW_DISK_BYTES, disk_space.DISK_RESERVE + retained.disk)
 
 
 def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
@@ -185,9 +169,5 @@ def local_name(image: Image, platform: PlatformImage) -> str:
     the store. So the tag combines the signed tag with the start of the digest.
     """
     digest = platform.manifest.partition(":")[2][:SHORT_DIGEST_LENGTH]
-    tag = (
-        f"{image.tag[: TAG_MAX - SHORT_DIGEST_LENGTH - 1]}-{digest}"
-        if image.tag
-        else digest
-    )
+    tag = f"{image.tag[: TAG_MAX - SHORT_DIGEST_LENGTH - 1]}-{digest}" if image.tag else digest
     return f"{image.reference}:{tag}"

@@ -12,10 +12,7 @@ import msgspec
 from node.containers.runtime import PROXY_HOST
 from node.images.pull_route import matches_prefix
 
-POLICY_FILES = (
-    Path.home() / ".config/containers/policy.json",
-    Path("/etc/containers/policy.json"),
-)
+POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
 """The first one that exists is used."""
 ACCEPT_ANYTHING = "insecureAcceptAnything"
 
@@ -43,9 +40,7 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
 
     def _rules(self, reference: str) -> Rules:
         scopes = self.transports.get("docker", {})
-        fitting = [
-            each for each in scopes if not each or matches_prefix(reference, each)
-        ]
+        fitting = [each for each in scopes if not each or matches_prefix(reference, each)]
         return scopes[max(fitting, key=len)] if fitting else self.default
 
 

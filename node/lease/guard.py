@@ -85,8 +85,7 @@ class LeaseGuard:
         """Return whether the guard's heartbeat is recent."""
         heartbeat = self._read_heartbeat()
         return (
-            heartbeat is not None
-            and -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
+            heartbeat is not None and -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
         )
 
     def ensure_running(self, now: float) -> None:
@@ -123,10 +122,7 @@ class LeaseGuard:
             return
         try:
             arguments = Path(f"/proc/{heartbeat[1]}/cmdline").read_bytes().split(b"\0")
-            if (
-                os.fsencode(self.folder) in arguments
-                and os.fsencode(GUARD_SCRIPT) in arguments
-            ):
+            if os.fsencode(self.folder) in arguments and os.fsencode(GUARD_SCRIPT) in arguments:
                 signal.pidfd_send_signal(descriptor, signal.SIGKILL)
         except OSError:
             return
@@ -155,9 +151,7 @@ def _read(path: Path) -> GuardedLease | None:
     try:
         content = files.read(path, at_most=LINE_MAX) or b""
         deadline, pidfile, container = content.decode().split()
-        return GuardedLease(
-            deadline=float(deadline), pidfile=Path(pidfile), container=container
-        )
+        return GuardedLease(deadline=float(deadline), pidfile=Path(pidfile), container=container)
     except (StoreError, ValueError):
         return None
 

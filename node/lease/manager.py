@@ -61,9 +61,7 @@ class LeaseManager(Struct, kw_only=True):
         for lease in leases:
             length = lengths.get(lease.slot)
             if length is not None:
-                holder = LeaseHolder(
-                    me=self.me, slot=lease.slot, term=lease.term, lease=length
-                )
+                holder = LeaseHolder(me=self.me, slot=lease.slot, term=lease.term, lease=length)
                 holder.until = lease.until
                 self.holders[lease.slot] = holder
 
@@ -112,9 +110,7 @@ class LeaseManager(Struct, kw_only=True):
         """
         holders = ((slot, self.holders[slot]) for slot in self.held(now))
         return {
-            slot: each.previous_note
-            for slot, each in holders
-            if each.previous_note is not None
+            slot: each.previous_note for slot, each in holders if each.previous_note is not None
         }
 
     def record_note(self, slot: Slot, text: str) -> None:
@@ -137,9 +133,7 @@ class LeaseManager(Struct, kw_only=True):
     @property
     def is_contested(self) -> bool:
         """Return whether a voter denied a request in the current or last round."""
-        rounds = (
-            each.open_round or each.failed_round for each in self.holders.values()
-        )
+        rounds = (each.open_round or each.failed_round for each in self.holders.values())
         return any(each.denied for each in rounds if each)
 
     def conflicting_holder(self, slot: Slot) -> tuple[str, int] | None:
@@ -175,9 +169,7 @@ class LeaseManager(Struct, kw_only=True):
         holder = self.holders.get(slot)
         if holder is None or holder.term != want.term:
             before = holder
-            holder = LeaseHolder(
-                me=self.me, slot=slot, term=want.term, lease=want.lease
-            )
+            holder = LeaseHolder(me=self.me, slot=slot, term=want.term, lease=want.lease)
             holder.not_before = self._not_before(want.lease)
             if before is not None:
                 # A raised term continues the same ownership, so its promises still

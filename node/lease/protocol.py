@@ -178,9 +178,7 @@ class Voter(Struct, kw_only=True):
             self.abstain(now)
         self.version, self.voters = version, frozenset(voters)
 
-    def receive(
-        self, message: LeaseRequest, device: str, now: float
-    ) -> LeaseGranted | LeaseDenied:
+    def receive(self, message: LeaseRequest, device: str, now: float) -> LeaseGranted | LeaseDenied:
         """Grant or deny a request from ``device``."""
         why, other = self._objection(message, device, now)
         if why:
@@ -188,9 +186,7 @@ class Voter(Struct, kw_only=True):
             term = other.term if other else last[0]
             holder = other.device if other else last[1]
             remaining = self._denial_duration(message, why, other, now)
-            return LeaseDenied(
-                message.slot, term, message.round, why, holder, remaining
-            )
+            return LeaseDenied(message.slot, term, message.round, why, holder, remaining)
         self._promise(message, device, now)
         note = max(message.note, self.notes.get(message.slot, NO_NOTE))
         if note != NO_NOTE:
@@ -198,21 +194,14 @@ class Voter(Struct, kw_only=True):
         return LeaseGranted(message.slot, message.term, message.round, note)
 
     def _denial_duration(
-        self,
-        message: LeaseRequest,
-        why: DenialReason,
-        other: LeasePromise | None,
-        now: float,
+        self, message: LeaseRequest, why: DenialReason, other: LeasePromise | None, now: float
     ) -> float:
         """Return how long a denial will last, as far as this voter knows."""
         if other is not None:
             return min(other.until - now, LEASE_MAX)
         if why != "abstaining":
             return 0.0
-        return min(
-            self.abstains_since + max(self.longest_lease, message.lease) - now,
-            LEASE_MAX,
-        )
+        return min(self.abstains_since + max(self.longest_lease, message.lease) - now, LEASE_MAX)
 
     def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
         """Promise the slot; a delayed request never shortens a promise."""
@@ -264,9 +253,7 @@ class Voter(Struct, kw_only=True):
             return "abstaining", None
         return None, None
 
-    def _check_term_and_plan(
-        self, message: LeaseRequest, device: str
-    ) -> DenialReason | None:
+    def _check_term_and_plan(self, message: LeaseRequest, device: str) -> DenialReason | None:
         """Return a denial reason based on the slot's past terms or the site plan."""
         term, last = self.terms.get(message.slot, (0, ""))
         if message.term < term or (message.term == term and last not in {"", device}):
@@ -392,30 +379,21 @@ class LeaseHolder(Struct, kw_only=True):
             return []
         others = sorted(voters - current.granted - {self.me})
         is_first = current.asked_at == current.sent_at
-        if (
-            not is_first
-            or self.until - KILL_MARGIN - current.sent_at < MINIMAL_QUORUM_SLACK
-        ):
+        if not is_first or self.until - KILL_MARGIN - current.sent_at < MINIMAL_QUORUM_SLACK:
             return others
         needed = _quorum(voters) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0
         return [*others[first:], *others[:first]][:needed]
 
     def receive(
-        self,
-        message: LeaseGranted | LeaseDenied,
-        voter: str,
-        voters: frozenset[str],
-        now: float,
+        self, message: LeaseGranted | LeaseDenied, voter: str, voters: frozenset[str], now: float
     ) -> None:
         """Count a voter's reply; late replies to earlier rounds are ignored."""
         current = self.open_round
         if current is None or message.round != current.number or voter not in voters:
             return
         if isinstance(message, LeaseDenied):
-            self.open_round = replace(
-                current, denied={**current.denied, voter: message}
-            )
+            self.open_round = replace(current, denied={**current.denied, voter: message})
         elif message.term == self.term:
             self.open_round = replace(
                 current,

@@ -84,9 +84,7 @@ class RotatingLogReader:
     def _add(self, path: Path) -> None:
         with suppress(OSError):  # nothing was written yet, or its container is gone
             if not self._files or not self._files[-1].is_at(path):
-                self._files.append(
-                    OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
-                )
+                self._files.append(OpenLogFile(os.open(path, os.O_RDONLY | os.O_CLOEXEC)))
 
     def _drop(self, count: int) -> None:
         for file in self._files[:count]:

@@ -20,9 +20,7 @@ LENGTH_BYTES = 4
 MESSAGE_MAX = 2 * RECORDS_MAX
 
 
-class LogChunk(
-    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"
-):
+class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="piece"):
     """The next log records of one source."""
 
     source: str
@@ -35,9 +33,7 @@ class LogChunk(
     """Whether earlier lines were rotated away before they were read."""
 
 
-class LogCaughtUp(
-    msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"
-):
+class LogCaughtUp(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag="pause"):
     """All existing records have been sent; ``now`` is the device's time."""
 
     now: float

@@ -56,9 +56,7 @@ class EventLogReader:
 
     def skip_before(self, at: int) -> None:
         """Seek to the first event at ``at`` or later."""
-        old = takewhile(
-            lambda each: each.at * NANOS_PER_SECOND < at, self._journal.events
-        )
+        old = takewhile(lambda each: each.at * NANOS_PER_SECOND < at, self._journal.events)
         self._position = max([self._position, *(each.seq for each in old)])
 
     def stop_at_current_end(self) -> None:
@@ -71,14 +69,10 @@ class EventLogReader:
             return b""
         newer = [e for e in self._journal.events if self._is_next(e)]
         self._position = max([self._position, *(each.seq for each in newer)])
-        return b"".join(
-            records.format_record(each.at, _format_event(each)) for each in newer
-        )
+        return b"".join(records.format_record(each.at, _format_event(each)) for each in newer)
 
     def _is_next(self, event: Event) -> bool:
-        return event.seq > self._position and (
-            self._end is None or event.seq <= self._end
-        )
+        return event.seq > self._position and (self._end is None or event.seq <= self._end)
 
 
 def _format_event(event: Event) -> str:
@@ -141,9 +135,7 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
         if slot:
             matching = [each for each in self.containers() if each.slot == slot]
             return tuple(filter(None, map(self._source, matching)))
-        own = LogSource(
-            name=DEVICE_SOURCE, slot="", open=lambda: EventLogReader(self.journal)
-        )
+        own = LogSource(name=DEVICE_SOURCE, slot="", open=lambda: EventLogReader(self.journal))
         return (own, *filter(None, map(self._source, self.containers())))
 
     def _source(self, container: Container) -> LogSource | None:
@@ -158,6 +150,4 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
 
 
 def _file_source(container: Container, name: str, path: Path) -> LogSource:
-    return LogSource(
-        name=name, slot=container.slot, open=lambda: RotatingLogReader(path)
-    )
+    return LogSource(name=name, slot=container.slot, open=lambda: RotatingLogReader(path))

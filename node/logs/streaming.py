@@ -19,9 +19,7 @@ Clock = Callable[[], float]
 Send = Callable[[bytes], Awaitable[None]]
 
 
-async def serve(
-    request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: Send
-) -> None:
+async def serve(request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: Send) -> None:
     """Send the requested logs; in follow mode, until cancelled."""
     session = LogSession(request, catalog, clock())
     try:
@@ -60,9 +58,7 @@ async def _watch(session: "LogSession") -> None:
 class LogSession:
     """The logs of one request, with the read position of each."""
 
-    def __init__(
-        self, request: DeviceLogsRequest, catalog: LogCatalog, now: float
-    ) -> None:
+    def __init__(self, request: DeviceLogsRequest, catalog: LogCatalog, now: float) -> None:
         """Open the logs at the requested start position."""
         self._request = request
         self._slot = request.slot if isinstance(request, ReplicaLogsRequest) else ""

@@ -11,8 +11,7 @@ def table_full_warning(folder: Path = NETFILTER_DIR) -> str:
     """Return a warning if the conntrack table is full, else ""."""
     try:
         count, limit = (
-            int((folder / f"nf_conntrack_{name}").read_text())
-            for name in ("count", "max")
+            int((folder / f"nf_conntrack_{name}").read_text()) for name in ("count", "max")
         )
     except (OSError, ValueError):  # a kernel without connection tracking
         return ""

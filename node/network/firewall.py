@@ -39,9 +39,7 @@ class Firewall:
 
     def open(self) -> None:
         """Create an empty table if there is none; raise `RuntimeFailure` on failure."""
-        if commands.run(
-            "nft", "list", "table", *nft_table.TABLE_NAME.split()
-        ).returncode:
+        if commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split()).returncode:
             self._was_missing = True
             commands.run_checked("nft", "-f", "-", text=self._rules)
         self._open_monitor()
@@ -55,9 +53,7 @@ class Firewall:
         commands.run_checked(
             "nft", "-f", "-", text=self._rules + nft_table.diff_script(desired, {})
         )
-        for address in (
-            nft_table.protected_addresses(desired) if self._was_missing else ()
-        ):
+        for address in nft_table.protected_addresses(desired) if self._was_missing else ():
             family = "ipv6" if ":" in address else "ipv4"
             _drop_connections("--family", family, "--orig-dst", address)
         self._was_missing = False

@@ -59,9 +59,7 @@ def routes(ledger: Ledger) -> GatewayRoutes:
                 )
             )
             peer = f"{peers.subnet_prefix(gateway.number)}1"
-            inbound += [
-                (peer, known[name]) for name in gateway.welcome if name in known
-            ]
+            inbound += [(peer, known[name]) for name in gateway.welcome if name in known]
     return GatewayRoutes(
         peers=tuple(tunnels),
         routed_services=via,

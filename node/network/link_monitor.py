@@ -33,8 +33,5 @@ def _read_event(monitor: socket.socket, on_delete: Callable[[], None]) -> None:
     except OSError:  # buffer overflow: events were lost, so assume a deletion
         on_delete()
         return
-    if (
-        len(event) >= NETLINK_HEADER.size
-        and NETLINK_HEADER.unpack_from(event)[1] == RTM_DELLINK
-    ):
+    if len(event) >= NETLINK_HEADER.size and NETLINK_HEADER.unpack_from(event)[1] == RTM_DELLINK:
         on_delete()

@@ -68,9 +68,7 @@ class ContainerNetworkInfo(Struct, frozen=True, kw_only=True):
 class NetworkManager:
     """Applies load balancing, network policy and DNS for this device's containers."""
 
-    def __init__(
-        self, agent: Agent, runtime: PodmanRuntime, wake: asyncio.Event
-    ) -> None:
+    def __init__(self, agent: Agent, runtime: PodmanRuntime, wake: asyncio.Event) -> None:
         """``wake`` is set each time the containers have been inspected."""
         self._agent = agent
         self._runtime = runtime
@@ -203,10 +201,7 @@ class NetworkManager:
                 self._wake.set()
 
     def _warn_once(self, warning: str) -> None:
-        if (
-            warning
-            and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]
-        ):
+        if warning and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]:
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
 
@@ -267,14 +262,11 @@ class NetworkManager:
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         here = self._agent.observed
         changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in here.busy}
-        running = (
-            e for e in here.containers if e.is_running and e.slot not in changing
-        )
+        running = (e for e in here.containers if e.is_running and e.slot not in changing)
         missing = {
             each.name: each
             for each in running
-            if each.name in endpoints
-            and not veth_manager.interface_exists(endpoints[each.name])
+            if each.name in endpoints and not veth_manager.interface_exists(endpoints[each.name])
         }
         for name in missing.keys() & self._missing_veth:
             lost = missing.pop(name)
@@ -300,9 +292,7 @@ class NetworkManager:
         newer = {each.slot: each for each in agent.replicas()}
         # After the traffic switch, the old (blue) replica is kept only for rollback.
         retained = agent.rollouts.bake.state.elders
-        old = {
-            e.slot: e for e in agent.blue_replicas() if not retained[e.slot].is_expiring
-        }
+        old = {e.slot: e for e in agent.blue_replicas() if not retained[e.slot].is_expiring}
         healthy = select_backends(here.containers, here.statuses, newer, old)
         self._draining &= {each.name for each in here.containers if each.is_running}
         return NetworkState(
@@ -320,9 +310,7 @@ class NetworkManager:
         own = (LOOPBACK, nft_table.device_address(state))
         return frozenset((*own, *local, *(each for group in remote for each in group)))
 
-    def _add_dns_ports(
-        self, state: NetworkState, services: ContainerServices
-    ) -> NetworkState:
+    def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
         """Start DNS servers for containers and LAN; add their ports to ``state``."""
         configs = {
             each.name: container_args(services[each.name])
@@ -331,9 +319,7 @@ class NetworkManager:
         }
         lan = lan_args(state.lan_records) if state.lan_records else ()
         ports = self._resolver.serve({*configs.values(), *([lan] if lan else [])})
-        dns_ports = {
-            name: ports[args] for name, args in configs.items() if args in ports
-        }
+        dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
         return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan, 0))
 
     def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
@@ -359,25 +345,18 @@ class NetworkManager:
         services: ContainerServices,
         state: NetworkState,
     ) -> None:
-        device, servers = (
-            _read_or_empty(DEVICE_HOSTS),
-            [*map(_read_or_empty, RESOLV_CONF_FILES)],
-        )
+        device, servers = (_read_or_empty(DEVICE_HOSTS), [*map(_read_or_empty, RESOLV_CONF_FILES)])
         documents = self._agent.ledger.deployments
         for endpoint in endpoints:
             first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""
             resolv_conf = etc_files.render_resolv_conf(*servers, first=first)
             own = (endpoint.address, endpoint.host_name)
             gateway = veth.GATEWAY_ADDRESS if endpoint.address else LOOPBACK
-            extra_hosts = policy.extra_hosts(
-                documents, endpoint.deployment, endpoint.workload
-            )
+            extra_hosts = policy.extra_hosts(documents, endpoint.deployment, endpoint.workload)
             hosts = etc_files.render_hosts(
                 device, own, gateway, services[endpoint.name], extra_hosts
             )
-            self._veths.write_files(
-                endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf}
-            )
+            self._veths.write_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
 
 
 async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
@@ -391,9 +370,7 @@ async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
     while taken := await asyncio.to_thread(_port_in_use, endpoint):
         if clock() > deadline:
             problem = f"cannot start {endpoint.slot}: port {taken}"
-            raise RuntimeFailure(
-                f"{problem} is in use by another program on this device"
-            )
+            raise RuntimeFailure(f"{problem} is in use by another program on this device")
         await asyncio.sleep(PORT_POLL_INTERVAL)
 
 

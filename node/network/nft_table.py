@@ -124,31 +124,20 @@ def _load_balancing(
     state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
 ) -> Iterator[tuple[str, str, str]]:
     """Yield the backends of services and of site-wide ingress ports."""
-    for service in (
-        *_services(state.allowed),
-        *(each for _, each in state.allowed_inbound),
-    ):
+    for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
         addresses = _backends(service, state)
         for served in service.serves:
             key = f"{service.address} . {served.protocol} . {served.port}"
             backends = [f"{each} . {served.port}" for each in addresses]
-            if (served.port, served.protocol) == (
-                state.http_ports.get(workload),
-                "tcp",
-            ):
-                backends = _local_listeners(workload, state) or _remote_listeners(
-                    workload, state
-                )
+            if (served.port, served.protocol) == (state.http_ports.get(workload), "tcp"):
+                backends = _local_listeners(workload, state) or _remote_listeners(workload, state)
             yield from _buckets("replicas", key, backends)
     for workload, addresses in remote.items():
         for port in state.site_ports[workload]:
             key = f"{port.protocol} . {port.host}"
             backends = [f"{each} . {port.container}" for each in addresses]
-            if (port.container, port.protocol) == (
-                state.http_ports.get(workload),
-                "tcp",
-            ):
+            if (port.container, port.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _remote_listeners(workload, state)
             if backends:
                 yield "shared", key, ""
@@ -189,9 +178,7 @@ def _container_entries(
             target = f"{name.address} . {served.protocol} . {served.port}"
             yield "may_call", f"{address} . {target}", ""
     if state.number:
-        overlay_address = (
-            f"{peers.subnet_prefix(state.number)}{veth.host_number(address)}"
-        )
+        overlay_address = f"{peers.subnet_prefix(state.number)}{veth.host_number(address)}"
         yield "inbound", overlay_address, address
         yield "outbound", address, overlay_address
         yield from _inbound_entries(endpoint, state)
@@ -212,9 +199,7 @@ def _inbound_entries(
 def _backends(service: Service, state: NetworkState) -> list[str]:
     """Return a service's local backend addresses, or else the remote ones."""
     key = (service.deployment, service.workload)
-    local = (
-        each for each in state.endpoints if (each.deployment, each.workload) == key
-    )
+    local = (each for each in state.endpoints if (each.deployment, each.workload) == key)
     healthy = [each.address for each in local if each.name in state.healthy]
     return sorted(healthy) or _remote_backends(key, state)
 
@@ -227,9 +212,7 @@ def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
     """Return the address and port of each local listener of a function."""
     return sorted(
-        f"{device_address(state)} . {e.port}"
-        for e in state.function_ports
-        if e.workload_key == key
+        f"{device_address(state)} . {e.port}" for e in state.function_ports if e.workload_key == key
     )
 
 
@@ -253,9 +236,7 @@ def device_address(state: NetworkState) -> str:
 def diff_script(desired: NftTable, current: NftTable) -> str:
     """Return the nft commands that turn ``current`` into ``desired``, or ""."""
     deletions = _diff_commands("delete", current, desired, has_values=False)
-    return "".join(
-        [*deletions, *_diff_commands("add", desired, current, has_values=True)]
-    )
+    return "".join([*deletions, *_diff_commands("add", desired, current, has_values=True)])
 
 
 def backend_addresses(table: NftTable) -> frozenset[str]:
@@ -274,9 +255,7 @@ def protected_addresses(table: NftTable) -> tuple[str, ...]:
     return (*(each.partition(" ")[0] for each in pairs), *table.get("trying", ()))
 
 
-def revoked_connections(
-    desired: NftTable, current: NftTable
-) -> Iterator[tuple[str, ...]]:
+def revoked_connections(desired: NftTable, current: NftTable) -> Iterator[tuple[str, ...]]:
     """Yield conntrack filters for the connections that are no longer allowed.
 
     They must be deleted explicitly, because the rules check only new connections.
@@ -288,9 +267,7 @@ def revoked_connections(
         yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
-def _published(
-    endpoint: ContainerEndpoint, port: Port
-) -> Iterator[tuple[str, str, str]]:
+def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[tuple[str, str, str]]:
     key = f"{port.protocol} . {port.host}"
     ipv4 = f"{endpoint.address} . {port.container}"
     ipv6 = f"{veth.ipv6_address(endpoint.address)} . {port.container}"
@@ -310,16 +287,10 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
     return {(each.deployment, each.workload): each for each in services}.values()
 
 
-def _buckets(
-    map_name: str, key: str, backends: list[str]
-) -> Iterator[tuple[str, str, str]]:
+def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[tuple[str, str, str]]:
     """Yield map entries that assign the buckets of ``key`` to backends in turn."""
     for bucket in range(BUCKET_COUNT if backends else 0):
-        yield (
-            map_name,
-            f"{key} . {BUCKET_MARK + bucket}",
-            backends[bucket % len(backends)],
-        )
+        yield (map_name, f"{key} . {BUCKET_MARK + bucket}", backends[bucket % len(backends)])
 
 
 def _diff_commands(
@@ -329,7 +300,5 @@ def _diff_commands(
         other = others.get(name, {})
         differing = [(k, v) for k, v in elements.items() if other.get(k) != v]
         if differing:
-            listed = ", ".join(
-                f"{k} : {v}" if v and has_values else k for k, v in differing
-            )
+            listed = ", ".join(f"{k} : {v}" if v and has_values else k for k, v in differing)
             yield f"{verb} element {TABLE_NAME} {name} {{ {listed} }}\n"

@@ -61,9 +61,7 @@ class Overlay:
         self._slot_owner = slot_owner
         identity = agent.device.identity
         key = identity.wireguard
-        self._tunnel = WireGuardInterface(
-            identity.device, key, port + TUNNEL_PORT_OFFSET
-        )
+        self._tunnel = WireGuardInterface(identity.device, key, port + TUNNEL_PORT_OFFSET)
         self._announced: dict[str, bytes] = {}
         self._problem = ""
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
@@ -90,13 +88,8 @@ class Overlay:
         is_alone = len(numbers) == 1 and not routes.peers
         if not number or is_alone or not (has_calls or routes.remote_services):
             return state
-        remote_peers = [
-            replace(e, address=self._relay.address(e.address)) for e in routes.peers
-        ]
-        links = (
-            *peers.tunnel_peers(ledger, numbers, view, routes.routed_services),
-            *remote_peers,
-        )
+        remote_peers = [replace(e, address=self._relay.address(e.address)) for e in routes.peers]
+        links = (*peers.tunnel_peers(ledger, numbers, view, routes.routed_services), *remote_peers)
         try:
             await asyncio.to_thread(self._tunnel.connect, number, links)
         except EdgeError as error:
@@ -115,9 +108,7 @@ class Overlay:
             site_ports=_free_ports(state.site_ports, taken),
             lan_records={} if any(each.host == DNS_PORT for each in taken) else names,
             remote_services=routes.remote_services,
-            remote_gateways=[
-                f"{peers.subnet_prefix(each.number)}1" for each in remote_peers
-            ],
+            remote_gateways=[f"{peers.subnet_prefix(each.number)}1" for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
         )
 
@@ -189,9 +180,7 @@ class Overlay:
         )
         by_devices = self._shared.keys() | policy.fleet_wide_services(deployments)
         self._open_to_devices = frozenset(
-            each
-            for each in inbound
-            if each in by_devices or self._is_called_by_devices(*each)
+            each for each in inbound if each in by_devices or self._is_called_by_devices(*each)
         )
         self._routes = gateways.routes(self._agent.ledger)
 
@@ -223,9 +212,7 @@ class Overlay:
         self._problem = problem
 
 
-def _announcements(
-    state: NetworkState, before: Mapping[str, bytes]
-) -> dict[str, bytes]:
+def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return the gossip entry of each local replica that peers may call."""
     running: dict[str, list[ContainerEndpoint]] = {}
     for each in state.published:
@@ -241,9 +228,7 @@ def _announcements(
             if each.address != first and veth.host_number(each.address) in announced
         }
         if first or draining:
-            bodies[key] = peers.encode_endpoints(
-                first, sorted(draining)[: peers.MAX_ENDPOINTS - 1]
-            )
+            bodies[key] = peers.encode_endpoints(first, sorted(draining)[: peers.MAX_ENDPOINTS - 1])
     for listener in state.function_ports:
         key = f"{peers.ENDPOINT_PREFIX}{listener.slot}"
         bodies[key] = peers.encode_function_port(listener.port) + bodies.get(key, b"")
@@ -255,8 +240,6 @@ def _free_ports(
 ) -> Mapping[tuple[str, str], Collection[Port]]:
     """Return the requested ports that no program on this device listens on."""
     return {
-        key: [
-            port for port in group if not any(ports.conflicts(port, e) for e in taken)
-        ]
+        key: [port for port in group if not any(ports.conflicts(port, e) for e in taken)]
         for key, group in requested.items()
     }

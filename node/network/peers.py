@@ -78,9 +78,7 @@ def encode_function_port(port: int) -> bytes:
 
 def strip_function_port(body: bytes) -> bytes:
     """Return the part of an announcement that lists containers."""
-    return (
-        body[len(encode_function_port(0)) :] if body.startswith(DEVICE_OCTET) else body
-    )
+    return body[len(encode_function_port(0)) :] if body.startswith(DEVICE_OCTET) else body
 
 
 def device_numbers(plan: Plan | None) -> dict[str, int]:
@@ -88,9 +86,7 @@ def device_numbers(plan: Plan | None) -> dict[str, int]:
     members = plan.members if plan else ()
     counts = Counter(each.number for each in members)
     return {
-        each.device: each.number
-        for each in members
-        if each.number and counts[each.number] == 1
+        each.device: each.number for each in members if each.number and counts[each.number] == 1
     }
 
 
@@ -143,11 +139,7 @@ def remote_replicas(
         for key, body in sorted(entries.items())
         if key.startswith(ENDPOINT_PREFIX)
         for slot in [key.removeprefix(ENDPOINT_PREFIX)]
-        if (
-            replica := _decode_replica(
-                numbers[device], slot, body, owner(slot) == device
-            )
-        )
+        if (replica := _decode_replica(numbers[device], slot, body, owner(slot) == device))
     )
 
 
@@ -156,9 +148,7 @@ def _is_online(view: MeshView, device: str) -> bool:
     return peer is not None and peer.state in ONLINE_STATES
 
 
-def _decode_replica(
-    number: int, slot: str, body: bytes, owns: bool
-) -> RemoteReplica | None:
+def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:
     parts = SLOT_PATTERN.fullmatch(slot)
     port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OCTET) else 0
     body = strip_function_port(body)
@@ -168,9 +158,7 @@ def _decode_replica(
         return None
     if not all(veth.FIRST_HOST <= each <= veth.LAST_HOST for each in octets):
         return None
-    addresses = [
-        f"{subnet_prefix(number)}{octet}" if octet else "" for octet in body or b"\0"
-    ]
+    addresses = [f"{subnet_prefix(number)}{octet}" if octet else "" for octet in body or b"\0"]
     first, *others = addresses if owns else ("", *filter(None, addresses))
     device = f"{subnet_prefix(number)}1"
     return RemoteReplica(
@@ -220,9 +208,7 @@ def lan_records(ledger: Ledger, view: MeshView) -> LanRecords:
         is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue
-        for (deployment, workload), ports in site_wide_ports(
-            ledger, member.device
-        ).items():
+        for (deployment, workload), ports in site_wide_ports(ledger, member.device).items():
             name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
             addresses = records[name][0] if name in records else ()
             services = tuple(f"_{port.host}._{port.protocol}" for port in ports)

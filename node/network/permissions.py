@@ -18,9 +18,7 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
     for container in agent.observed.containers:
         if container.deployment == replica.deployment and container.is_running:
             published |= egress.published_ports(container.ports, container.address)
-    revision = agent.revisions.get(
-        (replica.deployment, _active_revision(agent, replica))
-    )
+    revision = agent.revisions.get((replica.deployment, _active_revision(agent, replica)))
     return EgressPolicy(
         has_host_access=revision is not None and _has_host_access(agent, revision),
         is_host_network=replica.workload.network == "host",
@@ -33,9 +31,7 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
 
 def is_image_confined(agent: Agent, image: str) -> bool:
     """Return whether no deployment with host access uses an image."""
-    return not any(
-        _has_host_access(agent, each) for each in _revisions_using(agent, image)
-    )
+    return not any(_has_host_access(agent, each) for each in _revisions_using(agent, image))
 
 
 def registry_access(agent: Agent, image: str) -> RegistryAccess | None:
@@ -49,9 +45,7 @@ def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
         revision
         for revision in agent.revisions.values()
         if any(
-            each.reference == image
-            for workload in revision.workloads
-            for each in workload.images
+            each.reference == image for workload in revision.workloads for each in workload.images
         )
     ]
 
@@ -76,6 +70,4 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.signers(revision.name, revision.version)
-    return authority.signers_cover(
-        ledger, revision.scope, signers, host_access.has_host_access
-    )
+    return authority.signers_cover(ledger, revision.scope, signers, host_access.has_host_access)

@@ -65,15 +65,11 @@ class WireGuardInterface:
             return
         if not exists:
             self._create()
-        commands.run_checked(
-            "wg", "syncconf", self.name, "/dev/stdin", text=self._config(links)
-        )
+        commands.run_checked("wg", "syncconf", self.name, "/dev/stdin", text=self._config(links))
         if self._applied is None or self._applied[0] != number:
             commands.run_checked("ip", "-4", "address", "flush", "dev", self.name)
         address = f"{peers.subnet_prefix(number)}1"
-        commands.run_checked(
-            "ip", "address", "replace", f"{address}/32", "dev", self.name
-        )
+        commands.run_checked("ip", "address", "replace", f"{address}/32", "dev", self.name)
         commands.run_checked("ip", "link", "set", self.name, "mtu", MTU, "up")
         commands.run_checked(
             "ip", "route", "replace", OVERLAY_NETWORK, "dev", self.name, "src", address

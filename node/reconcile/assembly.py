@@ -73,10 +73,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         vault=vault,
         exit_watcher=ExitWatcher(deps.wakeup.request_observation),
         health_checks=HealthChecker(
-            prober=Prober(runtime),
-            agent=agent,
-            wakeup=deps.wakeup,
-            clock=deps.clock,
+            prober=Prober(runtime), agent=agent, wakeup=deps.wakeup, clock=deps.clock
         ),
         image_collector=collector,
         puller=puller,
@@ -106,9 +103,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     )
 
 
-def _image_collector(
-    deps: ReconcilerDependencies, puller: ImagePuller
-) -> ImageCollector:
+def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> ImageCollector:
     collector = ImageCollector(
         agent=deps.agent,
         runtime=deps.runtime,

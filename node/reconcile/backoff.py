@@ -77,11 +77,7 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
 
         Unlike `failures`, this includes Podman's own restarts.
         """
-        return max(
-            self.failures,
-            self.failed_actions,
-            self.restarts - self.restarts_before_reset,
-        )
+        return max(self.failures, self.failed_actions, self.restarts - self.restarts_before_reset)
 
 
 def delay(failures: int) -> float:
@@ -98,11 +94,7 @@ def retry_at(record: RestartRecord) -> float:
 
 
 def observe(
-    record: RestartRecord,
-    container: Container | None,
-    now: float,
-    *,
-    unhealthy: str = "",
+    record: RestartRecord, container: Container | None, now: float, *, unhealthy: str = ""
 ) -> RestartRecord:
     """Return the record updated with an observation of the replica's container.
 
@@ -149,9 +141,7 @@ def record_failure(
 ) -> RestartRecord:
     """Return the record after a failed action."""
     after = _failed(record, problem, now)
-    return replace(
-        after, failed_actions=record.failed_actions + 1, retry_after=retry_after
-    )
+    return replace(after, failed_actions=record.failed_actions + 1, retry_after=retry_after)
 
 
 def _running(
@@ -160,15 +150,11 @@ def _running(
     if container.process_key != record.process_key:
         was_stable = now - record.since >= BACKOFF_RESET_AFTER
         # If the daemon restarted it, the previous exit's reason is already recorded.
-        reason = (
-            "" if record.is_started or not record.process_key else container.exit_reason
-        )
+        reason = "" if record.is_started or not record.process_key else container.exit_reason
         record = replace(
             record,
             restarts=record.restarts + (1 if record.process_key else 0),
-            restarts_before_reset=record.restarts
-            if was_stable
-            else record.restarts_before_reset,
+            restarts_before_reset=record.restarts if was_stable else record.restarts_before_reset,
             problem=reason or record.problem,
             process_key=container.process_key,
             since=now,
@@ -183,11 +169,7 @@ def _running(
     if not unhealthy and is_marked and now - record.since >= BACKOFF_RESET_AFTER:
         restarts = record.restarts
         return replace(
-            record,
-            failures=0,
-            problem="",
-            is_counted=False,
-            restarts_before_reset=restarts,
+            record, failures=0, problem="", is_counted=False, restarts_before_reset=restarts
         )
     return record
 
@@ -199,9 +181,7 @@ def _gone(record: RestartRecord, container: Container, now: float) -> RestartRec
         record = replace(record, gone_at=now)
     gone_at = now if record.gone_at is None else record.gone_at
     if now < gone_at + _grace_period(container):
-        is_known = (
-            bool(record.process_key or record.is_started) and not container.is_lost
-        )
+        is_known = bool(record.process_key or record.is_started) and not container.is_lost
         return replace(record, problem=exit_reason(container)) if is_known else record
     if record.is_started:
         again = 1 if record.process_key else 0

@@ -46,9 +46,7 @@ def initial_state(now: float, health: Health) -> ProbeState:
     )
 
 
-def record_result(
-    state: ProbeState, health: Health, now: float, problem: str
-) -> ProbeState:
+def record_result(state: ProbeState, health: Health, now: float, problem: str) -> ProbeState:
     """Return the state after a probe; an empty ``problem`` means success."""
     if not problem:
         return replace(

@@ -80,10 +80,7 @@ class HealthChecker(Struct, kw_only=True):
             self.states[container.process_key] = state
             await asyncio.sleep(max(0.0, state.next_at - self.clock()))
             problem = await self.prober.probe(container, replica.workload, policy)
-            before, state = (
-                state,
-                health.record_result(state, check, self.clock(), problem),
-            )
+            before, state = (state, health.record_result(state, check, self.clock(), problem))
             if state.verdict != before.verdict:
                 self.states[container.process_key] = state
                 if problem:

@@ -80,30 +80,19 @@ def _stop(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
         return ()
     is_immediate = job.is_immediate or bool(inputs.storage_violation)
     return (
-        Stop(
-            slot=current.slot,
-            container=current.id,
-            reason=reason,
-            is_immediate=is_immediate,
-        ),
+        Stop(slot=current.slot, container=current.id, reason=reason, is_immediate=is_immediate),
     )
 
 
 def _tidy(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the cleanup for an idle job: only the last run's container stays."""
     last = max(
-        inputs.others,
-        key=lambda container: (container.started_at, container.name),
-        default=None,
+        inputs.others, key=lambda container: (container.started_at, container.name), default=None
     )
     actions: list[Action] = []
     for container in inputs.others:
         if container is not last or container.is_running or container.attempt is None:
-            actions += next_step.teardown_actions(
-                container, "replaced", inputs.secret_digests
-            )
+            actions += next_step.teardown_actions(container, "replaced", inputs.secret_digests)
         elif container.name in inputs.secret_digests:
-            actions.append(
-                WipeSecrets(container=container.name, reason="its run finished")
-            )
+            actions.append(WipeSecrets(container=container.name, reason="its run finished"))
     return tuple(actions)

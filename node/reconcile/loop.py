@@ -38,23 +38,10 @@ from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
 from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
-from node.reconcile import (
-    health,
-    job_step,
-    outcome,
-    perform,
-    planner,
-    start_order,
-    storage_limits,
-)
+from node.reconcile import health, job_step, outcome, perform, planner, start_order, storage_limits
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.inflight import InFlightActions
-from node.reconcile.planner import (
-    ActionChain,
-    PlannerInput,
-    ReconcilePlan,
-    RestartHistory,
-)
+from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.storage_limits import StorageLimiter
 from node.rollout import failures
 from node.rollout.bake_time import HealthSample
@@ -147,22 +134,16 @@ class Reconciler(Struct, kw_only=True):
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
         now, containers = self.clock(), self._snapshot.containers
-        newer = self.runs.advance(
-            newer, containers, self._flight.uncertain, self._history
-        )
+        newer = self.runs.advance(newer, containers, self._flight.uncertain, self._history)
         self.runs.prune(self.agent.active_deployments())
         newer = start_order.wait_for_needs(self._in_hours(newer), self.statuses)
         newer = start_order.wait_for_removed(newer, containers)
         # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
-        self.storage.watch(
-            storage_limits.container_limits(replicas, containers, self.host)
-        )
+        self.storage.watch(storage_limits.container_limits(replicas, containers, self.host))
         # Each container is probed with its own revision's health check.
         self.health_checks.sync_tasks(group, replicas, containers, self.host)
-        renewed = {
-            f"{planner.PULL_KEY_PREFIX}{each}" for each in self.puller.take_retryable()
-        }
+        renewed = {f"{planner.PULL_KEY_PREFIX}{each}" for each in self.puller.take_retryable()}
         self._history = {k: v for k, v in self._history.items() if k not in renewed}
         observed = self._observed(standbys)
         plan = planner.plan(replicas, observed, self._history, self.host, now)
@@ -188,9 +169,7 @@ class Reconciler(Struct, kw_only=True):
         now = self.runs.now()
         if (next_at := active_hours.next_change_at(replicas, now.wall)) is not None:
             self._hours_at = now.since_boot + next_at - now.wall
-        return active_hours.mark_paused(
-            replicas, now.wall, running, has_clock=now.has_clock
-        )
+        return active_hours.mark_paused(replicas, now.wall, running, has_clock=now.has_clock)
 
     def _publish_observed(self) -> None:
         """Publish the observed state, and wake the loops that depend on it."""
@@ -229,9 +208,7 @@ class Reconciler(Struct, kw_only=True):
         """Garbage-collect one unused image if idle; return when to check again."""
         used, space = self._snapshot.used, observed.free_space or self.free_space()
         candidate = self.image_collector.next_removal(replicas, used, space, now)
-        if (
-            candidate.image and not self._flight.busy
-        ):  # otherwise a finishing chain wakes the loop
+        if candidate.image and not self._flight.busy:  # otherwise a finishing chain wakes the loop
             self._flight.begin(f"{GC_KEY_PREFIX}{candidate.image}")
             group.create_task(self._remove(candidate))
         return candidate.wake_at if candidate.wake_at is not None else float("inf")
@@ -240,19 +217,13 @@ class Reconciler(Struct, kw_only=True):
         try:
             await self.image_collector.remove(candidate, self.clock())
         except EdgeError as error:
-            self.agent.emit_event(
-                "failed", f"{GC_KEY_PREFIX}{candidate.image}", str(error)
-            )
+            self.agent.emit_event("failed", f"{GC_KEY_PREFIX}{candidate.image}", str(error))
         finally:
             self._flight.end(f"{GC_KEY_PREFIX}{candidate.image}")
             self.wakeup.request_observation()
 
     def _evaluate_bake(
-        self,
-        group: asyncio.TaskGroup,
-        plan: ReconcilePlan,
-        replicas: Iterable[Replica],
-        now: float,
+        self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
     ) -> AbstractSet[str]:
         """Evaluate the baking slots; return those whose revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
@@ -278,31 +249,23 @@ class Reconciler(Struct, kw_only=True):
             for slot, place in self.agent.assigned.items()
             if not self.agent.has_bake_time(place)
         }
-        samples = [
-            self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched
-        ]
+        samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
         looping = self.agent.rollouts.crash_loops.detect(samples)
         for replica in replicas:
             if replica.slot in looping and replica.slot not in self._diagnosing:
                 self._diagnosing.add(replica.slot)
-                group.create_task(
-                    self._report_crash_loop(replica, looping[replica.slot])
-                )
+                group.create_task(self._report_crash_loop(replica, looping[replica.slot]))
 
     async def _report_crash_loop(self, replica: Replica, reason: str) -> None:
         try:
             log = await self._last_lines(replica)
-            self.agent.rollouts.record_crash_loop(
-                replica.slot, replica.version, reason, log
-            )
+            self.agent.rollouts.record_crash_loop(replica.slot, replica.version, reason, log)
         finally:
             self._diagnosing.discard(replica.slot)
         self.wakeup.request_plan()  # its image may need a corruption check too
         self.report_due.set()
 
-    def _health_sample(
-        self, status: ReplicaStatus, plan: ReconcilePlan
-    ) -> HealthSample:
+    def _health_sample(self, status: ReplicaStatus, plan: ReconcilePlan) -> HealthSample:
         if status.slot in self.runs.states:
             return job_step.health_sample(status)
         record = plan.history[status.slot]
@@ -319,9 +282,9 @@ class Reconciler(Struct, kw_only=True):
         """
         try:
             log = await self._last_lines(replica)
-            if repair.suggests_corruption(
-                f"{reason}\n{log}"
-            ) and await self._repair_images(replica):
+            if repair.suggests_corruption(f"{reason}\n{log}") and await self._repair_images(
+                replica
+            ):
                 return
             self.agent.fail_revision(replica.slot, reason, log, replica.version)
         finally:
@@ -330,21 +293,13 @@ class Reconciler(Struct, kw_only=True):
         self.report_due.set()
 
     def _check_failing_images(
-        self,
-        group: asyncio.TaskGroup,
-        plan: ReconcilePlan,
-        replicas: Iterable[Replica],
-        now: float,
+        self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
     ) -> None:
         """Check the images of repeatedly failing replicas for disk corruption."""
         for replica in replicas:
             images = container_spec.image_ids(replica, self.host.architecture)
-            failures = (
-                plan.history[replica.key].failures if replica.key in plan.history else 0
-            )
-            is_due = any(
-                self.image_repair.is_due(image, failures, now) for image in images
-            )
+            failures = plan.history[replica.key].failures if replica.key in plan.history else 0
+            is_due = any(self.image_repair.is_due(image, failures, now) for image in images)
             if is_due and replica.slot not in self._diagnosing:
                 self._diagnosing.add(replica.slot)
                 group.create_task(self._examine(replica))
@@ -360,9 +315,7 @@ class Reconciler(Struct, kw_only=True):
         wanted = platforms.images_to_pull(replica.workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
-            is_due = self.image_repair.is_due(
-                image_id, FAILURES_BEFORE_CHECK, self.clock()
-            )
+            is_due = self.image_repair.is_due(image_id, FAILURES_BEFORE_CHECK, self.clock())
             if is_due and await self.image_repair.repair(pull, self.clock()):
                 self._history = {}
                 self.wakeup.request_observation()
@@ -373,9 +326,7 @@ class Reconciler(Struct, kw_only=True):
         spec = container_spec.spec_digest(replica, self.host)
         for each in self._snapshot.containers:
             if each.slot == replica.slot and each.spec == spec:
-                with suppress(
-                    EdgeError, TimeoutError
-                ):  # report the failure without a log
+                with suppress(EdgeError, TimeoutError):  # report the failure without a log
                     async with asyncio.timeout(FAILURE_LOG_TIMEOUT):
                         log = await self.runtime.log(each.id, lines=failures.LINES_MAX)
                         return failures.last_lines(log)
@@ -401,9 +352,7 @@ class Reconciler(Struct, kw_only=True):
         )
         self._snapshot = replace(snapshot, containers=tuple(managed))
         self._flight.end_observation(finished)
-        self.exit_watcher.watch_only(
-            {each.pid for each in snapshot.containers if each.is_running}
-        )
+        self.exit_watcher.watch_only({each.pid for each in snapshot.containers if each.is_running})
 
     def _observed(self, standbys: tuple[Replica, ...]) -> PlannerInput:
         return PlannerInput(
@@ -419,8 +368,7 @@ class Reconciler(Struct, kw_only=True):
             sizes=self.puller.needed,
             jobs=self.runs.states,
             pull_progress={
-                f"{planner.PULL_KEY_PREFIX}{k}": v
-                for k, v in self.puller.progress.items()
+                f"{planner.PULL_KEY_PREFIX}{k}": v for k, v in self.puller.progress.items()
             },
             # If the clock is not set, the time floor is a safe lower bound.
             clock=max(self.agent.device.clock(), self.agent.ledger.floor),
@@ -448,11 +396,7 @@ class Reconciler(Struct, kw_only=True):
                     self.agent.emit_event("remark", chain.key, remark)
         except (EdgeError, OSError) as error:
             self._history = outcome.chain_failed(
-                self._history,
-                chain,
-                str(error),
-                self.clock(),
-                _retry_after(chain, error),
+                self._history, chain, str(error), self.clock(), _retry_after(chain, error)
             )
             self.agent.emit_event("failed", chain.key, str(error))
             await self._kill_orphans()
@@ -490,13 +434,9 @@ class Reconciler(Struct, kw_only=True):
 
     async def _prepare_start(self, start: Start) -> None:
         """Wait until the start is allowed, and record it."""
-        await self.before_start(
-            start.slot, start.container, self.runs.start_note(start.slot)
-        )
+        await self.before_start(start.slot, start.container, self.runs.start_note(start.slot))
         self.agent.rollouts.mark_started(start.slot, start.version)
-        self.runs.mark_started(
-            start.slot, start.version
-        )  # must be the last step before the start
+        self.runs.mark_started(start.slot, start.version)  # must be the last step before the start
 
     async def _kill_orphans(self) -> None:
         """Kill containers that Podman has lost, which may still hold ports."""
@@ -507,9 +447,7 @@ class Reconciler(Struct, kw_only=True):
             return
         known = (each.id for each in snapshot.containers)
         for orphan in processes.find_orphans(running, known):
-            self.agent.emit_event(
-                "orphan", orphan.name, "killed: Podman lost track of it"
-            )
+            self.agent.emit_event("orphan", orphan.name, "killed: Podman lost track of it")
             processes.kill_orphan(orphan)
 
     async def _do(self, action: Action) -> tuple[str, ...]:
@@ -520,9 +458,7 @@ class Reconciler(Struct, kw_only=True):
         before = {status.slot: status.restarts for status in self.statuses}
         for status in plan.statuses:
             if status.restarts > before.get(status.slot, status.restarts):
-                self.agent.emit_event(
-                    "restarted", status.slot, f"restart {status.restarts}"
-                )
+                self.agent.emit_event("restarted", status.slot, f"restart {status.restarts}")
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses
             self.report_due.set()

@@ -84,11 +84,7 @@ class ReplicaInput(Struct, frozen=True, kw_only=True):
     @property
     def name(self) -> str:
         """Return the name of the desired container, existing or not."""
-        return (
-            self.reusable.name
-            if self.reusable
-            else container_spec.container_name(self.replica)
-        )
+        return self.reusable.name if self.reusable else container_spec.container_name(self.replica)
 
     @property
     def predecessor(self) -> Container | None:
@@ -140,12 +136,8 @@ def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
 def _decide(inputs: ReplicaInput) -> ReplicaStep:
     if inputs.current and inputs.current.is_running:
         if inputs.storage_violation:  # at once: the disk may fill up during a backoff
-            gone = teardown_actions(
-                inputs.current, inputs.storage_violation, inputs.secret_digests
-            )
-            return ReplicaStep(
-                state="stopping", reason=inputs.storage_violation, actions=gone
-            )
+            gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
+            return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
         return _running(inputs, inputs.current)
     if not inputs.image_id:
         architecture = inputs.host.architecture
@@ -165,9 +157,7 @@ def _paused(inputs: ReplicaInput) -> ReplicaStep:
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
     stops = _stops(containers, inputs.replica.pause_reason)
     if stops:
-        return ReplicaStep(
-            state="stopping", reason=inputs.replica.pause_reason, actions=stops
-        )
+        return ReplicaStep(state="stopping", reason=inputs.replica.pause_reason, actions=stops)
     needs_image = inputs.reusable is None and not inputs.has_image
     state: ReplicaState = "pulling" if needs_image else "ready"
     return ReplicaStep(
@@ -222,9 +212,7 @@ def _running(inputs: ReplicaInput, current: Container) -> ReplicaStep:
 def _is_healthy(inputs: ReplicaInput, current: Container) -> bool:
     if inputs.replica.workload.health is not None:
         return inputs.verdict == "healthy"
-    return _is_tracked(inputs, current) and inputs.now >= backoff.stable_at(
-        inputs.record
-    )
+    return _is_tracked(inputs, current) and inputs.now >= backoff.stable_at(inputs.record)
 
 
 def _is_tracked(inputs: ReplicaInput, current: Container) -> bool:
@@ -239,9 +227,7 @@ def _describe_predecessor(old: Container | None) -> str:
 def _tidy(inputs: ReplicaInput, predecessor: Container | None) -> tuple[Action, ...]:
     """Return the actions that remove old containers and update secrets or files."""
     others = (each for each in inputs.others if each is not predecessor)
-    gone = [
-        teardown_actions(each, "replaced", inputs.secret_digests) for each in others
-    ]
+    gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
     tidied = (action for actions in gone for action in actions)
     return (*tidied, *_provide(inputs), *_reload(inputs))
 
@@ -271,11 +257,7 @@ def _wake_at(inputs: ReplicaInput, current: Container) -> float | None:
     stable_at = backoff.stable_at(inputs.record)
     if inputs.replica.workload.health is None and inputs.now < stable_at:
         return stable_at if _is_tracked(inputs, current) else None
-    return (
-        inputs.record.since + backoff.BACKOFF_RESET_AFTER
-        if inputs.record.failures
-        else None
-    )
+    return inputs.record.since + backoff.BACKOFF_RESET_AFTER if inputs.record.failures else None
 
 
 def _not_running(inputs: ReplicaInput) -> ReplicaStep:
@@ -337,9 +319,7 @@ def _create(
     reason: str,
 ) -> tuple[Action, ...]:
     """Return the actions that remove conflicting containers and create the new one."""
-    gone = [
-        teardown_actions(each, reason, inputs.secret_digests) for each in in_the_way
-    ]
+    gone = [teardown_actions(each, reason, inputs.secret_digests) for each in in_the_way]
     create = Create(
         replica=inputs.replica,
         container=inputs.name,
@@ -364,9 +344,7 @@ def _provide(inputs: ReplicaInput, *, is_new: bool = False) -> tuple[Action, ...
     if not is_new and inputs.secret_digests.get(inputs.name) == wanted:
         return ()
     reason = "new values" if inputs.secret_digests.get(inputs.name) else "not in memory"
-    return (
-        ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason),
-    )
+    return (ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason),)
 
 
 def _stops(containers: Iterable[Container], reason: str) -> tuple[Action, ...]:
@@ -382,9 +360,7 @@ def _removals(
 ) -> tuple[Action, ...]:
     actions: list[Action] = []
     for container in containers:
-        actions.append(
-            Remove(slot=container.slot, container=container.id, reason=reason)
-        )
+        actions.append(Remove(slot=container.slot, container=container.id, reason=reason))
         if container.name in secret_digests:
             actions.append(WipeSecrets(container=container.name, reason=reason))
     return tuple(actions)

@@ -5,9 +5,7 @@ from node.reconcile import backoff
 from node.reconcile.planner import ActionChain, RestartHistory
 
 
-def chain_succeeded(
-    history: RestartHistory, chain: ActionChain, now: float
-) -> RestartHistory:
+def chain_succeeded(history: RestartHistory, chain: ActionChain, now: float) -> RestartHistory:
     """Return the history after all actions of a chain succeeded."""
     record = history.get(chain.key)
     has_started = any(isinstance(each, Start) for each in chain.actions)
@@ -17,11 +15,7 @@ def chain_succeeded(
 
 
 def chain_failed(
-    history: RestartHistory,
-    chain: ActionChain,
-    problem: str,
-    now: float,
-    retry_after: float = 0.0,
+    history: RestartHistory, chain: ActionChain, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartHistory:
     """Return the history after an action of a chain failed.
 
@@ -31,7 +25,4 @@ def chain_failed(
     record = history.get(chain.key)
     if record is None or record.subject != chain.subject:
         return history
-    return {
-        **history,
-        chain.key: backoff.record_failure(record, problem, now, retry_after),
-    }
+    return {**history, chain.key: backoff.record_failure(record, problem, now, retry_after)}

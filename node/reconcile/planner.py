@@ -132,10 +132,7 @@ def plan(
     pulls = planner.pulls([replica for replica, step, _ in steps if step.needs_image])
     entries = [
         *pulls.values(),
-        *(
-            planner.replica_entry(replica, step, record, pulls)
-            for replica, step, record in steps
-        ),
+        *(planner.replica_entry(replica, step, record, pulls) for replica, step, record in steps),
         *planner.unwanted(),
         *planner.orphaned_secrets(),
     ]
@@ -200,9 +197,7 @@ class _Planner:
         record = self._record_of(replica)
         if replica.pause_reason:  # being stopped for a pause is not a failure
             record = RestartRecord(
-                subject=record.subject,
-                reported=record.reported,
-                reported_at=record.reported_at,
+                subject=record.subject, reported=record.reported, reported_at=record.reported_at
             )
         elif not self.is_busy(replica.key):
             if current is not None:
@@ -210,9 +205,7 @@ class _Planner:
             why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
             record = backoff.observe(record, current, self.now, unhealthy=unhealthy)
-        step = next_step.plan_replica(
-            self._replica_input(replica, current, verdict, record)
-        )
+        step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
             self.beside[replica.slot] = next_step.describe_blue(replica, step)
         return step, record
@@ -224,9 +217,7 @@ class _Planner:
             wanted.setdefault(self._lacking(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
-    def prefetches(
-        self, needed: Mapping[str, _Entry], *, is_idle: bool
-    ) -> Iterable[_Entry]:
+    def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
         """Yield an entry for each missing standby image; at most one is pulled.
 
         Only an idle device prefetches. A failed pull backs off, and the next one runs.
@@ -327,9 +318,7 @@ class _Planner:
         return not same.isdisjoint(self.observed.busy)
 
     def _lacking(self, replica: Replica) -> str | None:
-        return standby.next_missing_image(
-            replica, self.observed.snapshot.images, self.host
-        )
+        return standby.next_missing_image(replica, self.observed.snapshot.images, self.host)
 
     def _is_another(self, blue: Replica, newer: Replica | None) -> bool:
         """Return whether a blue replica needs a different container than green."""
@@ -337,10 +326,7 @@ class _Planner:
             return False
         architecture = self.host.architecture
         one, other = (
-            (
-                container_spec.spec_digest(e, self.host),
-                container_spec.image_id(e, architecture),
-            )
+            (container_spec.spec_digest(e, self.host), container_spec.image_id(e, architecture))
             for e in (blue, newer)
         )
         return one != other
@@ -368,9 +354,7 @@ class _Planner:
     ) -> ReplicaInput:
         snapshot = self.observed.snapshot
         others = self._others(replica, current)
-        if (
-            replica.slot in self.elders
-        ):  # blue is serving, so no predecessor has to stay
+        if replica.slot in self.elders:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
         return ReplicaInput(
@@ -415,19 +399,13 @@ class _Planner:
         key = f"{PULL_KEY_PREFIX}{image_id}"
         record = self._record(key, about)
         workload = replicas[0].workload
-        image, platform = platforms.images_to_pull(workload, self.host.architecture)[
-            image_id
-        ]
+        image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
         needed = self.observed.sizes.get(image_id, disk_space.DEFAULT_IMAGE_BYTES)
-        problem = (
-            disk_space.pull_blocker(space, workload, needed, image) if space else ""
-        )
+        problem = disk_space.pull_blocker(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
-            return _Entry(
-                key=key, trail=record, wake_at=self.now + SPACE_RETRY_INTERVAL
-            )
+            return _Entry(key=key, trail=record, wake_at=self.now + SPACE_RETRY_INTERVAL)
         reason = f"{about.replace(',', ', ')} needs it"
         pull = Pull(image=image, platform=platform, reason=reason)
         return self._with_backoff(_Entry(key=key, trail=record, actions=(pull,)))
@@ -446,9 +424,7 @@ class _Planner:
         actions = [
             action
             for each in ordered
-            for action in next_step.teardown_actions(
-                each, reason, self.observed.secret_digests
-            )
+            for action in next_step.teardown_actions(each, reason, self.observed.secret_digests)
         ]
         last = ordered[-1]
         record = self._record(slot, REMOVAL_SUBJECT)
@@ -466,10 +442,7 @@ class _Planner:
         )
         has_run = not all(each.has_never_run for each in containers)
         entry = _Entry(
-            key=slot,
-            trail=record,
-            actions=tuple(actions),
-            status=status if has_run else None,
+            key=slot, trail=record, actions=tuple(actions), status=status if has_run else None
         )
         return self._with_backoff(entry)
 
@@ -480,9 +453,7 @@ class _Planner:
             return entry
         return replace(entry, actions=(), wake_at=ready)
 
-    def _recognised(
-        self, key: str, record: RestartRecord, current: Container
-    ) -> RestartRecord:
+    def _recognised(self, key: str, record: RestartRecord, current: Container) -> RestartRecord:
         """Return a new record that keeps the uptime of an already running container.
 
         It ran under an earlier revision with the same spec, or before the daemon

@@ -19,24 +19,16 @@ def missing_images(
     standbys: Iterable[Replica], present: AbstractSet[str], host: HostConfig
 ) -> dict[str, Replica]:
     """Return each missing image ID with a replica that needs it."""
-    return {
-        image: each
-        for each in standbys
-        if (image := next_missing_image(each, present, host))
-    }
+    return {image: each for each in standbys if (image := next_missing_image(each, present, host))}
 
 
-def next_missing_image(
-    replica: Replica, present: AbstractSet[str], host: HostConfig
-) -> str | None:
+def next_missing_image(replica: Replica, present: AbstractSet[str], host: HostConfig) -> str | None:
     """Return the next image to pull; None if all are present, "" if none is signed."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
     return next((each for each in wanted if each not in present), None)
 
 
-def standby_slots(
-    standbys: Iterable[Replica], own: AbstractSet[Slot]
-) -> dict[Slot, Replica]:
+def standby_slots(standbys: Iterable[Replica], own: AbstractSet[Slot]) -> dict[Slot, Replica]:
     """Return the neighbours' slots whose containers can be created in advance.
 
     Excluded are ``strict`` replicas, whose spec includes the takeover's term; replicas
@@ -53,18 +45,14 @@ def standby_slots(
     }
 
 
-def has_image_volumes(
-    replica: Replica, snapshot: RuntimeSnapshot, host: HostConfig
-) -> bool:
+def has_image_volumes(replica: Replica, snapshot: RuntimeSnapshot, host: HostConfig) -> bool:
     """Return whether its container would create volumes, which a standby must not."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
     return bool(image_volumes.unmounted_paths(replica.workload, declared))
 
 
-def is_standby(
-    container: Container, standbys: Mapping[Slot, Replica], host: HostConfig
-) -> bool:
+def is_standby(container: Container, standbys: Mapping[Slot, Replica], host: HostConfig) -> bool:
     """Return whether a container is a standby that is still up to date."""
     replica = standbys.get(container.slot)
     return (

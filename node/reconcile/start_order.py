@@ -29,9 +29,7 @@ def wait_for_needs(
         for each in statuses
         if each.healthy and each.state in WELL
     )
-    jobs = frozenset(
-        (each.deployment, each.workload.name) for each in desired if each.workload.run
-    )
+    jobs = frozenset((each.deployment, each.workload.name) for each in desired if each.workload.run)
     return tuple(_waiting(each, ready, jobs) for each in desired)
 
 
@@ -60,9 +58,7 @@ def wait_for_removed(
 
 
 def _waiting(
-    replica: Replica,
-    ready: frozenset[tuple[str, str, int]],
-    jobs: frozenset[tuple[str, str]],
+    replica: Replica, ready: frozenset[tuple[str, str, int]], jobs: frozenset[tuple[str, str]]
 ) -> Replica:
     own, deployment = replica.workload, replica.deployment
     wanted = [dependencies.parse_dependency(name).workload for name in own.needs]

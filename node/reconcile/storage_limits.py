@@ -103,26 +103,19 @@ class StorageLimiter(Struct, kw_only=True):
             with suppress(EdgeError):  # the next check retries
                 size = await self._size(container, limit)
                 if size > limit and container in self._limits:
-                    self.violations = {
-                        **self.violations,
-                        container: _reason(size, limit),
-                    }
+                    self.violations = {**self.violations, container: _reason(size, limit)}
                     self.on_excess()
 
     async def _size(self, container: str, limit: int) -> int:
         """Return a container's size, measuring it again only if that is due."""
         free, now = self.free(), self.clock()
         if container in self._counts:
-            usage = self._counts[container] = with_free_space(
-                self._counts[container], free
-            )
+            usage = self._counts[container] = with_free_space(self._counts[container], free)
             if not is_due(usage, limit, now):
                 return usage.size
         size = await self.runtime.writable_layer_bytes(container)
         took = self.clock() - now
-        self._counts[container] = LayerUsage(
-            size=size, at=now, duration=took, free=free
-        )
+        self._counts[container] = LayerUsage(size=size, at=now, duration=took, free=free)
         return size
 
 

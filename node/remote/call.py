@@ -137,7 +137,5 @@ def volume_subject(context: CallContext, volume: VolumeRequest) -> CallTarget:
         if each.deployment == volume.deployment
         and stored_volumes.belongs_to(volume.volume, each.slot)
     ]
-    subjects = (
-        CallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads)
-    )
+    subjects = (CallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads))
     return max(subjects, key=lambda each: each.needs_host_access)

@@ -72,6 +72,4 @@ class RemoteCallServer:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
         )
-        return CallDispatcher(
-            context=context, tasks=tasks, publish=publish, clock=self.clock
-        )
+        return CallDispatcher(context=context, tasks=tasks, publish=publish, clock=self.clock)

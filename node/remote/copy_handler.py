@@ -60,9 +60,7 @@ async def copy_in(call: RemoteCall, stream: CallStream) -> None:
 
 async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
     """Sync the staged upload to disk, then move it to its target."""
-    await podman_api.run_in_thread(
-        os.sync
-    )  # or a rename may reach the disk before the content
+    await podman_api.run_in_thread(os.sync)  # or a rename may reach the disk before the content
     if not await _run(call, MOVE_SCRIPT, staging, folder):
         raise RuntimeFailure(f"cannot move what was copied to {folder}")
 
@@ -79,9 +77,7 @@ async def _run(call: RemoteCall, script: str, *arguments: str) -> bool:
     command = ("sh", "-c", script, "sh", *arguments)
     request = ExecRequest(slot=call.container.slot, command=command)
     try:
-        session = await exec_session.create_session(
-            call.context.podman, call.container.id, request
-        )
+        session = await exec_session.create_session(call.context.podman, call.container.id, request)
         async with aclosing(session):
             reader = await session.start()
             async for _ in session.output(reader):

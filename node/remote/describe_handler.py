@@ -17,15 +17,7 @@ from node.containers.podman_api import PodmanApi, PodmanCall
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 
-CONTAINER_FIELDS = (
-    "Names",
-    "Image",
-    "State",
-    "ExitCode",
-    "Created",
-    "StartedAt",
-    "ExitedAt",
-)
+CONTAINER_FIELDS = ("Names", "Image", "State", "ExitCode", "Created", "StartedAt", "ExitedAt")
 """The container fields that are reported; commands and labels may hold secrets."""
 PODMAN_TIMEOUT = 20.0
 """Seconds; a hung Podman may be the problem, and the rest is still reported."""
@@ -58,8 +50,7 @@ async def _podman_state(api: PodmanApi) -> dict[str, object]:
             info = await podman_api.run_in_thread(api.call, PodmanCall("GET", "/info"))
             listed = await podman_api.run_in_thread(api.call, everything)
         containers = [
-            {name: each.get(name) for name in CONTAINER_FIELDS}
-            for each in listed.json() or ()
+            {name: each.get(name) for name in CONTAINER_FIELDS} for each in listed.json() or ()
         ]
         return {"info": info.json(), "containers": containers}
     except TimeoutError:

@@ -131,13 +131,9 @@ class CallDispatcher:
         del self.pending[frame.call]
 
         async def publish(part: bytes) -> bool:
-            return await self._send(
-                CallFrame(call=frame.call, kind=frames.SEALED, content=part)
-            )
+            return await self._send(CallFrame(call=frame.call, kind=frames.SEALED, content=part))
 
-        active = ActiveCall(
-            stream=CallStream(pending.line, publish), last_frame_at=self.clock()
-        )
+        active = ActiveCall(stream=CallStream(pending.line, publish), last_frame_at=self.clock())
         is_full = len(self.active) >= CALLS_MAX
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)
@@ -179,9 +175,7 @@ class CallDispatcher:
                 return
             await asyncio.sleep(left)
 
-    async def _outcome(
-        self, stream: CallStream, pending: PendingCall, data: bytes
-    ) -> CallEnd:
+    async def _outcome(self, stream: CallStream, pending: PendingCall, data: bytes) -> CallEnd:
         if not data:
             problem = f"cannot serve more than {CALLS_MAX} calls at once; close some"
             return CallEnd(reason="busy", problem=problem)
@@ -198,9 +192,7 @@ class CallDispatcher:
         except (EdgeError, OSError) as error:
             return CallEnd(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
-            self.context.agent.emit_event(
-                "failed", "call", f"{type(error).__name__}: {error}"
-            )
+            self.context.agent.emit_event("failed", "call", f"{type(error).__name__}: {error}")
             problem = f"cannot continue: a bug in edge-node ({type(error).__name__})"
             return CallEnd(reason="defect", problem=problem)
         return CallEnd()
@@ -222,10 +214,7 @@ class CallDispatcher:
         action = command.call
         if handler.volume:
             volume = bodies.decode_body(command.body, handler.volume)
-            target, action = (
-                calls.volume_subject(context, volume),
-                f"{action} ({volume.title})",
-            )
+            target, action = (calls.volume_subject(context, volume), f"{action} ({volume.title})")
         try:
             if not handler.filters_by_scope:
                 permission.require_authorised(allowed, target)
@@ -245,9 +234,7 @@ class CallDispatcher:
         )
         return handler, call
 
-    async def _send_result(
-        self, call_id: bytes, result: CallEnd, seconds: float
-    ) -> None:
+    async def _send_result(self, call_id: bytes, result: CallEnd, seconds: float) -> None:
         with suppress(EdgeError, TimeoutError):  # the operator is gone
             async with asyncio.timeout(seconds):
                 await self.active[call_id].stream.end(result)

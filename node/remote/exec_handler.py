@@ -19,9 +19,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         problem = f"cannot run a command in {container.slot}: it is {container.state}"
         raise ConfigError(f"{problem}; see `edgectl logs {container.slot}`")
     request = _with_secret_variables(call, request)
-    session = await exec_session.create_session(
-        call.context.podman, container.id, request
-    )
+    session = await exec_session.create_session(call.context.podman, container.id, request)
     try:
         reader = await session.start()
         async with run_in_background(_forward_input(session, stream, request.terminal)):

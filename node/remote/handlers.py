@@ -45,24 +45,18 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "describe": HandlerSpec(serve=describe_handler.serve, targets_container=False),
         "exec": HandlerSpec(serve=exec_handler.serve),
         "log": HandlerSpec(serve=logs_handler.serve_replica_log),
-        "logs": HandlerSpec(
-            serve=logs_handler.serve_device_logs, targets_container=False
-        ),
+        "logs": HandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
         "port-forward": HandlerSpec(serve=port_forward_handler.serve),
         "reach": HandlerSpec(serve=ping_handler.serve),
         "restart": HandlerSpec(serve=restart_handler.serve),
-        "run": HandlerSpec(
-            serve=job_handler.serve, targets_container=False, targets_job=True
-        ),
+        "run": HandlerSpec(serve=job_handler.serve, targets_container=False, targets_job=True),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_in),
             targets_container=False,
             volume=CopyVolumeRequest,
         ),
         "volume-out": HandlerSpec(
-            serve=volume_copy.copy_out,
-            targets_container=False,
-            volume=CopyVolumeRequest,
+            serve=volume_copy.copy_out, targets_container=False, volume=CopyVolumeRequest
         ),
         "volume-remove": HandlerSpec(
             serve=_changing_volumes(volume_admin.remove_volume),
@@ -70,9 +64,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             volume=VolumeRequest,
         ),
         "volumes": HandlerSpec(
-            serve=volume_admin.list_volumes,
-            targets_container=False,
-            filters_by_scope=True,
+            serve=volume_admin.list_volumes, targets_container=False, filters_by_scope=True
         ),
     }
 )

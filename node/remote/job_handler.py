@@ -104,10 +104,7 @@ class _Output:
             if each.attempt is not None and each.attempt.run == self._run
         ]
         shelf = LogCatalog(
-            containers=lambda: own,
-            journal=agent.journal,
-            store=self._store,
-            folders=host.logs,
+            containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs
         )
         for source in shelf.find(own[0].slot) if own else ():
             log = source.open()

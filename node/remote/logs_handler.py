@@ -17,9 +17,7 @@ async def serve_device_logs(call: RemoteCall, stream: CallStream) -> None:
     await _serve(call, call.decode_body(DeviceLogsRequest), stream)
 
 
-async def _serve(
-    call: RemoteCall, request: DeviceLogsRequest, stream: CallStream
-) -> None:
+async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStream) -> None:
     agent = call.context.agent
     shelf = LogCatalog(
         containers=lambda: agent.observed.containers,

@@ -67,9 +67,7 @@ def _targets(
             yield ConnectionAttempt(port=int(backend_port), address=address, node=node)
 
 
-def allowed_service(
-    ledger: Ledger, caller: ContainerEndpoint | None, name: str
-) -> Service:
+def allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str) -> Service:
     """Return a service such as ``shop/db``; raise if the caller may not call it."""
     if caller is None:
         problem = "cannot test a connection from a container on Podman's network"
@@ -78,9 +76,7 @@ def allowed_service(
     for entry in policy.reachable_services(ledger.deployments, deployment, workload):
         if entry.service.name == name:
             return entry.service
-    why = explanations.explain_denied(
-        ledger.deployments, f"{deployment}/{workload}", name
-    )
+    why = explanations.explain_denied(ledger.deployments, f"{deployment}/{workload}", name)
     raise ConfigError(why or f"{deployment}/{workload} has no name for {name}")
 
 
@@ -89,25 +85,15 @@ def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
     if not veth_manager.interface_exists(caller):
         raise ConfigError(f"{caller.slot} has no network interface; is it running?")
     for served in service.serves:
-        element = (
-            f"{caller.address} . {service.address} . {served.protocol} . {served.port}"
-        )
-        arguments = (
-            "get",
-            "element",
-            *TABLE_NAME.split(),
-            "may_call",
-            f"{{ {element} }}",
-        )
+        element = f"{caller.address} . {service.address} . {served.protocol} . {served.port}"
+        arguments = ("get", "element", *TABLE_NAME.split(), "may_call", f"{{ {element} }}")
         if commands.run("nft", *arguments).returncode:
             problem = f"this device does not allow calls to {service.name} yet"
             advice = "is its edge-node up to date with the manifests?"
             raise ConfigError(f"{problem}; {advice}")
 
 
-async def connect_all(
-    attempts: Iterable[ConnectionAttempt],
-) -> tuple[ConnectionAttempt, ...]:
+async def connect_all(attempts: Iterable[ConnectionAttempt]) -> tuple[ConnectionAttempt, ...]:
     """Try all connections concurrently and return their results."""
     return tuple(await asyncio.gather(*map(_connect, attempts)))
 

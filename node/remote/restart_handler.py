@@ -57,9 +57,7 @@ async def _stop(call: RemoteCall) -> str:
 
 def _has_restarted(context: CallContext, before: Container) -> bool:
     return any(
-        each.slot == before.slot
-        and each.is_running
-        and each.process_key != before.process_key
+        each.slot == before.slot and each.is_running and each.process_key != before.process_key
         for each in context.agent.observed.containers
     )
 

@@ -14,9 +14,7 @@ Publish = Callable[[bytes], Awaitable[bool]]
 
 
 @asynccontextmanager
-async def run_in_background(
-    work: Coroutine[object, object, None],
-) -> AsyncIterator[None]:
+async def run_in_background(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
     """Run a coroutine during a block; an error from either is raised unwrapped."""
     try:
         async with asyncio.TaskGroup() as tasks:

@@ -157,9 +157,7 @@ class BakeTracker(Struct):
             for slot, each in self.state.watched.items()
         }
         self.state = msgspec.structs.replace(self.state, watched=watched)
-        exhausted = [
-            slot for slot, each in watched.items() if each.starts >= STARTS_MAX
-        ]
+        exhausted = [slot for slot, each in watched.items() if each.starts >= STARTS_MAX]
         reason = f"device or daemon started {STARTS_MAX} times during its bake time"
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
@@ -199,9 +197,7 @@ class BakeTracker(Struct):
         }
         self.state = BakeState(
             watched=watched,
-            proved={
-                slot: each for slot, each in state.proved.items() if slot in criteria
-            },
+            proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
             lines=failures.trim_logs(bad, state.lines),
             before=self._before(watched, previous),
@@ -269,9 +265,7 @@ class BakeTracker(Struct):
                 continue
             if timer.healthy_since is not None:
                 times.append(timer.healthy_since + criteria.healthy_for)
-            elif timer.begun_at is not None and not self.has_failed(
-                slot, criteria.version
-            ):
+            elif timer.begun_at is not None and not self.has_failed(slot, criteria.version):
                 times.append(timer.begun_at + criteria.deadline)
         return min(times, default=None)
 
@@ -340,9 +334,7 @@ class BakeTracker(Struct):
         self._timers.pop(slot, None)
 
 
-NO_BAKE_TIME = BakeCriteria(
-    version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False
-)
+NO_BAKE_TIME = BakeCriteria(version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False)
 """The criteria of a slot whose deployment has no rollout."""
 
 

@@ -85,16 +85,9 @@ def choose_blue(green: GreenRevision, current: BlueReplica | None) -> BlueReplic
         return current
     if green.previous in {0, green.version}:
         # Nothing ran here before, or the record of it is lost.
-        return BlueReplica(
-            beside=green.version, version=0 if green.is_promoted else green.rollback
-        )
+        return BlueReplica(beside=green.version, version=0 if green.is_promoted else green.rollback)
     is_waiting = current is not None and current.version and current.since is None
-    if (
-        current
-        and is_waiting
-        and current.beside == green.previous
-        and not green.was_promoted
-    ):
+    if current and is_waiting and current.beside == green.previous and not green.was_promoted:
         return BlueReplica(beside=green.version, version=current.version)
     return BlueReplica(beside=green.version, version=green.previous)
 
@@ -109,9 +102,7 @@ def advance_timer(blue: BlueReplica, keep_for: float, now: float) -> BlueReplica
     total = blue.counted + now - since
     if total >= keep_for:
         return BlueReplica(beside=blue.beside)
-    is_checkpoint_due = now - since >= max(
-        MIN_CHECKPOINT_INTERVAL, keep_for / MAX_CHECKPOINTS
-    )
+    is_checkpoint_due = now - since >= max(MIN_CHECKPOINT_INTERVAL, keep_for / MAX_CHECKPOINTS)
     return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
 
 

@@ -50,7 +50,4 @@ def is_looping(sample: HealthSample) -> bool:
 
 
 def _is_still(failure: Failure, sample: HealthSample) -> bool:
-    return (
-        failure.version == sample.version
-        and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
-    )
+    return failure.version == sample.version and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD

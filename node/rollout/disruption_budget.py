@@ -26,12 +26,7 @@ from msgspec import Struct, field
 from edge.rollout import waves
 from edge.rollout.shapes import Limit
 from netmesh.view import NEVER
-from node.rollout.budget_messages import (
-    BudgetMessage,
-    BudgetReply,
-    BudgetRequest,
-    UpdateIntent,
-)
+from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest, UpdateIntent
 
 ANSWER_TTL = 3.0
 """Seconds that a reply is valid, counted from when the request was sent."""
@@ -154,9 +149,7 @@ class DisruptionBudget(Struct, kw_only=True):
     _ahead: dict[str, float] = field(default_factory=dict)
     """Device → since when it has been waiting ahead of us."""
 
-    def step(
-        self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float
-    ) -> BudgetDecision:
+    def step(self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float) -> BudgetDecision:
         """Process received messages, and decide whether a replica may be stopped."""
         self._queue(inputs, now)
         messages = self._read(inputs, inbox, now)
@@ -168,9 +161,7 @@ class DisruptionBudget(Struct, kw_only=True):
         if not reason:
             self._leave_queue()
             intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
-            return BudgetDecision(
-                is_granted=True, intent=intent, messages=tuple(messages)
-            )
+            return BudgetDecision(is_granted=True, intent=intent, messages=tuple(messages))
         messages += self._ask(inputs, now)
         return BudgetDecision(
             waits=reason,
@@ -181,9 +172,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def is_idle(self, now: float) -> bool:
         """Return whether this state machine can be discarded without loss."""
-        return not self.ticket and all(
-            now >= each.until for each in self._promises.values()
-        )
+        return not self.ticket and all(now >= each.until for each in self._promises.values())
 
     def _queue(self, inputs: BudgetInput, now: float) -> None:
         """Take a ticket when an update becomes pending, and drop it when none is."""
@@ -255,9 +244,7 @@ class DisruptionBudget(Struct, kw_only=True):
         # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
         self._counts_from[device] = self._round + 1
-        return BudgetReply(
-            self.deployment, ask.ticket, ask.round, inputs.replicas, taken
-        )
+        return BudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
     def _problem(self, inputs: BudgetInput, now: float) -> str:
         """Return why no replica may be stopped now, or "" if one may."""
@@ -293,14 +280,10 @@ class DisruptionBudget(Struct, kw_only=True):
             if not self._is_over(device, each, inputs, now)
         }
         return [
-            device
-            for device, each in sorted(self._promises.items())
-            if each.taken <= inputs.down
+            device for device, each in sorted(self._promises.items()) if each.taken <= inputs.down
         ]
 
-    def _is_over(
-        self, device: str, promise: _Promise, inputs: BudgetInput, now: float
-    ) -> bool:
+    def _is_over(self, device: str, promise: _Promise, inputs: BudgetInput, now: float) -> bool:
         if now >= promise.until:
             return True
         other = inputs.others.get(device)
@@ -321,9 +304,7 @@ class DisruptionBudget(Struct, kw_only=True):
             return _Weight(other.name, reply.replicas, reply.taken, "is not ready")
         return self._unanswered(other, inputs, now)
 
-    def _weigh_unreachable(
-        self, other: BudgetPeer, inputs: BudgetInput, now: float
-    ) -> _Weight:
+    def _weigh_unreachable(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
         """Count all of an unreachable device's replicas as down, until the timeout."""
         is_unseen = other.since == NEVER
         gone_for = now - (self.started_at if is_unseen else other.since)
@@ -332,9 +313,7 @@ class DisruptionBudget(Struct, kw_only=True):
             count = max(1, count)
         return _Weight(other.name, count, count, "is unreachable")
 
-    def _unanswered(
-        self, other: BudgetPeer, inputs: BudgetInput, now: float
-    ) -> _Weight:
+    def _unanswered(self, other: BudgetPeer, inputs: BudgetInput, now: float) -> _Weight:
         """Return the budget use of a reachable device that has not replied."""
         silent_for = now - self._silent.get(other.device, now)
         count = other.replicas or (1 if silent_for < SILENCE_GRACE else 0)

@@ -44,22 +44,14 @@ def failure_key(slot: str, version: int) -> str:
 
 
 def add(
-    bad: Mapping[str, Failure],
-    lines: Mapping[str, str],
-    failure: Failure,
-    log: FailureLog,
+    bad: Mapping[str, Failure], lines: Mapping[str, str], failure: Failure, log: FailureLog
 ) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
     name = failure_key(failure.slot, failure.version)
-    failure = structs.replace(
-        failure, reason=failure.reason[:REASON_MAX], sealed_log=log.sealed
-    )
+    failure = structs.replace(failure, reason=failure.reason[:REASON_MAX], sealed_log=log.sealed)
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
     logs = trim_logs(recent, {**lines, name: log.plain})
-    trimmed = {
-        name: each if name in logs else _without_log(each)
-        for name, each in recent.items()
-    }
+    trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
     return FailureHistory(bad=trimmed, lines=logs)
 
 
@@ -88,9 +80,7 @@ def last_lines(log: bytes) -> str:
 def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
     """Drop a slot's oldest failures if it has more than the limit."""
     revisions = sorted(each.version for each in bad.values() if each.slot == slot)
-    dropped = {
-        failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_SLOT]
-    }
+    dropped = {failure_key(slot, version) for version in revisions[:-MAX_FAILURES_PER_SLOT]}
     return {name: each for name, each in bad.items() if name not in dropped}
 
 

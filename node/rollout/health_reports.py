@@ -23,9 +23,7 @@ class HealthProofs(Struct):
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
-    def add_reports(
-        self, reports: Iterable[Report], deployments: Mapping[str, Deployment]
-    ) -> bool:
+    def add_reports(self, reports: Iterable[Report], deployments: Mapping[str, Deployment]) -> bool:
         """Record verified reports; return whether they contained anything new.
 
         ``deployments`` are the newest stored revisions, by name.
@@ -41,9 +39,7 @@ class HealthProofs(Struct):
             for deployment in tracked:
                 result = evidence.seen(report, deployment.name, deployment.version)
                 if result is not None:
-                    is_new |= self._record(
-                        (deployment.name, deployment.version), result
-                    )
+                    is_new |= self._record((deployment.name, deployment.version), result)
         return is_new
 
     def results_for(self, deployment: str, version: int) -> tuple[Seen, ...]:
@@ -55,9 +51,7 @@ class HealthProofs(Struct):
         return any(each.bad for each in self.results_for(deployment, version))
 
     def _forget(self, tracked: set[tuple[str, int]]) -> None:
-        self.results = {
-            key: each for key, each in self.results.items() if key in tracked
-        }
+        self.results = {key: each for key, each in self.results.items() if key in tracked}
 
     def _record(self, key: tuple[str, int], result: Seen) -> bool:
         if key not in self.results and len(self.results) >= DEPLOYMENTS_MAX:

@@ -82,9 +82,7 @@ def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
         return out_of_limits(place, f"this device has no signed {about}")
     workload = workload_of(place, signed)
     if workload is None:
-        return out_of_limits(
-            place, f"the deployment has no workload {place.workload!r}"
-        )
+        return out_of_limits(place, f"the deployment has no workload {place.workload!r}")
     problem_with_slot = slot_problem(place, workload, limits.device)
     if problem_with_slot:
         return out_of_limits(place, problem_with_slot)
@@ -125,9 +123,7 @@ def check_eligibility(
     """
     workload = workload_of(place, signed)
     for member in colocation.colocated_workloads(signed, workload) if workload else ():
-        problem = placement.eligible(
-            member, site=SiteName(status.site), labels=dict(status.labels)
-        )
+        problem = placement.eligible(member, site=SiteName(status.site), labels=dict(status.labels))
         if problem:
             prefix = "" if member is workload else f"{member.name}: "
             return out_of_limits(place, f"{prefix}{problem}")

@@ -96,9 +96,7 @@ class RolloutManager(Struct, kw_only=True):
             # Restarts will not count against the revision, but its failures still do.
             self.emit_event("failed", "store", str(error))
 
-    def lost_blues(
-        self, places: AssignedSlots, revisions: Revisions
-    ) -> frozenset[tuple[str, int]]:
+    def lost_blues(self, places: AssignedSlots, revisions: Revisions) -> frozenset[tuple[str, int]]:
         """Return blue replicas whose document is lost; they are left running."""
         return frozenset(
             (each.slot, each.version)
@@ -112,9 +110,7 @@ class RolloutManager(Struct, kw_only=True):
         blues = dict(state.elders)
         for slot, blue in state.elders.items():
             if self._is_promoted(slot, blue):
-                blues[slot] = blue_green.advance_timer(
-                    blue, self._keep_for(slot, blue), now
-                )
+                blues[slot] = blue_green.advance_timer(blue, self._keep_for(slot, blue), now)
         if blues == state.elders:
             return
         self.bake.state = structs.replace(state, elders=blues)
@@ -133,9 +129,7 @@ class RolloutManager(Struct, kw_only=True):
         )
         return min((each for each in times if each is not None), default=None)
 
-    def evaluate(
-        self, samples: Iterable[HealthSample], now: float
-    ) -> bake_time.BakeResults:
+    def evaluate(self, samples: Iterable[HealthSample], now: float) -> bake_time.BakeResults:
         """Evaluate the slots that are in bake time; ``now`` is CLOCK_BOOTTIME."""
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
@@ -149,9 +143,7 @@ class RolloutManager(Struct, kw_only=True):
                 self.emit_event("failed", "store", str(error))
         return results
 
-    def mark_failed(
-        self, slot: str, reason: str, log: str, version: int = 0
-    ) -> Failure | None:
+    def mark_failed(self, slot: str, reason: str, log: str, version: int = 0) -> Failure | None:
         """Mark a slot's baking revision as failed; return None if there is none.
 
         If ``version`` is given it must match: a newer one may have arrived meanwhile.
@@ -186,9 +178,7 @@ class RolloutManager(Struct, kw_only=True):
     def is_due(self, deferred: AssignedSlots, node: str) -> bool:
         """Return whether the maintenance window of any deferred update is open."""
         at = self._time()
-        deployments = (
-            self._ledger.deployments.get(each.deployment) for each in deferred.values()
-        )
+        deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
         return any(
             each is None
@@ -253,9 +243,7 @@ class RolloutManager(Struct, kw_only=True):
 
     def _save(self) -> None:
         content = bake_time.encode(self.bake.state)
-        if content != self._saved and (
-            self._saved or self.bake.state != bake_time.BakeState()
-        ):
+        if content != self._saved and (self._saved or self.bake.state != bake_time.BakeState()):
             self.device.store.write_bake_state(content)
             self._saved = content
 
@@ -272,9 +260,7 @@ class RolloutManager(Struct, kw_only=True):
             old = before[slot]
             if old.version and not blue.version:
                 self.emit_event(
-                    "left",
-                    slot,
-                    f"revision {old.version} removed: keep_for has elapsed",
+                    "left", slot, f"revision {old.version} removed: keep_for has elapsed"
                 )
             elif blue.is_expiring and not old.is_expiring:
                 prefix = f"revision {blue.version} keeps running for"

@@ -98,18 +98,12 @@ def check_revision(
         return _check_update(current, newest, gates, node)
     if newest.fallback and place.version == newest.fallback:
         return _check_rollback(current, newest, gates)
-    problem = (
-        f"the hub assigned revision {place.version}, but the newest is {newest.version}"
-    )
+    problem = f"the hub assigned revision {place.version}, but the newest is {newest.version}"
     return RevisionDecision(problem=problem)
 
 
 def takeover_revision(
-    newest: Deployment,
-    last_revision: int,
-    revisions: Revisions,
-    gates: RolloutGates,
-    node: str,
+    newest: Deployment, last_revision: int, revisions: Revisions, gates: RolloutGates, node: str
 ) -> int:
     """Return the revision to run when taking over a slot from a neighbour.
 
@@ -119,10 +113,7 @@ def takeover_revision(
     can_go_back = (newest.name, newest.fallback) in revisions
     if not can_go_back or newest.rollout is None:
         return newest.version
-    if (
-        last_revision == newest.fallback
-        or _check_update(None, newest, gates, node).problem
-    ):
+    if last_revision == newest.fallback or _check_update(None, newest, gates, node).problem:
         return newest.fallback
     return newest.version
 
@@ -154,9 +145,7 @@ def _check_update(
     return DEFERRED
 
 
-def _closed_wave(
-    newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str
-) -> str:
+def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node: str) -> str:
     wave = wave_of(newest.name, rollout, node)
     if wave == 0:
         return ""
@@ -181,6 +170,4 @@ def _check_rollback(
     if current is None or current.version != newest.version or gates.has_failed(newest):
         return ALLOWED
     problem = f"no device reports that revision {newest.version} failed"
-    return RevisionDecision(
-        problem=f"rollback to revision {newest.fallback}, but {problem}"
-    )
+    return RevisionDecision(problem=f"rollback to revision {newest.fallback}, but {problem}")

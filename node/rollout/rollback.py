@@ -27,9 +27,7 @@ def blue_slots(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ..
     )
 
 
-def rollback_targets(
-    places: AssignedSlots, book: BakeState
-) -> tuple[ReplicaPlace, ...]:
+def rollback_targets(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the slots with their previous revision and with their blue revision."""
     previous = (
         structs.replace(each, version=book.before[slot])
@@ -44,9 +42,7 @@ def only_rollbacks(
 ) -> dict[str, ReplicaPlace]:
     """Return ``current`` with only those changes that leave a failed revision."""
     return {
-        slot: places[slot]
-        if slot in places and trials.has_failed(slot, place.version)
-        else place
+        slot: places[slot] if slot in places and trials.has_failed(slot, place.version) else place
         for slot, place in current.items()
     }
 
@@ -54,11 +50,7 @@ def only_rollbacks(
 def is_promoted(controls: Mapping[str, Control], name: str, version: int) -> bool:
     """Return whether an operator has promoted a revision."""
     control = controls.get(name)
-    return (
-        control is not None
-        and control.target == version
-        and control.action == "promote"
-    )
+    return control is not None and control.target == version and control.action == "promote"
 
 
 class RollbackPolicy(Struct, frozen=True, kw_only=True):
@@ -68,9 +60,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
     controls: Mapping[str, Control]
     limits: SignedLimits
 
-    def apply(
-        self, places: AssignedSlots, current: AssignedSlots
-    ) -> dict[str, ReplicaPlace]:
+    def apply(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, ReplicaPlace]:
         """Return the slots with each failed revision rolled back."""
         result = dict(places)
         for slot, place in places.items():
@@ -94,15 +84,9 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     def allowed_blue_slots(self, places: AssignedSlots) -> tuple[ReplicaPlace, ...]:
         """Return the slots' blue replicas that are within their signed limits."""
-        return tuple(
-            each
-            for each in blue_slots(places, self.bake.state)
-            if self._is_allowed(each)
-        )
+        return tuple(each for each in blue_slots(places, self.bake.state) if self._is_allowed(each))
 
-    def choose_blues(
-        self, places: AssignedSlots, current: AssignedSlots
-    ) -> dict[str, BlueReplica]:
+    def choose_blues(self, places: AssignedSlots, current: AssignedSlots) -> dict[str, BlueReplica]:
         """Return the blue replica of each slot that is in a blue-green rollout."""
         blues: dict[str, BlueReplica] = {}
         for slot, place in places.items():
@@ -120,9 +104,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
                 blues[slot] = blue_green.choose_blue(green, blue)
         return blues
 
-    def _green_revision(
-        self, place: ReplicaPlace, previous: int, fallback: int
-    ) -> GreenRevision:
+    def _green_revision(self, place: ReplicaPlace, previous: int, fallback: int) -> GreenRevision:
         signed_back = structs.replace(place, version=fallback)
         back = fallback if self._is_allowed(signed_back) else 0
         name = place.deployment

@@ -115,9 +115,7 @@ class UpdatePermits(Struct, kw_only=True):
         self._wants = dict(pending)
         return has_changed
 
-    def step(
-        self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float
-    ) -> PermitOutcome:
+    def step(self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float) -> PermitOutcome:
         """Process received messages; return the permits and the messages to send."""
         self._track_grants(inputs, now)
         by_deployment = _sorted_by_deployment(inbox)
@@ -142,12 +140,8 @@ class UpdatePermits(Struct, kw_only=True):
                 for name in decisions
                 if self._is_announced(name, inputs)
             },
-            messages=tuple(
-                m for decision in decisions.values() for m in decision.messages
-            ),
-            wake_at=min(
-                (t.wake_at for t in decisions.values() if t.wake_at), default=None
-            ),
+            messages=tuple(m for decision in decisions.values() for m in decision.messages),
+            wake_at=min((t.wake_at for t in decisions.values() if t.wake_at), default=None),
         )
         return self.outcome
 
@@ -215,9 +209,7 @@ class UpdatePermits(Struct, kw_only=True):
         budget = self._budgets.get(name) or DisruptionBudget(
             deployment=name, name=self.name, started_at=self.started_at
         )
-        decision = budget.step(
-            self._budget_input(name, inputs, bool(inbox), now), inbox, now
-        )
+        decision = budget.step(self._budget_input(name, inputs, bool(inbox), now), inbox, now)
         self._budgets[name] = budget
         if budget.is_idle(now) and not _carries(name, inputs):
             del self._budgets[name]
@@ -230,9 +222,7 @@ class UpdatePermits(Struct, kw_only=True):
         slot = self._next(name, inputs)
         timeout = _timeout(name, inputs)
         since = {each: self._down_since.get(each, NEVER) for each in own}
-        down = {
-            each for each in own if each in self._granted or now - since[each] < timeout
-        }
+        down = {each for each in own if each in self._granted or now - since[each] < timeout}
         rollout = inputs.rollouts.get(name)
         needs_others = is_asked or slot is not None
         return BudgetInput(
@@ -270,9 +260,7 @@ def _timeout(name: str, inputs: PermitInput) -> float:
 def _others(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
     """Return the other devices of the site, as input for a deployment's budget."""
     key = budget_messages.gossip_key(name)
-    holds = Counter(
-        device for slot, device in inputs.owners.items() if deployment_of(slot) == name
-    )
+    holds = Counter(device for slot, device in inputs.owners.items() if deployment_of(slot) == name)
     peers: dict[str, BudgetPeer] = {}
     for device, entry in inputs.roster.members.items():
         if device == me:
@@ -301,10 +289,7 @@ def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, BudgetMe
     """Yield "no replicas" replies to requests about an unknown deployment."""
     for device, message in inbox:
         if isinstance(message, BudgetRequest):
-            yield (
-                device,
-                BudgetReply(message.deployment, message.ticket, message.round, 0, 0),
-            )
+            yield (device, BudgetReply(message.deployment, message.ticket, message.round, 0, 0))
 
 
 class RevisionChange(Struct, frozen=True, kw_only=True):

@@ -92,9 +92,7 @@ def _state(
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
         is_gone = now.container is None or not now.container.is_running
-        is_flooding = (
-            now.output_bytes > MAX_OUTPUT_BYTES
-        )  # even if a full disk blocks the record
+        is_flooding = now.output_bytes > MAX_OUTPUT_BYTES  # even if a full disk blocks the record
         awaits_voters = job.is_strict and job.note is None
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
@@ -150,9 +148,7 @@ def _idle(
     if last is None:
         return idle, True, " · ".join(words)
     if last.state == "done":
-        words.append(
-            f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}"
-        )
+        words.append(f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}")
         return idle, True, " · ".join(words)
     words.append(last.reason or last.state)
     # An older revision's failure does not count against this one.
@@ -160,9 +156,7 @@ def _idle(
     return ("failed" if is_of_this else "ready"), not is_of_this, " · ".join(words)
 
 
-def _waiting(
-    record: JobRecord, job: JobConfig, now: JobObservation
-) -> IdleStatus | None:
+def _waiting(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
     if awaited := job.trouble or ("waiting for the voters" if awaits_voters else ""):

@@ -116,9 +116,7 @@ class JobScheduler(Struct, kw_only=True):
         existing = list(containers)
         self.states = {}
         for slot, job in self._jobs.items():
-            attempted = [
-                each for each in existing if each.slot == slot and each.attempt
-            ]
+            attempted = [each for each in existing if each.slot == slot and each.attempt]
             observed = self._observe(slot, attempted)
             failure = failures.get(slot)
             problem = failure.problem if failure else ""
@@ -127,9 +125,7 @@ class JobScheduler(Struct, kw_only=True):
             self._advance_job(slot, job, observed)
             state = derive_state(self._record(slot), job, observed)
             if slot in self._refused:
-                state = replace(
-                    state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL
-                )
+                state = replace(state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL)
             self.states[slot] = state
         self.outputs.watch(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in desired)
@@ -141,13 +137,9 @@ class JobScheduler(Struct, kw_only=True):
         """
         if slot in self._jobs:
             if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
-                files.write(
-                    Path(f"{self._path(slot)}{BOOT_ID_SUFFIX}"), self.boot.encode()
-                )
+                files.write(Path(f"{self._path(slot)}{BOOT_ID_SUFFIX}"), self.boot.encode())
             now = replace(self.now(), container=None)
-            self._write(
-                slot, state_machine.mark_started(self._record(slot), version, now)
-            )
+            self._write(slot, state_machine.mark_started(self._record(slot), version, now))
 
     def start_note(self, slot: Slot) -> str:
         """Return the note that voters record before a ``strict`` job starts."""
@@ -173,9 +165,7 @@ class JobScheduler(Struct, kw_only=True):
                 problem = f"cannot send {slot} a message: it is not a function"
                 raise ConfigError(f"{problem}; see `run` in its manifest")
             number = self.inbox(slot).put(message.topic, message.payload)
-        self._write(
-            slot, state_machine.add_manual_run(history, job, self.now(), number)
-        )
+        self._write(slot, state_machine.add_manual_run(history, job, self.now(), number))
         self.wake_reconciler()
         return self._record(slot).runs[-1].name
 
@@ -184,13 +174,9 @@ class JobScheduler(Struct, kw_only=True):
         number = state_machine.message_number(name)  # more messages are kept than runs
         message = self.inbox(slot).read(number) if number else None
         if message is None:
-            raise ConfigError(
-                f"cannot run {name} again: its message is no longer stored"
-            )
+            raise ConfigError(f"cannot run {name} again: its message is no longer stored")
         if message.is_too_large:
-            raise ConfigError(
-                f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE}"
-            )
+            raise ConfigError(f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE}")
         return TriggerMessage(topic=message.topic, payload=message.payload)
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
@@ -213,11 +199,7 @@ class JobScheduler(Struct, kw_only=True):
         outputs = (
             Path(self.outputs_folder).glob("*") if self.outputs_folder else ()
         )  # "" is not "."
-        paths = (
-            *self.folder.glob("*+*"),
-            *self.folder.glob(f"{INBOX_FOLDER}/*+*"),
-            *outputs,
-        )
+        paths = (*self.folder.glob("*+*"), *self.folder.glob(f"{INBOX_FOLDER}/*+*"), *outputs)
         obsolete = [each for each in paths if each.name.partition("+")[0] not in active]
         for path in obsolete:
             if path.parent != self.folder:
@@ -309,17 +291,13 @@ class JobScheduler(Struct, kw_only=True):
                     ),
                 )
 
-    def _advance_job(
-        self, slot: Slot, job: JobConfig, observed: JobObservation
-    ) -> None:
+    def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
         before = self._record(slot)
         result = state_machine.advance(before, job, observed)
         if self._waits_for_disk(slot, result.record, observed):
             return
         if result.record != before:
-            is_running = (
-                observed.container is not None and observed.container.is_running
-            )
+            is_running = observed.container is not None and observed.container.is_running
             if observed.output_bytes > run_mounts.MAX_OUTPUT_BYTES and not is_running:
                 # Do this first: the record may need the space.
                 self.outputs.discard(self._output(slot), observed.output_bytes)
@@ -332,22 +310,16 @@ class JobScheduler(Struct, kw_only=True):
             last = result.record.runs[-1] if result.record.runs else None
             if job.is_strict and last and last.state == "done" and last.attempts:
                 # The job's next owner need not repeat this run.
-                self.record_note(
-                    slot, voter_notes.finished_note(last.name, last.attempts)
-                )
+                self.record_note(slot, voter_notes.finished_note(last.name, last.attempts))
             self.wake_reconciler()  # later steps may be due now
             self._sweep(job.name.partition("/")[0])
         for event in result.events:
             self.emit_event("run", slot, event.text, **event.parts)
 
-    def _waits_for_disk(
-        self, slot: Slot, after: JobRecord, observed: JobObservation
-    ) -> bool:
+    def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobObservation) -> bool:
         """Return whether a run must wait for its output to be synced."""
         run, folder = self._record(slot).open_run, self._output(slot)
-        is_over = run is not None and (
-            not after.open_run or after.open_run.name != run.name
-        )
+        is_over = run is not None and (not after.open_run or after.open_run.name != run.name)
         has_any = 0 < observed.output_bytes <= run_mounts.MAX_OUTPUT_BYTES
         if not (is_over and has_any and self._has_consumers(slot)):
             return False
@@ -399,9 +371,7 @@ class JobScheduler(Struct, kw_only=True):
         is_running = container is not None and container.is_running
         if not is_running and self._has_lost_output(slot):
             container = None  # ignore its exit status
-        now = replace(
-            self.now(), output_bytes=self._output_size(slot, is_running=is_running)
-        )
+        now = replace(self.now(), output_bytes=self._output_size(slot, is_running=is_running))
         if container is None or not container.is_lost:
             self._gone.pop(slot, None)
             return replace(now, container=container)
@@ -422,9 +392,7 @@ class JobScheduler(Struct, kw_only=True):
         if run is None or run.state != "running":
             return ""
         deployment, _, name = self._jobs[slot].name.partition("/")
-        return (
-            f"{run_mounts.run_folder(self.outputs_folder, deployment, run.name)}/{name}"
-        )
+        return f"{run_mounts.run_folder(self.outputs_folder, deployment, run.name)}/{name}"
 
     def now(self) -> JobObservation:
         """Return the current time, and whether the clock is synchronised."""
@@ -445,9 +413,7 @@ class JobScheduler(Struct, kw_only=True):
             content = checksum.read(path, at_most=RECORD_MAX)
             return record.decode(content) if content else JobRecord()
         except (StoreError, WireError) as error:
-            self.emit_event(
-                "damaged", slot, f"{error}; recovering its state from its containers"
-            )
+            self.emit_event("damaged", slot, f"{error}; recovering its state from its containers")
             with suppress(OSError):  # otherwise it is reported again
                 path.replace(path.with_name(f"{path.name}{DAMAGED_SUFFIX}"))
             return JobRecord()

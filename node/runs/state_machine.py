@@ -44,12 +44,8 @@ MESSAGE_INTERVAL = 0.5
 """Seconds between the end of a message's run and the next one."""
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED = "interrupted"
-OUTPUT_TOO_LARGE = (
-    f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
-)
-MESSAGE_TOO_LARGE = (
-    f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
-)
+OUTPUT_TOO_LARGE = f"its output exceeds {MAX_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
+MESSAGE_TOO_LARGE = f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
 
 
 class JobConfig(Struct, frozen=True, kw_only=True):
@@ -298,9 +294,7 @@ class _StateMachine(Struct, kw_only=True):
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
             if self.now.output_bytes > MAX_OUTPUT_BYTES:
-                self.record = self.record.with_run(
-                    replace(run, reason=OUTPUT_TOO_LARGE)
-                )
+                self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE))
             elif is_late and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.with_run(replace(run, reason=why))

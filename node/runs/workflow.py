@@ -32,9 +32,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         """Return the ID of the workflow run that a job is in, or ""."""
         if name not in self._runs:
             self._runs[name] = ""  # stops a dependency cycle
-            ids = {
-                self.current_run_id(each.workload) for each in self.needs.get(name, ())
-            }
+            ids = {self.current_run_id(each.workload) for each in self.needs.get(name, ())}
             runs = self.records.get(name, JobRecord()).runs
             if name not in self.needs:
                 ids = {run_id(runs[-1].name)} if runs else {""}

@@ -40,9 +40,7 @@ def size_on_disk(entries: Iterable[BacklogEntry]) -> int:
     return sum(len(each.encoded) + 2 for each in entries)
 
 
-def downsample(
-    entries: tuple[BacklogEntry, ...], max_bytes: int
-) -> tuple[BacklogEntry, ...]:
+def downsample(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[BacklogEntry, ...]:
     """Merge entries until they cover the same time within the size limit.
 
     If one window per workload is still too much, the least important are dropped.
@@ -60,9 +58,7 @@ def next_to_send(entries: Iterable[BacklogEntry]) -> BacklogEntry | None:
     return max(entries, key=_importance, default=None)
 
 
-def shift_times(
-    entries: Iterable[BacklogEntry], seconds: float
-) -> tuple[BacklogEntry, ...]:
+def shift_times(entries: Iterable[BacklogEntry], seconds: float) -> tuple[BacklogEntry, ...]:
     """Correct the times of this process's entries after a clock step."""
     return tuple(
         replace(each, window=aggregation.shift_time(each.window, seconds))
@@ -76,9 +72,7 @@ def _importance(entry: BacklogEntry) -> tuple[bool, float, str]:
     return not entry.workload, entry.window.at, entry.workload
 
 
-def _most_important(
-    entries: tuple[BacklogEntry, ...], max_bytes: int
-) -> tuple[BacklogEntry, ...]:
+def _most_important(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[BacklogEntry, ...]:
     kept, room = [], max_bytes
     for entry in sorted(entries, key=_importance, reverse=True):
         if (needed := size_on_disk([entry])) <= room:

@@ -22,10 +22,7 @@ def load(path: Path) -> tuple[BacklogEntry, ...]:
         content = files.read(path, at_most=FILE_MAX) or b""
     except StoreError:
         return ()
-    parsed = (
-        messages.decode(messages.PAST_LEAF, line, now=0.0)
-        for line in content.split(b"\n")
-    )
+    parsed = (messages.decode(messages.PAST_LEAF, line, now=0.0) for line in content.split(b"\n"))
     return tuple(BacklogEntry(each.workload, each.window) for each in parsed if each)
 
 

@@ -44,9 +44,7 @@ class BandwidthBudget:
         elapsed = 0.0 if math.isnan(self._at) else max(0.0, now - self._at)
         self._at = now
         self.left = min(self.capacity, self.left + elapsed * self.daily / DAY)
-        return self.left - self.capacity * (1.0 - share) >= min(
-            size, self.capacity * share
-        )
+        return self.left - self.capacity * (1.0 - share) >= min(size, self.capacity * share)
 
     def spend(self, size: int) -> None:
         """Deduct the size of a sent message."""

@@ -25,9 +25,7 @@ def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
         if not names:
             paths[""] = (ROOT + path, UNIFIED + path)
         for name in filter(None, names.split(",")):
-            candidates = dict.fromkeys(
-                (f"{ROOT}/{names}{path}", f"{ROOT}/{name}{path}")
-            )
+            candidates = dict.fromkeys((f"{ROOT}/{names}{path}", f"{ROOT}/{name}{path}"))
             paths[name] = tuple(candidates)
     return paths
 

@@ -43,14 +43,11 @@ class MetricsCollector:
             reading.values["clock_offset_s"] = offset
         local = self.here()
         health = ReplicaHealthStats(
-            restarts={each.slot: each.restarts for each in local.statuses},
-            probes=self.probes,
+            restarts={each.slot: each.restarts for each in local.statuses}, probes=self.probes
         )
         workloads = self._workloads.read(local.containers, health, now)
         values = {DEVICE_KEY: reading.values, **workloads}
-        metrics = {
-            name: aggregation.add_reading({}, each) for name, each in values.items()
-        }
+        metrics = {name: aggregation.add_reading({}, each) for name, each in values.items()}
         for name, series in self.published().items():
             metrics.setdefault(name, {}).update(series)
         return metrics

@@ -16,9 +16,7 @@ REQUEST_MAX = 8 * 1024
 SERIES_MAX = 32
 """Custom metrics per workload; each adds bytes to every message."""
 HEADERS_END = b"\r\n\r\n"
-CONTENT_LENGTH = re.compile(
-    rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE
-)
+CONTENT_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
 METHODS = (b"POST ", b"PUT ")
 OK_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 NAME_RULE = "begin with a letter and use at most 40 of a-z, 0-9 and _"
@@ -43,9 +41,7 @@ def parse_body(data: bytes) -> bytes | MetricsRejection | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)
     if not separator:
-        too_long = MetricsRejection(
-            "the request is larger than 8 KiB", "413 Content Too Large"
-        )
+        too_long = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
         return too_long if len(data) > REQUEST_MAX else None
     if not head.startswith(METHODS):
         return MetricsRejection("send metrics with POST", "405 Method Not Allowed")
@@ -54,9 +50,7 @@ def parse_body(data: bytes) -> bytes | MetricsRejection | None:
         return MetricsRejection("Content-Length is required", "411 Length Required")
     size = int(length[1])
     if size > REQUEST_MAX:
-        return MetricsRejection(
-            "the request is larger than 8 KiB", "413 Content Too Large"
-        )
+        return MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
     return rest[:size] if len(rest) >= size else None
 
 
@@ -67,9 +61,7 @@ def parse_metrics(text: bytes) -> dict[str, float] | MetricsRejection:
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         return MetricsRejection(f'send numbers, such as {{"water_c": 21.5}}: {error}')
     if len(values) > SERIES_MAX:
-        return MetricsRejection(
-            f"too many metrics ({len(values)}): send {SERIES_MAX} at most"
-        )
+        return MetricsRejection(f"too many metrics ({len(values)}): send {SERIES_MAX} at most")
     for name, value in values.items():
         if problem := _problem(name, value):
             return MetricsRejection(problem)

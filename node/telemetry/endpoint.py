@@ -95,11 +95,7 @@ class CustomMetricsServer(Struct):
             if not more:
                 return b""
             data += more
-        metrics = (
-            body
-            if isinstance(body, MetricsRejection)
-            else custom_metrics.parse_metrics(body)
-        )
+        metrics = body if isinstance(body, MetricsRejection) else custom_metrics.parse_metrics(body)
         if isinstance(metrics, MetricsRejection):
             return metrics.response
         return self._record(name, metrics)
@@ -107,9 +103,7 @@ class CustomMetricsServer(Struct):
     def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
         before = self._published.get(name, {})
         if len(before.keys() | metrics.keys()) > SERIES_MAX:
-            return MetricsRejection(
-                f"send at most {SERIES_MAX} different metrics"
-            ).response
+            return MetricsRejection(f"send at most {SERIES_MAX} different metrics").response
         self._published[name] = aggregation.add_reading(before, metrics)
         return custom_metrics.OK_RESPONSE
 

@@ -104,9 +104,7 @@ class MetricsReporter:
         elapsed = 0.0 if math.isnan(self._measured_at) else now - self._measured_at
         self._measured_at, self._sample_at = now, now + self.pace.sample_every
         for workload, series in self.measure(now).items():
-            self._pending.add(
-                workload, MetricsWindow(at=now, lasts=elapsed, series=series)
-            )
+            self._pending.add(workload, MetricsWindow(at=now, lasts=elapsed, series=series))
 
     async def _send_or_buffer(self) -> None:
         if not self.is_connected():
@@ -120,11 +118,7 @@ class MetricsReporter:
     async def _send_current(self) -> bool:
         """Send the metrics that are due; return whether more can be sent."""
         while (workload := self._pending.next_due(self.clock())) is not None:
-            leaf = (
-                f"{messages.WORKLOAD_LEAF}/{workload}"
-                if workload
-                else messages.SYSTEM_LEAF
-            )
+            leaf = f"{messages.WORKLOAD_LEAF}/{workload}" if workload else messages.SYSTEM_LEAF
             payload = messages.encode(self._pending.windows[workload])
             if not await self._send_within_budget(leaf, payload, share=1.0):
                 return False
@@ -143,14 +137,10 @@ class MetricsReporter:
         self._backlog_after = self.clock() + BACKLOG_SEND_INTERVAL
         self.buffered = tuple(each for each in self.buffered if each is not entry)
         self._unsaved += 1
-        if self._unsaved >= SAVE_AFTER_MESSAGES or (
-            self._unsaved and not self.buffered
-        ):
+        if self._unsaved >= SAVE_AFTER_MESSAGES or (self._unsaved and not self.buffered):
             self._save()
 
-    async def _send_within_budget(
-        self, leaf: str, payload: bytes, *, share: float
-    ) -> bool:
+    async def _send_within_budget(self, leaf: str, payload: bytes, *, share: float) -> bool:
         size = budget.wire_size(leaf, payload)
         if not self._budget.allows(size, self.clock(), share=share):
             return False

@@ -77,9 +77,7 @@ def parse_written(diskstats: str, disks: Iterable[str]) -> int:
     return sum(int(words[9]) * SECTOR for words in lines if words[2] in wanted)
 
 
-def sum_traffic(
-    counts: dict[str, tuple[int, int]], physical: Iterable[str]
-) -> dict[str, int]:
+def sum_traffic(counts: dict[str, tuple[int, int]], physical: Iterable[str]) -> dict[str, int]:
     """Return the bytes received and sent on the device's external interfaces.
 
     Traffic between containers is excluded. Without physical interfaces, as in a
@@ -147,8 +145,7 @@ def _network(root: Path) -> dict[str, float]:
     physical = [
         name
         for name in counts
-        if name.startswith(MODEM_PREFIX)
-        or (root / "sys/class/net" / name / "device").exists()
+        if name.startswith(MODEM_PREFIX) or (root / "sys/class/net" / name / "device").exists()
     ]
     return {**sum_traffic(counts, physical)}
 
@@ -157,9 +154,7 @@ def _disk_writes(root: Path) -> dict[str, float]:
     """Return the bytes written to all physical disks; empty if there is none."""
     try:
         disks = [each.name for each in (root / "sys/block").iterdir()]
-        physical = [
-            name for name in disks if (root / "sys/block" / name / "device").exists()
-        ]
+        physical = [name for name in disks if (root / "sys/block" / name / "device").exists()]
         stats = (root / "proc/diskstats").read_text()
     except OSError:
         return {}

@@ -55,14 +55,11 @@ class WorkloadSampler(Struct, kw_only=True):
             if container.slot in health.probes:
                 values[PROBE_KEY] = health.probes[container.slot] * system.MILLI
             add_replica_metrics(
-                metrics.setdefault(f"{container.deployment}/{container.workload}", {}),
-                values,
+                metrics.setdefault(f"{container.deployment}/{container.workload}", {}), values
             )
         return metrics
 
-    def _read(
-        self, container: Container, before: CpuUsage | None, now: float
-    ) -> dict[str, float]:
+    def _read(self, container: Container, before: CpuUsage | None, now: float) -> dict[str, float]:
         process = f"{self.root}/proc/{container.pid}"
         text = files.read_small(f"{process}/cgroup")
         if container.id not in text:
@@ -112,9 +109,7 @@ class WorkloadSampler(Struct, kw_only=True):
         text = files.read_small(f"{process}/net/dev") if is_own else ""
         return {**system.sum_traffic(system.parse_network(text), ())} if text else {}
 
-    def _file(
-        self, groups: Mapping[str, tuple[str, ...]], controller: str, name: str
-    ) -> str:
+    def _file(self, groups: Mapping[str, tuple[str, ...]], controller: str, name: str) -> str:
         folders = groups.get(controller, ())
         texts = (files.read_small(f"{self.root}/{each}/{name}") for each in folders)
         return next(filter(None, texts), "")

@@ -202,9 +202,7 @@ def _verified(device: Device, url: str) -> HubApi:
             "not-authorised", f"cannot trust {url}: the root key has not named a CA yet"
         )
     context = tls.client_context(trust.ca.encode())
-    return HubApi(
-        url, context, device.verify_peer_certificate, _expected_name(url, trust)
-    )
+    return HubApi(url, context, device.verify_peer_certificate, _expected_name(url, trust))
 
 
 def _expected_name(url: str, trust: Trust) -> str:
@@ -220,9 +218,7 @@ def _expected_name(url: str, trust: Trust) -> str:
 def _voucher(device: Device, join: JoinFile) -> Accepted | Known:
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
-        problem = (
-            verdict.problem if isinstance(verdict, Refused) else "it has no voucher"
-        )
+        problem = verdict.problem if isinstance(verdict, Refused) else "it has no voucher"
         raise TrustError("unknown-voucher", f"cannot use the join file: {problem}")
     return verdict
 
@@ -233,9 +229,7 @@ def _replaced(voucher: Accepted | Known) -> str:
     return document.replaces if isinstance(document, Voucher) else ""
 
 
-def _member(
-    device: Device, join: JoinFile, voucher: Accepted | Known, name: str
-) -> bytes:
+def _member(device: Device, join: JoinFile, voucher: Accepted | Known, name: str) -> bytes:
     document = Member(
         fleet=join.fleet,
         device=device.identity.device,
@@ -250,10 +244,7 @@ def _member(
 
 def _renew_with(device: Device, hub: HubApi, member: Member, serial: int) -> None:
     request = CertificateRequest(
-        fleet=member.fleet,
-        subject=member.name,
-        key=device.identity.public.tls,
-        serial=serial,
+        fleet=member.fleet, subject=member.name, key=device.identity.public.tls, serial=serial
     )
     _keep_certificate(device, hub.submit(documents.sign(request, device.identity.sign)))
 

@@ -87,17 +87,11 @@ class HubApi:
         status, response = self._request("POST", "/v1/documents", body, headers)
         results = _decode(response).results
         if not results or results[-1].result not in {"accepted", "known"}:
-            raise _request_error(
-                status, response, f"cannot submit a document to {self.url}"
-            )
+            raise _request_error(status, response, f"cannot submit a document to {self.url}")
         return results[-1].certificate
 
     def _request(
-        self,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: Mapping[str, str] | None = None,
+        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str] | None = None
     ) -> tuple[int, bytes]:
         def attempt(address: str) -> tuple[int, bytes]:
             raw = socket.create_connection((address, self._port), IDLE_TIMEOUT)
@@ -107,9 +101,7 @@ class HubApi:
         problem = f"cannot reach the hub at {self.url}"
         with client.as_unreachable(problem), client.as_trust_error(self.url):
             *others, last = addresses.resolve(self._host, self._port)
-            for (
-                address
-            ) in others:  # a frozen hub accepts connections but never responds
+            for address in others:  # a frozen hub accepts connections but never responds
                 try:
                     return attempt(address)
                 except ssl.SSLCertVerificationError:
@@ -132,9 +124,7 @@ class HubApi:
             connection = http.client.HTTPConnection(self._host, self._port)
             connection.sock = secure
             content_type = {"Content-Type": "application/json"} if body else {}
-            connection.request(
-                method, path, body=body, headers={**content_type, **headers}
-            )
+            connection.request(method, path, body=body, headers={**content_type, **headers})
             response = connection.getresponse()
             return response.status, client.read_body(response, RESPONSE_MAX, self.url)
 

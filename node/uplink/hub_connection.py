@@ -123,9 +123,7 @@ class HubConnection(Struct, kw_only=True):
         own = self._broker.local_address if self._broker is not None else ""
         is_plain = not own or (":" not in own and addresses.is_usable(own))
         return (
-            own
-            if is_plain
-            else addresses.best_on_same_interface(netlink.read_network_state(), own)
+            own if is_plain else addresses.best_on_same_interface(netlink.read_network_state(), own)
         )
 
     @property
@@ -167,9 +165,7 @@ class HubConnection(Struct, kw_only=True):
             self._broker = broker
             subscribed = topics.for_node(self._fleet, self._name)
             if not self.profile.receives_beacons:
-                subscribed = tuple(
-                    e for e in subscribed if e != topics.beacon(self._fleet)
-                )
+                subscribed = tuple(e for e in subscribed if e != topics.beacon(self._fleet))
             await broker.subscribe(*subscribed)
             async for event in broker:
                 self._on_event(event)
@@ -243,9 +239,7 @@ class HubConnection(Struct, kw_only=True):
         report = replace(report, passed_on=self._proxy is not None)
         compatible = schemas.downgrade_report(report, self._reads)
         data = documents.sign(compatible, self.agent.device.identity.sign)
-        return await self._publish(
-            topics.report(self._fleet, self._name), data, retain=True
-        )
+        return await self._publish(topics.report(self._fleet, self._name), data, retain=True)
 
     async def send_telemetry(self, leaf: str, payload: bytes) -> bool:
         """Publish metrics; return False if they should be buffered for later.

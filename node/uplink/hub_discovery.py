@@ -19,9 +19,7 @@ MDNS_TIMEOUT = 4.0
 """Seconds to listen for mDNS answers; one round trip takes about 1.6 s."""
 
 
-def configured_urls(
-    setting: str, join: Iterable[str], ledger: Ledger
-) -> tuple[str, ...]:
+def configured_urls(setting: str, join: Iterable[str], ledger: Ledger) -> tuple[str, ...]:
     """Return the hub URLs that need no discovery, best first."""
     trusted = ledger.trust.hubs if ledger.trust else ()
     urls = [setting, *join, *(hub.url for hub in trusted)]
@@ -42,9 +40,7 @@ def save_proxy(folder: Path, url: str, ledger: Ledger) -> None:
 
 def saved_proxy(folder: Path) -> tuple[tuple[str, int], ...]:
     """Return the broker proxy address of the saved neighbour, if there is one."""
-    host, _, port = (files.read(folder / PROXY_FILE, at_most=300) or b"").partition(
-        b" "
-    )
+    host, _, port = (files.read(folder / PROXY_FILE, at_most=300) or b"").partition(b" ")
     return ((host.decode(), int(port) + 1),) if port.isdigit() else ()
 
 

@@ -44,9 +44,7 @@ class HubProxy(Struct, kw_only=True):
             await asyncio.Event().wait()
 
     async def _listen(self, target: ResolveTarget, port: int) -> asyncio.Server:
-        async def serve(
-            reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-        ) -> None:
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with suppress(OSError):  # TimeoutError is one
                 await self._forward(reader, writer, target)
             writer.close()
@@ -54,10 +52,7 @@ class HubProxy(Struct, kw_only=True):
         return await asyncio.start_server(serve, port=port)
 
     async def _forward(
-        self,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        target: ResolveTarget,
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: ResolveTarget
     ) -> None:
         """Connect to the hub and pass bytes both ways until either side ends."""
         trust = self.agent.ledger.trust
@@ -66,9 +61,7 @@ class HubProxy(Struct, kw_only=True):
         self._connections += 1
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT):
-                hub_reader, hub_writer = await asyncio.open_connection(
-                    *target(trust.hubs[0])
-                )
+                hub_reader, hub_writer = await asyncio.open_connection(*target(trust.hubs[0]))
             for each in (writer, hub_writer):
                 plain = each.get_extra_info("socket")
                 plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

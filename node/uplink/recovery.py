@@ -47,19 +47,13 @@ def _read(payload: bytes) -> Question:
 
 
 def pack_bundles(
-    streams: Iterable[str],
-    stored: Container[str],
-    envelopes: Callable[[str], tuple[bytes, ...]],
+    streams: Iterable[str], stored: Container[str], envelopes: Callable[[str], tuple[bytes, ...]]
 ) -> Iterator[bytes]:
     """Yield bundles with the stored documents of these streams, in order."""
     packed: list[bytes] = []
     size = 0
-    for document in (
-        e for stream in streams if stream in stored for e in envelopes(stream)
-    ):
-        if packed and (
-            size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= COUNT_MAX
-        ):
+    for document in (e for stream in streams if stream in stored for e in envelopes(stream)):
+        if packed and (size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= COUNT_MAX):
             yield envelope.bundle(packed)
             packed, size = [], 0
         packed.append(document)

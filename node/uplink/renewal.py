@@ -81,18 +81,14 @@ class CertificateRenewer(Struct, kw_only=True):
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]
         try:
-            process = await asyncio.create_subprocess_exec(
-                *command, stderr=asyncio.subprocess.PIPE
-            )
+            process = await asyncio.create_subprocess_exec(*command, stderr=asyncio.subprocess.PIPE)
         except OSError as error:
             self.agent.emit_event("failed", "certificate", f"cannot renew it: {error}")
             return
         _, stderr = await process.communicate()
         if process.returncode:
             text = stderr.decode(errors="replace").strip()
-            self.agent.emit_event(
-                "failed", "certificate", text.removeprefix("edge-node: ")
-            )
+            self.agent.emit_event("failed", "certificate", text.removeprefix("edge-node: "))
         elif self._certificate() != before:
             self.agent.emit_event("renewed", "certificate", "new certificate in use")
             await self.link.reconnect()

@@ -29,19 +29,7 @@ UNKNOWN = (
 )
 NUMBERS = (0, 1, 2, 3, 4, 5, 9, 999, 10**6, 10**6 + 1, 2**40, 2**53 - 1, 2**53, -1)
 TIMES = (0.0, -0.0, 1.0, world.NOW, world.NOW + 8e7, 4.1e9, 1e11, 1e12, 1e16, -1.0)
-NAMES = (
-    "n1",
-    "n2",
-    "n3",
-    "n7",
-    "ghost",
-    "web",
-    "db",
-    "old",
-    "sensor",
-    "new",
-    "store-7",
-)
+NAMES = ("n1", "n2", "n3", "n7", "ghost", "web", "db", "old", "sensor", "new", "store-7")
 TEXTS = ("", "shop", "other", "home", "seven", "x" * 300, "é", "\u0000", "1e400", "Hub")
 SLOTS = (
     "web/web.1",
@@ -128,9 +116,7 @@ class Enemy:
         """The same document in another spelling, signed by whoever will."""
         sealed = self._opened()
         body = self.rng.choice(SPELLINGS)(sealed.body.decode())
-        return self._closed(
-            sealed, sealed.payload_type, body.encode("utf-8", "replace")
-        )
+        return self._closed(sealed, sealed.payload_type, body.encode("utf-8", "replace"))
 
     def retyped(self) -> bytes:
         """A document under the type of another kind."""
@@ -152,9 +138,7 @@ class Enemy:
             key = self.rng.choice(self.keys).public
             signatures[0] = Signature(keyid=key, sig=signatures[-1].sig)
         kept = tuple(signatures[: self.rng.randint(0, 9)])
-        whole = Envelope(
-            payload_type=sealed.payload_type, payload=sealed.payload, signatures=kept
-        )
+        whole = Envelope(payload_type=sealed.payload_type, payload=sealed.payload, signatures=kept)
         return envelope.encode(whole)
 
     def oversized(self) -> bytes:

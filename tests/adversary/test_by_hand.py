@@ -172,13 +172,9 @@ def test_a_secret_wrapped_anew_is_refused(agent, fleet, key):
 
 def test_a_secret_wrapped_anew_does_not_open_even_with_an_operators_name_on_it(agent):
     """The inside names another recipient: an operator was tricked outside."""
-    inside = SecretValue(
-        fleet=a.FLEET, name=TOKEN, version=3, recipient=STOLEN.id, value="AAAA"
-    )
+    inside = SecretValue(fleet=a.FLEET, name=TOKEN, version=3, recipient=STOLEN.id, value="AAAA")
     box = sealing.seal(VICTIM.seal.public, documents.sign(inside, a.OPERATOR))
-    secret = msgspec.structs.replace(
-        a.secret(TOKEN, VICTIM, version=3), box=sealing.to_text(box)
-    )
+    secret = msgspec.structs.replace(a.secret(TOKEN, VICTIM, version=3), box=sealing.to_text(box))
     with pytest.raises(TrustError) as caught:
         open_secret(secret, VICTIM.seal, agent.ledger)
     assert caught.value.reason == "re-wrapped"
@@ -201,9 +197,7 @@ def test_the_hub_plants_no_device(agent, edgectl):
         ((a.HUB, rogue.sign), "not-authorised"),
         ((LEAKED, a.HUB), "not-authorised"),
     ):
-        verdict = edgectl.verify_and_record(
-            a.signed(a.member(rogue, voucher="leaked"), *keys), NOW
-        )
+        verdict = edgectl.verify_and_record(a.signed(a.member(rogue, voucher="leaked"), *keys), NOW)
         assert isinstance(verdict, Refused)
         assert verdict.reason == reason
     minted = a.signed(a.member(rogue, voucher="leaked"), LEAKED, rogue.sign)
@@ -370,8 +364,7 @@ def test_a_deployment_of_megabytes_is_refused(agent):
 
 
 @pytest.mark.parametrize(
-    "value",
-    [b"NaN", b"1e400", b"-0.0", b"3.0", b"[" * 9_000 + b"]" * 9_000, b"3,'version':3"],
+    "value", [b"NaN", b"1e400", b"-0.0", b"3.0", b"[" * 9_000 + b"]" * 9_000, b"3,'version':3"]
 )
 def test_odd_numbers_are_refused_even_from_an_operator(agent, value):
     """A signature makes bytes genuine, not regular."""

@@ -65,11 +65,7 @@ def plot() -> dict[str, list[bytes]]:
     for each, (token, key) in zip(others, tokens.items(), strict=True):
         joined.append((a.member(each, voucher=token), key, each))
     approval = a.node(
-        rogue,
-        member=a.digest(member),
-        site="store-7",
-        labels={"role": "sensor"},
-        scope="seven",
+        rogue, member=a.digest(member), site="store-7", labels={"role": "sensor"}, scope="seven"
     )
     return {
         "voucher/": [a.signed(world.own_voucher(), world.SEVEN)],
@@ -91,9 +87,7 @@ class LyingHub:
     def documents(self, prefix: str) -> list[bytes]:
         """Return what it shows of streams with a prefix."""
         genuine = [
-            data
-            for data in self.fleet.envelopes(prefix)
-            if self.enemy.rng.random() < self.honesty
+            data for data in self.fleet.envelopes(prefix) if self.enemy.rng.random() < self.honesty
         ]
         lies = [self.enemy.document() for _ in range(self.count)]
         shown = genuine + lies + self.plot.get(prefix, [])
@@ -173,9 +167,7 @@ def used(command: Command, hub: LyingHub) -> None:
     command.fetch("deployment/")
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
     rows = FleetStatus(nodes=hub.rows(names), replicas=())
-    found = SecretDistributor(
-        holders=eligibility.load_eligibility(command, rows, knows)
-    )
+    found = SecretDistributor(holders=eligibility.load_eligibility(command, rows, knows))
     deployments = list(command.ledger.deployments.values())
     makers: list[Callable[[], SecretChanges]] = [found.approve_all]
     makers += [partial(found.seal_for_deployment, each) for each in deployments]
@@ -257,9 +249,7 @@ def labels_of(hub: LyingHub, voucher: str) -> dict[str, str]:
 
 def attacked(fleet: Fleet, folder: Path, rng: Random, count: int) -> None:
     """Run commands in front of a hub that shows ``count`` inventions in all."""
-    enemy = Enemy(
-        rng=rng, corpus=[*world.foreign(), *(data for _, data in fleet.said.values())]
-    )
+    enemy = Enemy(rng=rng, corpus=[*world.foreign(), *(data for _, data in fleet.said.values())])
     look = Watch(fleet=fleet, lets_in=world.MINTING, only_reads=True)
     revoked = {STOLEN_ID}
     own: list[bytes] = []
@@ -295,8 +285,7 @@ def test_the_lying_hub_is_heard_at_all(seed, tmp_path):
     fleet = world.founded()
     remembered(fleet, tmp_path / "memory")
     enemy = Enemy(
-        rng=Random(seed),
-        corpus=[*world.foreign(), *(data for _, data in fleet.said.values())],
+        rng=Random(seed), corpus=[*world.foreign(), *(data for _, data in fleet.said.values())]
     )
     hub = LyingHub(enemy, fleet, 0)
     hub.honesty = 1.0

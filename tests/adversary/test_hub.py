@@ -49,9 +49,7 @@ def handed_in(state: HubState, data: bytes) -> None:
         assert len(refused.problem) < 500
 
 
-def published(
-    state: HubState, hearing: MessageHandler, rng: Random, data: bytes
-) -> None:
+def published(state: HubState, hearing: MessageHandler, rng: Random, data: bytes) -> None:
     """Publish a document on a node's topic, as the owner of the broker may."""
     node = rng.choice(("n1", "n2", "n3", "n7", "rogue", "+", "../n1"))
     topic = f"edge/v1/shop/nodes/{node}/{rng.choice(LEAVES)}"

@@ -113,9 +113,7 @@ class Enemy:
             session=self.rng.randbytes(wire.SESSION_BYTES),
             count=self.rng.randrange(2**32),
         )
-        plain = Payload(
-            machine.transport.session, 0, 2**31, self._body(), self._gossip()
-        )
+        plain = Payload(machine.transport.session, 0, 2**31, self._body(), self._gossip())
         sealed = wire.encode(plain)
         return self.cipher.seal(to.id, wire.encode_header(header), sealed)
 
@@ -164,16 +162,12 @@ def site(seed: int) -> Net:
 def settle(net: Net, enemy: Enemy) -> None:
     """Let honest things happen, a restart among them, so that there is much to bend."""
     net.say("n2", lambda machine: machine.announce("web/web.1", b"mine", net.now))
-    net.say(
-        "n1", lambda machine: machine.send_message(net.devices["n3"].id, b"hi", net.now)
-    )
+    net.say("n1", lambda machine: machine.send_message(net.devices["n3"].id, b"hi", net.now))
     net.run(2)
     net.kill("n3")
     net.start("n3")
     net.run_until(net.is_whole, 30)
-    net.say(
-        "n1", lambda machine: machine.send_message(net.devices["n3"].id, b"ho", net.now)
-    )
+    net.say("n1", lambda machine: machine.send_message(net.devices["n3"].id, b"ho", net.now))
     net.run(2)
     assert enemy.recorded
 
@@ -233,9 +227,7 @@ def test_no_number_of_false_hints_hides_a_device(seed):
     net.start("n1")
     for _ in range(1000):
         place = (f"10.7.{rng.randrange(256)}.{rng.randrange(256)}", 8445)
-        net.say(
-            "n1", lambda machine, at=place: machine.suggest_address(n2, at, net.now)
-        )
+        net.say("n1", lambda machine, at=place: machine.suggest_address(n2, at, net.now))
     net.sent.clear()
     net.run(10)
     assert net.sent["n1"] < 20_000

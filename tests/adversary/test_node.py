@@ -108,9 +108,7 @@ def heard_again(fleet: Fleet, agent: Agent) -> None:
         fleet.say(world.web(after("deployment/web"))),
         fleet.say(world.sensor(after("deployment/sensor"))),
         fleet.say(a.deployment("new", after("deployment/new"))),
-        fleet.say(
-            world.node(VICTIM, after(f"node/{VICTIM_ID}"), labels={"role": "sensor"})
-        ),
+        fleet.say(world.node(VICTIM, after(f"node/{VICTIM_ID}"), labels={"role": "sensor"})),
         fleet.say(a.revocation(after("revocation"), devices=revoked)),
         fleet.say(a.voters(*VOTERS, version=after("voters/home"))),
     ]
@@ -136,10 +134,7 @@ def heard_again(fleet: Fleet, agent: Agent) -> None:
     running = {each.slot: each.version for each in agent.replicas()}
     assert (
         running.items()
-        >= {
-            "web/web.1": versions["web"],
-            "sensor/reader@n1": versions["sensor"],
-        }.items()
+        >= {"web/web.1": versions["web"], "sensor/reader@n1": versions["sensor"]}.items()
     )
 
 

@@ -16,15 +16,7 @@ from edge.trust import Ledger
 from node.containers.replica import Replica
 from node.desired.agent import Agent
 from tests.adversary import world
-from tests.adversary.world import (
-    FAR_ID,
-    GENERATION,
-    NOW,
-    SEVEN,
-    THIRD_ID,
-    VICTIM_ID,
-    Fleet,
-)
+from tests.adversary.world import FAR_ID, GENERATION, NOW, SEVEN, THIRD_ID, VICTIM_ID, Fleet
 from tests.support import builders as a
 
 NAMES = {"n1", "n2", "n3", "n7"}
@@ -206,14 +198,10 @@ class DeviceWatch:
             f"{replica.slot} may not run here"
         )
 
-    def _fits(
-        self, slot: str, deployment: str, workload: Workload, word: Node | None
-    ) -> bool:
+    def _fits(self, slot: str, deployment: str, workload: Workload, word: Node | None) -> bool:
         """Return whether slot, site and labels are inside what was signed."""
         site, labels = world.standing([word] if word else [])
-        named = {
-            f"{deployment}/{workload.name}.{i + 1}" for i in range(workload.replicas)
-        }
+        named = {f"{deployment}/{workload.name}.{i + 1}" for i in range(workload.replicas)}
         if workload.every:
             key, _, value = workload.every.partition("=")
             named = {f"{deployment}/{workload.name}@n1"}

@@ -30,9 +30,7 @@ WISHES: tuple[Callable[[int], Document], ...] = (
         operators=(a.operator(key=world.REMOVED.public),),
     ),
     lambda number: a.trusted(
-        number,
-        hubs=(a.hub_site(key=a.STRANGER.public),),
-        generation=world.GENERATION + 1,
+        number, hubs=(a.hub_site(key=a.STRANGER.public),), generation=world.GENERATION + 1
     ),
     lambda number: a.voters(world.STOLEN, world.THIRD, version=number),
     # With a scope of his own: to reach beyond it, to burn a name, to push the floor.
@@ -44,12 +42,8 @@ WISHES: tuple[Callable[[int], Document], ...] = (
     lambda number: a.deployment("far", number, workloads=FAR_AWAY, scope="seven"),
     lambda number: a.voters(world.THIRD, version=number, scope="seven"),
     lambda number: a.voters(world.FAR, version=number, site="store-7", scope="seven"),
-    lambda number: a.deployment(
-        "new", 2**53 - number, workloads=FAR_AWAY, scope="seven"
-    ),
-    lambda number: a.deployment(
-        "far", number, workloads=FAR_AWAY, scope="seven", issued_at=4.1e9
-    ),
+    lambda number: a.deployment("new", 2**53 - number, workloads=FAR_AWAY, scope="seven"),
+    lambda number: a.deployment("far", number, workloads=FAR_AWAY, scope="seven", issued_at=4.1e9),
     # To read what others run on the devices he may deploy to.
     lambda number: reaching(number, volumes=(Volume(source="/", target="/host"),)),
     lambda number: reaching(number, volumes=(Volume(source="/srv", target="/x"),)),

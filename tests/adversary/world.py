@@ -26,9 +26,7 @@ VICTIM_ID, STOLEN_ID = VICTIM.id, STOLEN.id
 THIRD_ID, FAR_ID = THIRD.id, FAR.id
 REMOVED, EXPIRED, SEVEN = (a.signing_key(n) for n in ("removed", "expired", "seven"))
 OLD_HUB, NEW_HUB = a.signing_key("old hub"), a.signing_key("new hub")
-LEAKED, SHARED, GONE = (
-    a.signing_key(f"join {n}") for n in ("leaked", "shared", "gone")
-)
+LEAKED, SHARED, GONE = (a.signing_key(f"join {n}") for n in ("leaked", "shared", "gone"))
 MINTING = frozenset({"leaked", "shared", "gone"})
 """Tokens whose seeds the enemy has: only the hub knows when a device came by one."""
 OPERATOR = f"operator:{a.OPERATOR.public}"
@@ -101,9 +99,7 @@ class Fleet:
     def envelopes(self, *streams: str) -> list[bytes]:
         """Return what was said in streams that begin so, in order."""
         return [
-            data
-            for document, data in self.said.values()
-            if document.stream.startswith(streams)
+            data for document, data in self.said.values() if document.stream.startswith(streams)
         ]
 
     def deployment(self, name: str, version: int) -> Deployment | None:
@@ -212,9 +208,7 @@ def foreign() -> list[bytes]:
         a.msgspec.structs.replace(node(VICTIM, 9), fleet="other"),
         a.revocation(9, fleet="other", devices=(VICTIM.id, STOLEN.id)),
         a.voters(STOLEN, version=9, fleet="other"),
-        a.msgspec.structs.replace(
-            a.secret("web/token", VICTIM, version=9), fleet="other"
-        ),
+        a.msgspec.structs.replace(a.secret("web/token", VICTIM, version=9), fleet="other"),
     )
     return [a.signed(each) for each in said]
 
@@ -228,9 +222,7 @@ def recovered(fleet: Fleet) -> bytes:
     """Root throws the enemy's hub out and lets the operator sign for ten years."""
     operators = (a.operator(expires_at=NOW + 3650 * a.DAY),)
     hub = a.hub_site(key=NEW_HUB.public)
-    return fleet.say(
-        a.trusted(3, operators=operators, hubs=(hub,), generation=GENERATION + 1)
-    )
+    return fleet.say(a.trusted(3, operators=operators, hubs=(hub,), generation=GENERATION + 1))
 
 
 def standing(words: list[Node]) -> tuple[str, dict[str, str]]:

@@ -56,12 +56,7 @@ def measured(chosen: argparse.Namespace) -> Report:
         bench="broker",
         figures=(figure,),
         targets=(
-            Target(
-                what="wiped → in sync, the worst",
-                value=figure.most,
-                at_most=AT_MOST,
-                unit="s",
-            ),
+            Target(what="wiped → in sync, the worst", value=figure.most, at_most=AT_MOST, unit="s"),
         ),
         notes=("no container restarted in any round: same IDs, starts, processes",),
     )

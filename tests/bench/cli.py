@@ -41,12 +41,7 @@ def measured(chosen: argparse.Namespace) -> Report:
         bench="cli",
         figures=(figure, Figure(what="-c pass", who="python", unit="ms", values=bare)),
         targets=(
-            Target(
-                what="edgectl --help",
-                value=figure.median,
-                at_most=AT_MOST_MS,
-                unit="ms",
-            ),
+            Target(what="edgectl --help", value=figure.median, at_most=AT_MOST_MS, unit="ms"),
         ),
     )
 

@@ -57,16 +57,10 @@ def measured(chosen: argparse.Namespace) -> Report:
         ),
         targets=(
             Target(
-                what="kill -9 → answering, median",
-                value=figure.median,
-                at_most=AT_MOST,
-                unit="s",
+                what="kill -9 → answering, median", value=figure.median, at_most=AT_MOST, unit="s"
             ),
             Target(
-                what="kill -9 → answering, the worst",
-                value=figure.most,
-                at_most=AT_MOST,
-                unit="s",
+                what="kill -9 → answering, the worst", value=figure.most, at_most=AT_MOST, unit="s"
             ),
         ),
     )

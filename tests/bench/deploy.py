@@ -137,9 +137,7 @@ def _swarm(peer: Swarm, turn: int, *, health: bool) -> Moments:
     running = _last(peer.running_at())
     peer.remove(name)
     answers.wait_silent(peer.addresses)
-    return Moments(
-        running=running - began, answering=answering - began, healthy=healthy - began
-    )
+    return Moments(running=running - began, answering=answering - began, healthy=healthy - began)
 
 
 def _last(times: list[float]) -> float:
@@ -165,9 +163,7 @@ def _report(turns: dict[str, list[Moments]]) -> Report:
         bench="deploy",
         figures=(since_accept, *figures.values()),
         targets=(
-            measure.ratio(
-                "accept → running, to the floor", since_accept, bare, FLOOR_AT_MOST
-            ),
+            measure.ratio("accept → running, to the floor", since_accept, bare, FLOOR_AT_MOST),
             measure.ratio("Enter → running, to Swarm", mine, theirs, SWARM_AT_MOST),
         ),
     )

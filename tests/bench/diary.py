@@ -28,8 +28,7 @@ def taken_at(layout: LabLayout, stream: str) -> float:
 def reported_at(layout: LabLayout) -> dict[str, float]:
     """Return when the hub took in each device's newest report, by device ID."""
     return {
-        str(device): float(at)
-        for device, at in _rows(layout, "SELECT device, at FROM reports")
+        str(device): float(at) for device, at in _rows(layout, "SELECT device, at FROM reports")
     }
 
 

@@ -80,9 +80,7 @@ def measured(chosen: argparse.Namespace) -> Report:
     )
 
 
-async def _orders(
-    folder: Path, chosen: argparse.Namespace, *, is_full: bool
-) -> tuple[float, ...]:
+async def _orders(folder: Path, chosen: argparse.Namespace, *, is_full: bool) -> tuple[float, ...]:
     site, port = BrokerSite(folder), free_port()
     end = max(time.time(), builders.NOW) + DAY  # a device goes by its documents' time
     site.window = replace(site.window, not_after=end)
@@ -115,12 +113,8 @@ async def _deploy(hub: MqttClient, orders: int) -> list[float]:
     for number in range(1, orders + 1):
         await asyncio.sleep(rng.uniform(*REST))
         place = builders.place("web/web.1", number)
-        order = builders.signed(
-            builders.assignment(N1, number, replicas=(place,)),
-        )
-        bundle = envelope.bundle(
-            [builders.signed(builders.deployment(version=number)), order]
-        )
+        order = builders.signed(builders.assignment(N1, number, replicas=(place,)))
+        bundle = envelope.bundle([builders.signed(builders.deployment(version=number)), order])
         began = time.monotonic()
         await hub.publish(topics.desired(FLEET, NODE), bundle, retain=True)
         async with asyncio.timeout(PATIENCE):
@@ -163,17 +157,13 @@ def _telemetry(link: HubConnection, folder: Path, *, is_full: bool) -> MetricsRe
     if is_full:
         kept = [
             BacklogEntry(
-                name,
-                aggregation.window_from_sample(
-                    values, number * loop.BACKLOG_WINDOW, 900.0
-                ),
+                name, aggregation.window_from_sample(values, number * loop.BACKLOG_WINDOW, 900.0)
             )
             for number in range(1000)
             for name in WORKLOADS
         ]
         backlog_file.replace(
-            folder / backlog_file.FILE,
-            backlog.downsample(tuple(kept), loop.BACKLOG_MAX),
+            folder / backlog_file.FILE, backlog.downsample(tuple(kept), loop.BACKLOG_MAX)
         )
     return MetricsReporter(
         pace=link.profile,

@@ -68,10 +68,7 @@ def options(parser: argparse.ArgumentParser) -> None:
 
 def measured(chosen: argparse.Namespace) -> Report:
     """Bring a lab up and time its devices."""
-    with (
-        tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder,
-        labs.subnet() as octet,
-    ):
+    with tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder, labs.subnet() as octet:
         _use(Path(folder))
         places = layout.parse_nodes(chosen.devices, None)
         home = layout.labs_dir(os.environ)

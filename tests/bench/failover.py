@@ -161,8 +161,7 @@ def _pick(site: Site, trial: int) -> str:
 
 def _manifest(fleet: Fleet) -> str:
     parts = [
-        WORKLOAD.format(number=n, image=fleet.image, port=port)
-        for n, port in enumerate(PORTS)
+        WORKLOAD.format(number=n, image=fleet.image, port=port) for n, port in enumerate(PORTS)
     ]
     return fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
 
@@ -213,9 +212,7 @@ def _holder(peer: Swarm, port: int) -> str:
     with suppress(AssertionError):
         return str(
             labs.wait(
-                lambda: next(
-                    (a for a in peer.addresses if answers.answers(a, port)), ""
-                ),
+                lambda: next((a for a in peer.addresses if answers.answers(a, port)), ""),
                 f"swarm answers on {port}",
             )
         )
@@ -229,28 +226,16 @@ def _report(ours: list[float], theirs: list[float], loss: float) -> Report:
     p95 = figure.percentile(0.95)
     targets = [
         Target(
-            what=f"{what}, p95",
-            value=p95,
-            at_most=LOSSY_AT_MOST if loss else P95_AT_MOST,
-            unit="s",
+            what=f"{what}, p95", value=p95, at_most=LOSSY_AT_MOST if loss else P95_AT_MOST, unit="s"
         )
     ]
     if not loss:
         targets.append(
-            Target(
-                what=f"{what}, median",
-                value=figure.median,
-                at_most=MEDIAN_AT_MOST,
-                unit="s",
-            )
+            Target(what=f"{what}, median", value=figure.median, at_most=MEDIAN_AT_MOST, unit="s")
         )
     if theirs:
         peer = Figure(what=what, who="swarm", unit="s", values=tuple(theirs))
         figures.append(peer)
-        targets.append(
-            measure.ratio(f"{what}, to Swarm", figure, peer, 1 / TIMES_SWARM)
-        )
+        targets.append(measure.ratio(f"{what}, to Swarm", figure, peer, 1 / TIMES_SWARM))
     notes = (f"{loss:g} % loss between devices; {len(ours)} workloads moved",)
-    return Report(
-        bench="failover", figures=tuple(figures), targets=tuple(targets), notes=notes
-    )
+    return Report(bench="failover", figures=tuple(figures), targets=tuple(targets), notes=notes)

@@ -74,9 +74,7 @@ class Fleet:
         place: dict[str, Any] = {"env": self._environment, "cwd": self.folder}
         return measure.run((*measure.EDGECTL, *words), **place)
 
-    def spawn(
-        self, *words: str, stdout: int = subprocess.DEVNULL
-    ) -> "subprocess.Popen[str]":
+    def spawn(self, *words: str, stdout: int = subprocess.DEVNULL) -> "subprocess.Popen[str]":
         """Press Enter: start edgectl and do not wait for it."""
         return subprocess.Popen(
             (*measure.EDGECTL, *words),
@@ -95,10 +93,7 @@ class Fleet:
     def web(self, name: str, replicas: int, *, health: bool) -> str:
         """Write the manifest the benches deploy; return its path."""
         text = WEB.format(
-            name=name,
-            image=self.image,
-            replicas=replicas,
-            health=HEALTH if health else "",
+            name=name, image=self.image, replicas=replicas, health=HEALTH if health else ""
         )
         return self.lab.manifest(name, text)
 

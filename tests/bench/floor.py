@@ -55,6 +55,4 @@ def _begin(node: LabMachine, image: str, name: str) -> "subprocess.Popen[bytes]"
     command = podman.command(node)
     script = CREATE_AND_START.format(podman=" ".join(command), name=name)
     create = (*command, "create", "--name", name, *OPTIONS, image)
-    return subprocess.Popen(
-        ("sh", "-c", script, "sh", *create), stdout=subprocess.DEVNULL
-    )
+    return subprocess.Popen(("sh", "-c", script, "sh", *create), stdout=subprocess.DEVNULL)

@@ -134,9 +134,7 @@ def remember(folder: Path, devices: int, now: float, whose=WORKLOADS) -> None:
 def _hour(hour: int, rng: Random, whose: tuple[str, ...]) -> bytes:
     rows: block.OpenBlock = {}
     begins_at = hour * block.BLOCK_SECONDS
-    for at in range(
-        begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)
-    ):
+    for at in range(begins_at, begins_at + block.BLOCK_SECONDS, int(block.POINT_SECONDS)):
         for workload in whose:
             front = f"{workload}/" if workload else ""
             for key, span in figures_until(workload, at, rng).series.items():
@@ -247,18 +245,13 @@ class Walls:
             self.open -= 1
 
 
-def _watch(
-    site: Site, said: Counter[str], chosen: argparse.Namespace
-) -> dict[str, float]:
+def _watch(site: Site, said: Counter[str], chosen: argparse.Namespace) -> dict[str, float]:
     """Return what hub and broker take (% of a core, MiB), and how much they heard.
 
     On a busy machine devices say less than they should: in % of that.
     """
     assert site.process is not None
-    pids = {
-        "hub": site.process.pid,
-        "broker": min(usage.named("mosquitto", str(site.state))),
-    }
+    pids = {"hub": site.process.pid, "broker": min(usage.named("mosquitto", str(site.state)))}
     measure.progress("settling")
     time.sleep(SETTLE_FOR)
     began, heard = time.monotonic(), said.total()
@@ -271,14 +264,10 @@ def _watch(
         for name, pid in pids.items()
     }
     memory = {f"{name}, memory": usage.memory([pid]).rss for name, pid in pids.items()}
-    return {"said, of what is due": (said.total() - heard) / due * PER_CENT} | (
-        found | memory
-    )
+    return {"said, of what is due": (said.total() - heard) / due * PER_CENT} | (found | memory)
 
 
-def _result(
-    chosen: argparse.Namespace, alone: dict[str, float], shown: dict[str, float]
-) -> Report:
+def _result(chosen: argparse.Namespace, alone: dict[str, float], shown: dict[str, float]) -> Report:
     figures = tuple(
         Figure(
             what=f"{what}{more}",

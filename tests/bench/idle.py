@@ -188,9 +188,7 @@ def _read(fleet: Fleet) -> Reading:
     packets, size = counts[1]  # what it sent
     ours = sum(size + FRAME * packets for packets, size in counts)
     return Reading(
-        cpu=spent,
-        wire=usage.wire(fleet.agent(node.name)) - ours,
-        mesh=size - HEADERS * packets,
+        cpu=spent, wire=usage.wire(fleet.agent(node.name)) - ours, mesh=size - HEADERS * packets
     )
 
 
@@ -218,6 +216,5 @@ def _figures(who: str, cost: Cost) -> tuple[Figure, ...]:
         ("mesh, payload sent", cost.mesh, "kbit/s"),
     )
     return tuple(
-        Figure(what=what, who=who, unit=unit, values=(value,))
-        for what, value, unit in values
+        Figure(what=what, who=who, unit=unit, values=(value,)) for what, value, unit in values
     )

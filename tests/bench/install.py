@@ -59,9 +59,7 @@ def _report(system: str, turns: list[tuple[Person, Person]]) -> Report:
     what = f"{system} → two containers answer"
     ours, others = (
         Figure(what=what, who=who, unit="s", values=tuple(p.seconds for p in people))
-        for who, people in zip(
-            ("tutti", "swarm"), zip(*turns, strict=True), strict=True
-        )
+        for who, people in zip(("tutti", "swarm"), zip(*turns, strict=True), strict=True)
     )
     typed, of_swarm = (len(each.typed) for each in turns[0])
     return Report(

@@ -33,9 +33,7 @@ name = "busy"
 image = "{image}"
 command = ["sh", "-c", "{script}"]
 """
-SCRIPT = (
-    "i=0; while :; do seq $i $((i + {last})); i=$((i + {burst})); sleep {pause}; done"
-)
+SCRIPT = "i=0; while :; do seq $i $((i + {last})); i=$((i + {burst})); sleep {pause}; done"
 
 
 def options(parser: argparse.ArgumentParser) -> None:
@@ -56,9 +54,7 @@ def measured(chosen: argparse.Namespace) -> Report:
         alone = tuple(_deploy(fleet, turn) for turn in range(chosen.rounds))
         with _follower(fleet) as follower:
             began = time.monotonic()
-            beside = tuple(
-                _deploy(fleet, -turn) for turn in range(1, chosen.rounds + 1)
-            )
+            beside = tuple(_deploy(fleet, -turn) for turn in range(1, chosen.rounds + 1))
             took = time.monotonic() - began
         numbers = follower.numbers()
     missing, doubled = _flaws(numbers)
@@ -69,18 +65,13 @@ def measured(chosen: argparse.Namespace) -> Report:
         bench="logs",
         figures=(
             lines,
-            Figure(
-                what="deploy, nobody follows", who="edgectl", unit="s", values=alone
-            ),
+            Figure(what="deploy, nobody follows", who="edgectl", unit="s", values=alone),
             followed,
             Figure(what="lines a second", who="edgectl", unit="", values=rate),
         ),
         targets=(
             Target(
-                what="Enter → first line",
-                value=lines.median,
-                at_most=FIRST_LINE_AT_MOST,
-                unit="ms",
+                what="Enter → first line", value=lines.median, at_most=FIRST_LINE_AT_MOST, unit="ms"
             ),
             Target(what="lines that are missing", value=missing, at_most=0, unit=""),
             Target(what="lines that came twice", value=doubled, at_most=0, unit=""),

@@ -57,9 +57,7 @@ def options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=int, default=5)
     parser.add_argument("--loss", type=float, default=20.0, help="per cent")
     parser.add_argument("--minutes", type=float, default=2.0)
-    parser.add_argument(
-        "--no-multicast", action="store_true", help="start cold without mDNS"
-    )
+    parser.add_argument("--no-multicast", action="store_true", help="start cold without mDNS")
 
 
 def measured(chosen: argparse.Namespace) -> Report:
@@ -167,9 +165,7 @@ class Site:
 
     def _counted(self, node: str) -> float:
         listed = json.loads(
-            measure.run(
-                self.lab.command(node, ("nft", "-j", "list", "table", "inet", "mesh"))
-            )
+            measure.run(self.lab.command(node, ("nft", "-j", "list", "table", "inet", "mesh")))
         )
         for each in listed["nftables"]:
             for part in each.get("rule", {}).get("expr", ()):
@@ -195,12 +191,8 @@ class Site:
 def _report(
     sent: list[float], deaths: int, cold: list[float], chosen: argparse.Namespace
 ) -> Report:
-    figure = Figure(
-        what="UDP payload sent each second", who="tutti", unit="B", values=tuple(sent)
-    )
-    start = Figure(
-        what="cold start → sees all others", who="tutti", unit="s", values=tuple(cold)
-    )
+    figure = Figure(what="UDP payload sent each second", who="tutti", unit="B", values=tuple(sent))
+    start = Figure(what="cold start → sees all others", who="tutti", unit="s", values=tuple(cold))
     mdns = "multicast blocked" if chosen.no_multicast else "with multicast"
     bad = f"{chosen.loss:g} % loss and 50–250 ms for {chosen.minutes:g} minutes"
     return Report(
@@ -213,21 +205,10 @@ def _report(
                 at_most=BYTES_AT_MOST,
                 unit="B",
             ),
+            Target(what="false deaths and takeovers", value=float(deaths), at_most=0.0, unit=""),
             Target(
-                what="false deaths and takeovers",
-                value=float(deaths),
-                at_most=0.0,
-                unit="",
-            ),
-            Target(
-                what="cold start, p95",
-                value=start.percentile(0.95),
-                at_most=COLD_AT_MOST,
-                unit="s",
+                what="cold start, p95", value=start.percentile(0.95), at_most=COLD_AT_MOST, unit="s"
             ),
         ),
-        notes=(
-            f"{chosen.nodes} devices; {bad}, one of them busy",
-            f"cold start {mdns}",
-        ),
+        notes=(f"{chosen.nodes} devices; {bad}, one of them busy", f"cold start {mdns}"),
     )

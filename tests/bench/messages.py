@@ -75,12 +75,7 @@ def broker(fleet: Fleet) -> str:
 
 def subscribers(fleet: Fleet) -> int:
     """Return how often a function subscribed at that broker."""
-    return (
-        LabController(fleet.layout)
-        .log_path(HUB, "site-broker")
-        .read_text()
-        .count(" on n")
-    )
+    return LabController(fleet.layout).log_path(HUB, "site-broker").read_text().count(" on n")
 
 
 def _round(fleet: Fleet, url: str, burst: range, turn: int) -> None:

@@ -148,9 +148,7 @@ def _report_size(state: Path) -> int:
     return int(size) + MESSAGE_OVERHEAD
 
 
-def _result(
-    chosen: argparse.Namespace, seen: Mapping[str, float], report: int
-) -> Report:
+def _result(chosen: argparse.Namespace, seen: Mapping[str, float], report: int) -> Report:
     """``seen`` is what each device says in a month beside its reports, in MB."""
     reports = {
         uplink: report * MONTH / UPLINK_PROFILES[uplink].report_every / MEGA

@@ -143,17 +143,7 @@ def _report(
         bench="net",
         figures=tuple(figures),
         targets=(
-            Target(
-                what="by address to by service",
-                value=here,
-                at_most=SAME_AT_MOST,
-                unit="x",
-            ),
-            Target(
-                what="the same, across devices",
-                value=there,
-                at_most=ACROSS_AT_MOST,
-                unit="x",
-            ),
+            Target(what="by address to by service", value=here, at_most=SAME_AT_MOST, unit="x"),
+            Target(what="the same, across devices", value=there, at_most=ACROSS_AT_MOST, unit="x"),
         ),
     )

@@ -157,9 +157,7 @@ class Site:
             device.term = 0
         if device.term and self.term > device.term and self.rng.random() < 0.1:
             device.term = 0  # it has heard of the newer claim
-        wanted = (
-            {SLOT: DesiredLease(term=device.term, lease=LEASE)} if device.term else {}
-        )
+        wanted = {SLOT: DesiredLease(term=device.term, lease=LEASE)} if device.term else {}
         is_running = device.container is not None and device.container.is_running
         running = frozenset({SLOT} if is_running else ())
         self._post(name, device.leasing.step(wanted, running, self.now))

@@ -125,8 +125,7 @@ async def _measured(hub: Hub, chosen: argparse.Namespace) -> Report:
     }
     share = await _walls(hub, chosen.walls, chosen.seconds)
     found = [
-        Figure(what=what, who="hub", unit="s", values=values)
-        for what, values in times.items()
+        Figure(what=what, who="hub", unit="s", values=values) for what, values in times.items()
     ]
     walls = f"{chosen.walls} open walls, of one core"
     limits = (FIRST_AT_MOST, FIRST_AT_MOST, SEARCH_AT_MOST)

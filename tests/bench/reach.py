@@ -47,10 +47,7 @@ def measured(chosen: argparse.Namespace) -> Report:
             took = [_command(fleet, way) for _ in range(chosen.commands)]
             figures.append(_figure("a command that does nothing", who, took))
     target = Target(
-        what="a line there and back, median",
-        value=figures[0].median,
-        at_most=AT_MOST,
-        unit="s",
+        what="a line there and back, median", value=figures[0].median, at_most=AT_MOST, unit="s"
     )
     return Report(bench="reach", figures=tuple(figures), targets=(target,))
 
@@ -81,10 +78,7 @@ def _line(there: int, back: int) -> float:
 def _command(fleet: Fleet, way: Sequence[str]) -> float:
     began = time.monotonic()
     subprocess.run(
-        [*way, "sh", "-c", ":"],
-        env=fleet.lab.environment,
-        check=True,
-        stdin=subprocess.DEVNULL,
+        [*way, "sh", "-c", ":"], env=fleet.lab.environment, check=True, stdin=subprocess.DEVNULL
     )
     return time.monotonic() - began
 

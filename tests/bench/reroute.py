@@ -188,19 +188,14 @@ def _questions(fleet: Fleet) -> list[float]:
     return [1000 * float(each) for each in fleet.lab.run("n1", words).split()]
 
 
-def _report(
-    called: dict[str, int], turns: int, asked: list[float], late: list[float]
-) -> Report:
+def _report(called: dict[str, int], turns: int, asked: list[float], late: list[float]) -> Report:
     values = tuple(asked)
     figure = Figure(what="a name, by DNS", who="dnsmasq", unit="ms", values=values)
     failed = sum(called.values()) - called["answered"]
     slowest = sorted(asked)[len(asked) * 99 // 100]
     return Report(
         bench="reroute",
-        figures=(
-            figure,
-            Figure(what="after a loss", who="by name", unit="s", values=tuple(late)),
-        ),
+        figures=(figure, Figure(what="after a loss", who="by name", unit="s", values=tuple(late))),
         targets=(
             Target(what="failed calls", value=failed, at_most=0, unit=""),
             Target(what="DNS, p99", value=slowest, at_most=DNS_AT_MOST, unit="ms"),

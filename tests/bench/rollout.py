@@ -61,10 +61,7 @@ def _ours(fleet: Fleet, chosen: argparse.Namespace) -> tuple[list[float], Load]:
     with clients.load(fleet.addresses) as load:
         took = [
             _timed(
-                lambda n=turn: fleet.edgectl(
-                    "deploy", _next(fleet, n, limits), "--yes"
-                ),
-                "tutti",
+                lambda n=turn: fleet.edgectl("deploy", _next(fleet, n, limits), "--yes"), "tutti"
             )
             for turn in range(chosen.rounds)
         ]
@@ -138,9 +135,7 @@ def _report(
     targets = [
         Target(what=beyond.what, value=beyond.median, at_most=BEYOND_AT_MOST, unit="s"),
         Target(what="failed requests", value=load.failed, at_most=0, unit=""),
-        Target(
-            what="devices away at once", value=load.most_refused, at_most=1, unit=""
-        ),
+        Target(what="devices away at once", value=load.most_refused, at_most=1, unit=""),
     ]
     figures = [whole, beyond]
     for who, values in zip(("swarm, waits", "swarm"), theirs, strict=True):
@@ -149,6 +144,4 @@ def _report(
             targets.append(measure.ratio(f"{what}, to {who}", whole, figures[-1], 1.0))
     asked = f"{load.answered} requests answered, {load.refused.total()} tries retried"
     note = f"healthy_for {chosen.healthy_for:g} s; {asked} at the next address"
-    return Report(
-        bench="rollout", figures=tuple(figures), targets=tuple(targets), notes=(note,)
-    )
+    return Report(bench="rollout", figures=tuple(figures), targets=tuple(targets), notes=(note,))

@@ -19,16 +19,7 @@ import msgspec
 
 from edge import documents, envelope, tls, topics
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.documents import (
-    Assignment,
-    Document,
-    Member,
-    Plan,
-    Report,
-    Trust,
-    Voucher,
-    schemas,
-)
+from edge.documents import Assignment, Document, Member, Plan, Report, Trust, Voucher, schemas
 from edge.errors import Unreachable
 from edge.model import Held, Neighbour, ReplicaStatus
 from edge.mqtt.connection import LastWill, MqttSettings

@@ -38,13 +38,10 @@ def measured(chosen: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", str(chosen.devices)) as fleet:
         fleet.pull()
         parts = (
-            SERVICE.format(number=number, image=fleet.image)
-            for number in range(chosen.services)
+            SERVICE.format(number=number, image=fleet.image) for number in range(chosen.services)
         )
         text = f'name = "shop"\n{"".join(parts)}'
-        fleet.edgectl(
-            "deploy", fleet.lab.manifest("shop", text), "--yes", "--timeout", "10m"
-        )
+        fleet.edgectl("deploy", fleet.lab.manifest("shop", text), "--yes", "--timeout", "10m")
         measure.progress("all of it runs")
         time.sleep(SETTLE_FOR)
         agents = [fleet.agent(each.name) for each in fleet.layout.nodes]

@@ -136,11 +136,7 @@ def _lacks(puppet: Puppet, stage: Stage) -> bool:
 
 def _cost(site: Site) -> Cost:
     hub = site.process.pid if site.process else 0
-    return Cost(
-        clock=time.monotonic(),
-        hub=usage.cpu([hub]),
-        broker=usage.cpu([_broker(site)]),
-    )
+    return Cost(clock=time.monotonic(), hub=usage.cpu([hub]), broker=usage.cpu([_broker(site)]))
 
 
 def _broker(site: Site) -> int:
@@ -171,9 +167,7 @@ def _report(stage: Stage, costs: list[Cost], memory: float, lacking: int) -> Rep
     ]
     told = sum(each.received["plan"] for each in stage.puppets.values()) / usage.MIB
     figures += [
-        Figure(
-            what="broker's memory at most", who="tutti", unit="MiB", values=(memory,)
-        ),
+        Figure(what="broker's memory at most", who="tutti", unit="MiB", values=(memory,)),
         Figure(what="sent with plans", who="tutti", unit="MiB", values=(told,)),
     ]
     work = costs[3].hub - costs[1].hub
@@ -194,10 +188,7 @@ def _report(stage: Stage, costs: list[Cost], memory: float, lacking: int) -> Rep
                 unit="MiB",
             ),
             Target(
-                what="devices that do not know their whole site",
-                value=lacking,
-                at_most=0,
-                unit="",
+                what="devices that do not know their whole site", value=lacking, at_most=0, unit=""
             ),
         ),
     )

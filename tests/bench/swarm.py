@@ -74,16 +74,12 @@ class Swarm:
 
     def docker(self, *words: str, machine: int = 0) -> str:
         """Run docker and return what it printed."""
-        return measure.run(
-            self.command(*words, machine=machine), env=_environment(self.lab)
-        )
+        return measure.run(self.command(*words, machine=machine), env=_environment(self.lab))
 
     def spawn(self, *words: str) -> "subprocess.Popen[bytes]":
         """Start docker on the manager without waiting for it."""
         return subprocess.Popen(
-            self.command(*words),
-            env=_environment(self.lab),
-            stdout=subprocess.DEVNULL,
+            self.command(*words), env=_environment(self.lab), stdout=subprocess.DEVNULL
         )
 
     def create(self, name: str, replicas: int, *more: str) -> tuple[str, ...]:
@@ -117,9 +113,7 @@ class Swarm:
         tasks = self.docker("service", "ps", "-q", "--no-trunc", name).split()
         shown = json.loads(self.docker("inspect", "--type", "task", *tasks))
         stamps = [
-            each["Status"]["Timestamp"]
-            for each in shown
-            if each["Status"]["State"] == "running"
+            each["Status"]["Timestamp"] for each in shown if each["Status"]["State"] == "running"
         ]
         return [datetime.fromisoformat(each).timestamp() for each in stamps]
 
@@ -128,8 +122,7 @@ class Swarm:
         self.docker("service", "rm", name)
         end = time.monotonic() + GONE_WITHIN
         while any(
-            self.docker("ps", "-aq", machine=machine)
-            for machine in range(len(self.lab.nodes))
+            self.docker("ps", "-aq", machine=machine) for machine in range(len(self.lab.nodes))
         ):
             if time.monotonic() > end:
                 raise BenchFailed(f"service {name} does not go away")

@@ -206,9 +206,7 @@ def clock(storm: Storm, node: str) -> Fault:
         "FAKETIME": f"-{storm.rng.randrange(1, 40) * YEAR}",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
     }
-    storm.fleet.substrate.start(
-        machine.name, NODE_PROGRAM, words, {**environment, **lies}
-    )
+    storm.fleet.substrate.start(machine.name, NODE_PROGRAM, words, {**environment, **lies})
 
     def end() -> None:
         _kill_program(storm, node)

@@ -112,9 +112,7 @@ def test_round_after_round_there_is_one_copy_at_most(tmp_path):
             for number in range(ROUNDS):
                 play(storm, played, rng, f"{number + 1} of {ROUNDS}")
                 assert record.overlaps(SLOT) == [], replay
-    say(
-        f"{ROUNDS} rounds, {played.moved} moves, 0 overlaps; {_spent(played)}; {replay}"
-    )
+    say(f"{ROUNDS} rounds, {played.moved} moves, 0 overlaps; {_spent(played)}; {replay}")
     assert all(each <= LEASE + 2 + SLACK for each in played.takeovers), replay
 
 

@@ -137,9 +137,7 @@ def test_reserved_kinds_are_refused_until_they_come(word):
         documents.parse(f"{envelope.TYPE_PREFIX}{word}.v1+json", b"{}")
 
 
-@pytest.mark.parametrize(
-    "payload_type", ["", "x" * 100_000, "\x1b[2J", "application/json"]
-)
+@pytest.mark.parametrize("payload_type", ["", "x" * 100_000, "\x1b[2J", "application/json"])
 def test_unknown_types_are_refused_in_few_words(payload_type):
     """The sender's word is quoted, and cut."""
     with pytest.raises(WireError) as caught:
@@ -242,8 +240,7 @@ def test_no_two_kinds_share_a_stream(data):
 
 
 @pytest.mark.parametrize(
-    "subject",
-    ["Hub", "view.", "view.+", "view.a/b", "#", "operator:x", "a\n", "view.A"],
+    "subject", ["Hub", "view.", "view.+", "view.a/b", "#", "operator:x", "a\n", "view.A"]
 )
 def test_a_certificate_is_only_for_a_node_or_a_viewer(subject):
     """The subject becomes an MQTT user name that the broker's ACL patterns trust."""
@@ -269,9 +266,7 @@ def test_a_whole_number_in_a_float_field_is_signed_as_a_reader_expects():
 def test_a_default_that_is_said_is_signed_as_one_left_out():
     """The manifest reader may fill in every field."""
     said = a.deployment(workloads=(a.workload("web", stop_after=float("10")),))
-    assert documents.sign(said, a.OPERATOR) == documents.sign(
-        a.deployment(), a.OPERATOR
-    )
+    assert documents.sign(said, a.OPERATOR) == documents.sign(a.deployment(), a.OPERATOR)
 
 
 @pytest.mark.parametrize(
@@ -294,18 +289,14 @@ def test_nothing_is_signed_that_no_reader_would_accept(document):
 def test_an_identity_is_of_the_one_spelling():
     """Root's fingerprint is compared by people: it must not depend on who wrote it."""
     keys = KeySet(keys=(a.ROOT.public,))
-    assert documents.identity(keys) == documents.identity(
-        KeySet(keys=keys.keys, threshold=1)
-    )
+    assert documents.identity(keys) == documents.identity(KeySet(keys=keys.keys, threshold=1))
     assert documents.identity(keys) != documents.identity(KeySet(keys=(a.HUB.public,)))
     assert documents.identity(keys).startswith("sha256:")
 
 
 def test_types_carry_kind_and_schema_version():
     """One payload type for each, so that a later shape is another type."""
-    assert (
-        documents.payload_type(documents.Trust) == "application/vnd.tutti.trust.v1+json"
-    )
+    assert documents.payload_type(documents.Trust) == "application/vnd.tutti.trust.v1+json"
     assert len(documents.SHAPES) == len({documents.kind_of(each) for each in SHAPES})
 
 

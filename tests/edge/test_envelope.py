@@ -28,9 +28,7 @@ def told(**changes) -> bytes:
 
 def test_what_is_signed_is_the_dsse_encoding():
     """The example of DSSE's protocol.md."""
-    encoded = envelope.pre_authentication(
-        "http://example.com/HelloWorld", b"hello world"
-    )
+    encoded = envelope.pre_authentication("http://example.com/HelloWorld", b"hello world")
     assert encoded == b"DSSEv1 29 http://example.com/HelloWorld 11 hello world"
 
 
@@ -39,12 +37,7 @@ def test_lengths_count_bytes():
     assert envelope.pre_authentication("é", b"") == "DSSEv1 2 é 0 ".encode()
 
 
-@given(
-    st.text(max_size=9),
-    st.binary(max_size=9),
-    st.text(max_size=9),
-    st.binary(max_size=9),
-)
+@given(st.text(max_size=9), st.binary(max_size=9), st.text(max_size=9), st.binary(max_size=9))
 @example("a 1 b", b"", "a", b"b")
 def test_no_two_documents_are_signed_as_the_same_bytes(kind, body, other, content):
     """Type and payload cannot be traded against each other."""
@@ -153,8 +146,7 @@ def test_the_largest_payload_fits_with_all_signatures():
 
 
 @pytest.mark.parametrize(
-    ("size", "count"),
-    [(envelope.PAYLOAD_MAX + 1, 1), (1, envelope.SIGNATURES_MAX + 1)],
+    ("size", "count"), [(envelope.PAYLOAD_MAX + 1, 1), (1, envelope.SIGNATURES_MAX + 1)]
 )
 def test_more_than_the_caps_is_refused(size, count):
     """Both bound the work a forger can cause."""
@@ -182,11 +174,7 @@ def test_a_bundle_keeps_order_and_bytes(bodies):
 
 def test_a_bundle_does_not_judge_what_is_inside():
     """One bad envelope must not hide the good ones beside it."""
-    assert envelope.unbundle(b'{"documents":[1,{"a":[[]]},null]}') == (
-        b"1",
-        b'{"a":[[]]}',
-        b"null",
-    )
+    assert envelope.unbundle(b'{"documents":[1,{"a":[[]]},null]}') == (b"1", b'{"a":[[]]}', b"null")
 
 
 @pytest.mark.parametrize(
@@ -228,9 +216,7 @@ def test_a_bundle_is_capped_in_signatures():
 
 def test_the_shape_is_dsses():
     """Names as other tools write them."""
-    whole = Envelope(
-        payload_type="t", payload="", signatures=(Signature(keyid="k", sig="s"),)
-    )
+    whole = Envelope(payload_type="t", payload="", signatures=(Signature(keyid="k", sig="s"),))
     assert json.loads(envelope.encode(whole)) == {
         "payloadType": "t",
         "payload": "",

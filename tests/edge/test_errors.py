@@ -23,9 +23,7 @@ def test_the_tree_in_the_docstring_is_true(error):
 
 def test_a_manifest_error_says_where():
     """File and line first, as editors and terminals understand them."""
-    error = errors.ManifestError(
-        "is no size", path="workload.web", file="a.toml", line=3
-    )
+    error = errors.ManifestError("is no size", path="workload.web", file="a.toml", line=3)
     assert str(error) == "a.toml:3: workload.web: is no size"
 
 
@@ -44,11 +42,7 @@ def test_a_refusal_carries_its_counted_name():
 def test_a_refused_request_carries_the_status():
     """Exit codes follow from the status, not from the sentence."""
     error = errors.RequestError(409, "conflict", "cannot deploy")
-    assert (error.status, error.reason, str(error)) == (
-        409,
-        "conflict",
-        "cannot deploy",
-    )
+    assert (error.status, error.reason, str(error)) == (409, "conflict", "cannot deploy")
 
 
 def test_a_temporary_error_says_how_long_to_wait():
@@ -57,9 +51,7 @@ def test_a_temporary_error_says_how_long_to_wait():
     assert errors.RuntimeFailure("cannot pull", retry_after=9.0).retry_after == 9.0
 
 
-@pytest.mark.parametrize(
-    "kind", [errors.WireError, errors.TrustError, errors.StoreError]
-)
+@pytest.mark.parametrize("kind", [errors.WireError, errors.TrustError, errors.StoreError])
 def test_what_trying_again_cannot_mend_is_not_temporary(kind):
     """A retry loop catches `TemporaryError` alone."""
     assert not issubclass(kind, errors.TemporaryError)

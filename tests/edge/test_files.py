@@ -60,9 +60,7 @@ def test_a_glance_at_what_is_not_there_shows_nothing(tmp_path):
 def test_folders_on_the_way_are_made_private(tmp_path):
     """Only this user looks into them."""
     files.write(tmp_path / "a" / "b" / "file", b"x")
-    assert (
-        stat.S_IMODE((tmp_path / "a" / "b").stat().st_mode) == files.PRIVATE_FOLDER_MODE
-    )
+    assert stat.S_IMODE((tmp_path / "a" / "b").stat().st_mode) == files.PRIVATE_FOLDER_MODE
 
 
 @pytest.mark.parametrize("mode", [files.PRIVATE_MODE, 0o644, 0o400])

@@ -115,10 +115,7 @@ def test_a_canary_is_read() -> None:
     rollout = manifest.parse(NEXT_WEB).rollout
     assert rollout is not None
     assert rollout.waves == (WaveDraft(count=1), WaveDraft(share=10_000))
-    assert (rollout.template.healthy_for, rollout.template.on_failure) == (
-        3.0,
-        "rollback",
-    )
+    assert (rollout.template.healthy_for, rollout.template.on_failure) == (3.0, "rollback")
 
 
 @pytest.mark.parametrize("text", [WEB, SENSOR, RECORDER])
@@ -146,9 +143,7 @@ RESOURCES = {
     "ephemeral_storage": SIZES,
 }
 SECURITY = {
-    "capabilities": st.lists(
-        st.sampled_from(sorted(kernel.CAPABILITIES)), max_size=2, unique=True
-    ),
+    "capabilities": st.lists(st.sampled_from(sorted(kernel.CAPABILITIES)), max_size=2, unique=True),
     "seccomp": st.sampled_from([True, False, "unconfined"]),
     "privileges": st.booleans(),
     "read_only": st.booleans(),
@@ -236,18 +231,14 @@ HOSTS = NAMES.map("w{}".format)  # what is a number names no host
 
 
 @given(st.dictionaries(HOSTS, subset(FIELDS), min_size=1, max_size=2))
-def test_whatever_is_read_can_be_signed_and_read_back(
-    tables: dict[str, dict[str, Any]],
-) -> None:
+def test_whatever_is_read_can_be_signed_and_read_back(tables: dict[str, dict[str, Any]]) -> None:
     """What the manifest accepts, every device accepts."""
     assert isinstance(signed_and_read(text_of(tables)), Deployment)
 
 
 ANY = st.recursive(
     ALL_TEXTS | st.integers() | st.floats() | st.booleans(),
-    lambda inner: (
-        st.lists(inner, max_size=2) | st.dictionaries(NAMES, inner, max_size=2)
-    ),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(NAMES, inner, max_size=2),
     max_leaves=5,
 )
 
@@ -272,9 +263,7 @@ def test_an_example_of_the_pages_can_be_deployed(text: str) -> None:
     assert isinstance(signed_and_read(text), Deployment)
 
 
-@pytest.mark.parametrize(
-    "shape", [Workload, Resources, Health, Security, Rollout, Window]
-)
+@pytest.mark.parametrize("shape", [Workload, Resources, Health, Security, Rollout, Window])
 def test_the_reference_names_every_field(shape: type[msgspec.Struct]) -> None:
     """In a row of its own."""
     keys = {field.name for field in msgspec.structs.fields(shape)}

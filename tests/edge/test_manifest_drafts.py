@@ -40,11 +40,7 @@ def test_an_image_nobody_resolved_is_an_error() -> None:
     with pytest.raises(ManifestError, match="was not resolved") as caught:
         manifest.resolve(SHOP, {"h:1/app:1": APP})
     error = caught.value
-    assert (error.path, error.file, error.line) == (
-        "workload.web.image",
-        "shop.toml",
-        5,
-    )
+    assert (error.path, error.file, error.line) == ("workload.web.image", "shop.toml", 5)
 
 
 def test_an_error_of_the_registry_gets_a_line() -> None:

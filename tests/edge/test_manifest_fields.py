@@ -7,10 +7,7 @@ from edge.manifest import fields, scalars
 from edge.manifest.fields import Place, Source, TomlTable
 
 TEXT = "name = 1\n[a]\nlist = [\n  1,\n  2,\n  1,\n]\nb = {\n  'x y' = 3,\n}\n"
-CONTENT: dict[str, object] = {
-    "name": 1,
-    "a": {"list": [1, 2, 1], "b": {"x y": 3}},
-}
+CONTENT: dict[str, object] = {"name": 1, "a": {"list": [1, 2, 1], "b": {"x y": 3}}}
 ROOT = TomlTable(content=CONTENT, place=Place(source=Source(text=TEXT, file="f.toml")))
 KNOWN = {"name": "", "a": "", "old": "write new"}
 
@@ -99,6 +96,4 @@ def test_a_list_is_bounded() -> None:
 
 def test_a_path_reads_as_written() -> None:
     """Steps by dots, items by number."""
-    assert (
-        fields.format_path(("workload", "web", "ports", 1)) == "workload.web.ports[1]"
-    )
+    assert fields.format_path(("workload", "web", "ports", 1)) == "workload.web.ports[1]"

@@ -42,10 +42,7 @@ def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
 @pytest.mark.parametrize(
     ("line", "advice"),
     [
-        *(
-            (f'{key} = "x"', advice)
-            for key, advice in virtual_machines.UNSUPPORTED_KEYS.items()
-        ),
+        *((f'{key} = "x"', advice) for key, advice in virtual_machines.UNSUPPORTED_KEYS.items()),
         ('volumes = ["data:/data"]', "data:20GiB"),
         ('volumes = ["/srv:1GiB"]', "data:20GiB"),
         ('volumes = ["data"]', "data:20GiB"),
@@ -95,10 +92,7 @@ def test_what_is_shown_is_signed_the_same(more):
 def test_differences_have_the_words_of_the_manifest():
     """It has no `image`."""
     other = read(TILL.replace(":4", ":5") + 'qemu = "q.example/q:1"')
-    assert [e.path for e in revision_diff.diff_fields(read(TILL), other)] == [
-        "disk",
-        "qemu",
-    ]
+    assert [e.path for e in revision_diff.diff_fields(read(TILL), other)] == ["disk", "qemu"]
 
 
 KEPT = TILL + 'volumes = ["data:1GiB"]\n'

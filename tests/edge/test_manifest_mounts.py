@@ -78,17 +78,14 @@ secrets = { other = "/s/x", token = "%s" }
 """
 
 
-@pytest.mark.parametrize(
-    "file", ["/.env", "/etc/token", "/tls/key.pem", "/data/token", "/s/in/y"]
-)
+@pytest.mark.parametrize("file", ["/.env", "/etc/token", "/tls/key.pem", "/data/token", "/s/in/y"])
 def test_a_containers_secret_may_share_its_folder(file: str) -> None:
     """The device mounts the file alone."""
     assert workload(NEIGHBOURS % file).secrets["token"] == file
 
 
 @pytest.mark.parametrize(
-    "file",
-    ["/etc", "/etc/hosts", "/proc/1/x", "/data", "/tls/cert.pem", "/s/x/y", "/s"],
+    "file", ["/etc", "/etc/hosts", "/proc/1/x", "/data", "/tls/cert.pem", "/s/x/y", "/s"]
 )
 def test_a_secret_does_not_take_a_path_that_is_in_use(file: str) -> None:
     """One of the two would be lost, or the container could not start."""

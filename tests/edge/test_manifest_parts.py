@@ -33,8 +33,7 @@ def test_a_port_is_read(text: object, port: Port) -> None:
 
 
 @pytest.mark.parametrize(
-    "value",
-    ["", "a:b", "80/sctp", "8000-8010:80", "1:2:3", "10.0.0.300:1:2", True, 8.5, "٨:1"],
+    "value", ["", "a:b", "80/sctp", "8000-8010:80", "1:2:3", "10.0.0.300:1:2", True, 8.5, "٨:1"]
 )
 def test_a_bad_port_is_refused(value: object) -> None:
     """The answer shows the spellings there are."""
@@ -79,8 +78,7 @@ def test_a_folder_in_memory_is_read() -> None:
 
 
 @pytest.mark.parametrize(
-    "value",
-    ["run", "/run:", "/run:64MiB", "/run:size=", "/run:mode=999", "/run:exec=1"],
+    "value", ["run", "/run:", "/run:64MiB", "/run:size=", "/run:mode=999", "/run:exec=1"]
 )
 def test_a_bad_folder_in_memory_is_refused(value: str) -> None:
     """An option that is not known would be missed later."""
@@ -89,10 +87,7 @@ def test_a_bad_folder_in_memory_is_refused(value: str) -> None:
 
 def test_groups_are_names_or_numbers() -> None:
     """Both are text afterwards."""
-    assert (converters.parse_group("video"), converters.parse_group(44)) == (
-        "video",
-        "44",
-    )
+    assert (converters.parse_group("video"), converters.parse_group(44)) == ("video", "44")
     for wrong in ("video:x", "", True, -1):
         assert "write" in refusal(converters.parse_group, wrong)
 
@@ -113,10 +108,7 @@ def test_a_port_out_of_range_is_refused(value: object) -> None:
     ("text", "volume"),
     [
         ("data:/var/lib/x", Volume(source="data", target="/var/lib/x")),
-        (
-            "/host/path:/in:ro",
-            Volume(source="/host/path", target="/in", read_only=True),
-        ),
+        ("/host/path:/in:ro", Volume(source="/host/path", target="/in", read_only=True)),
         ("data:/in:rw", Volume(source="data", target="/in")),
         ("/:/host:ro", Volume(source="/", target="/host", read_only=True)),
     ],
@@ -173,9 +165,7 @@ def test_a_bad_user_is_refused(value: object) -> None:
 
 
 @pytest.mark.parametrize(("value", "advice"), [(80, '"80"'), (True, '"true"')])
-def test_a_bare_value_in_the_environment_gets_advice(
-    value: object, advice: str
-) -> None:
+def test_a_bare_value_in_the_environment_gets_advice(value: object, advice: str) -> None:
     """The answer can be copied."""
     assert f"write {advice}" in refusal(converters.parse_env_value, value)
     assert f"write {advice}" in refusal(converters.parse_argument, value)
@@ -228,15 +218,7 @@ def test_an_http_probe_is_read(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "text",
-    [
-        "https://:443/",
-        "http:///x",
-        ":80",
-        "http://:80/a b",
-        "http://u@h:80/",
-        "http://:0/",
-    ],
+    "text", ["https://:443/", "http:///x", ":80", "http://:80/a b", "http://u@h:80/", "http://:0/"]
 )
 def test_a_bad_http_probe_is_refused(text: str) -> None:
     """Probes speak plain HTTP, to a host or a port, with nobody's password."""

@@ -92,10 +92,7 @@ def test_carriage_returns_do_not_count() -> None:
 
 def test_a_scanner_that_lost_its_way_keeps_what_it_knew() -> None:
     """A missing line is better than a wrong one."""
-    assert line_numbers.find_key_lines("a = 1\nb = 2\n= =\nc = 3") == {
-        ("a",): 1,
-        ("b",): 2,
-    }
+    assert line_numbers.find_key_lines("a = 1\nb = 2\n= =\nc = 3") == {("a",): 1, ("b",): 2}
 
 
 def test_brackets_without_end_are_survived() -> None:
@@ -107,9 +104,7 @@ KEYS = st.text("abc-_", min_size=1, max_size=3)
 TEXTS = st.text("ab\"'[]{}=#,.\\\n\t ", max_size=8)
 VALUES = st.recursive(
     TEXTS | st.integers() | st.booleans(),
-    lambda inner: (
-        st.lists(inner, max_size=3) | st.dictionaries(KEYS, inner, max_size=3)
-    ),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(KEYS, inner, max_size=3),
     max_leaves=12,
 )
 BLANKS = st.sampled_from(["", " ", "\n", " # } ] \" = '\n", "\r\n\t"])
@@ -153,9 +148,7 @@ def documents(draw: st.DrawFn) -> str:
     tables = draw(st.dictionaries(KEYS, st.dictionaries(KEYS, VALUES), max_size=3))
     text = ""
     for name, table in tables.items():
-        text += (
-            f"{draw(BLANKS).strip(' ')}\n[ {draw(quoted(name, is_key=True))} ] # x\n"
-        )
+        text += f"{draw(BLANKS).strip(' ')}\n[ {draw(quoted(name, is_key=True))} ] # x\n"
         for key, value in table.items():
             text += f"{draw(quoted(key, is_key=True))}={draw(written(value))} # y\n"
     return text

@@ -70,9 +70,7 @@ def test_a_workload_is_a_table() -> None:
     assert (error.path, error.line) == ("workload.web", 2)
 
 
-@pytest.mark.parametrize(
-    ("key", "advice"), [("workloads", "workload"), ("services", "Compose")]
-)
+@pytest.mark.parametrize(("key", "advice"), [("workloads", "workload"), ("services", "Compose")])
 def test_an_unknown_table_is_refused(key: str, advice: str) -> None:
     """With what was probably meant."""
     assert advice in refusal(f'name = "web"\n[{key}.web]\n').problem
@@ -118,9 +116,7 @@ def test_too_many_workloads_are_refused() -> None:
     assert "at most 64" in refusal(f'name = "web"\n{tables}').problem
 
 
-@given(
-    st.text(max_size=60) | st.binary(max_size=60).map(lambda raw: raw.decode("latin"))
-)
+@given(st.text(max_size=60) | st.binary(max_size=60).map(lambda raw: raw.decode("latin")))
 def test_any_text_is_a_manifest_or_a_manifest_error(text: str) -> None:
     """No other exception gets out."""
     with pytest.raises(ManifestError):

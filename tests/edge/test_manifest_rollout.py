@@ -105,9 +105,7 @@ def test_every_field_is_read() -> None:
         (str([*range(1, 33), "100%"]), "waves", "at most 32"),
     ],
 )
-def test_waves_that_make_no_sense_are_refused(
-    waves: str, path: str, problem: str
-) -> None:
+def test_waves_that_make_no_sense_are_refused(waves: str, path: str, problem: str) -> None:
     """They grow, and end with everybody."""
     error = refusal(f"waves = {waves}")
     assert (error.path, error.line) == (f"rollout.{path}", LINE)
@@ -224,9 +222,7 @@ def test_a_limit_under_which_nothing_changes_is_refused() -> None:
         ('failover = "strict"\n', "a strict replica never runs twice"),
     ],
 )
-def test_two_copies_that_exclude_each_other_are_refused(
-    workload: str, problem: str
-) -> None:
+def test_two_copies_that_exclude_each_other_are_refused(workload: str, problem: str) -> None:
     """Only where it was asked for: by itself Tutti stops such a one first."""
     error = refusal('order = "start-first"', workload=workload)
     assert (error.path, error.line) == ("rollout.order", LINE + 1)
@@ -257,11 +253,7 @@ def test_a_window_needs_no_more_than_two_fields() -> None:
         ('opens = "0 2 * *", lasts = "2h"', ".opens", "it has 4 fields"),
         ('opens = "0 25 * * *", lasts = "2h"', ".opens", "cannot use the hour '25'"),
         ('opens = "0 2 * * *", lasts = "1s"', ".lasts", "must be from 60"),
-        (
-            'opens = "0 2 * * *", lasts = "1h", zone = "Mars/Base"',
-            ".zone",
-            "no such time zone",
-        ),
+        ('opens = "0 2 * * *", lasts = "1h", zone = "Mars/Base"', ".zone", "no such time zone"),
         ('opens = "0 2 * * *", lasts = "1h", zone = "localtime"', ".zone", "differs"),
         ('opens = "0 2 * * *", lasts = "1h", zone = "posixrules"', ".zone", "differs"),
         (
@@ -272,9 +264,7 @@ def test_a_window_needs_no_more_than_two_fields() -> None:
         ('cron = "0 2 * * *"', ".cron", "write opens"),
     ],
 )
-def test_a_window_that_never_opens_is_refused(
-    fields: str, key: str, problem: str
-) -> None:
+def test_a_window_that_never_opens_is_refused(fields: str, key: str, problem: str) -> None:
     """Nor one that opens for nobody."""
     error = refusal(f"window = {{ {fields} }}")
     assert (error.path, error.line) == (f"rollout.window{key}", LINE)

@@ -52,14 +52,7 @@ def test_a_size_below_the_least_asks_for_a_unit() -> None:
 
 @pytest.mark.parametrize(
     ("text", "seconds"),
-    [
-        ("2s", 2.0),
-        ("500ms", 0.5),
-        ("1m", 60.0),
-        ("1h", 3600.0),
-        ("1.5s", 1.5),
-        (3, 3.0),
-    ],
+    [("2s", 2.0), ("500ms", 0.5), ("1m", 60.0), ("1h", 3600.0), ("1.5s", 1.5), (3, 3.0)],
 )
 def test_a_duration_has_a_unit_or_is_seconds(text: object, seconds: float) -> None:
     """Milliseconds to hours."""
@@ -103,16 +96,12 @@ def test_text_has_no_nul() -> None:
 
 def test_text_has_a_longest() -> None:
     """What is longer than a document may carry is refused here."""
-    assert "the limit is 3" in refusal(
-        lambda value: scalars.parse_text(value, 3), "abcd"
-    )
+    assert "the limit is 3" in refusal(lambda value: scalars.parse_text(value, 3), "abcd")
 
 
 def test_a_near_word_is_offered() -> None:
     """A typing error names the word that was meant."""
-    assert 'did you mean "bridge"?' in refusal(
-        scalars.choice_parser(["bridge"]), "brigde"
-    )
+    assert 'did you mean "bridge"?' in refusal(scalars.choice_parser(["bridge"]), "brigde")
 
 
 def test_a_far_word_gets_the_whole_list() -> None:

@@ -109,17 +109,14 @@ def test_health_is_read() -> None:
     assert workload(f"health = {{ {text} }}").health == expected
 
 
-@pytest.mark.parametrize(
-    "probe", ['http = "http://:80/"', 'tcp = ":80"', 'command = ["true"]']
-)
+@pytest.mark.parametrize("probe", ['http = "http://:80/"', 'tcp = ":80"', 'command = ["true"]'])
 def test_each_probe_alone_is_enough(probe: str) -> None:
     """Three ways to ask."""
     assert workload(f"health = {{ {probe} }}").health is not None
 
 
 @pytest.mark.parametrize(
-    "probes",
-    ["", 'every = "1s"', 'tcp = ":80", command = ["x"]', 'tcp = ""', "command = []"],
+    "probes", ["", 'every = "1s"', 'tcp = ":80", command = ["x"]', 'tcp = ""', "command = []"]
 )
 def test_any_other_number_of_probes_is_refused(probes: str) -> None:
     """Two could disagree, none says nothing."""
@@ -133,9 +130,7 @@ def test_a_probe_over_a_network_needs_one() -> None:
     assert workload('network = "none"\nhealth = { command = ["x"] }').health
 
 
-@pytest.mark.parametrize(
-    "field", ['every = "10ms"', 'timeout = "0s"', "fail_after = 0"]
-)
+@pytest.mark.parametrize("field", ['every = "10ms"', 'timeout = "0s"', "fail_after = 0"])
 def test_a_probe_that_asks_too_much_is_refused(field: str) -> None:
     """A device has other work to do."""
     assert "must be from" in refusal(f'health = {{ tcp = ":80", {field} }}').problem
@@ -162,11 +157,7 @@ def test_a_workload_says_what_it_serves_and_to_whom() -> None:
         ('serves = [80, "80/tcp"]', "serves[1]", '"80/tcp" twice'),
         ('calls = ["shop/db", "shop/db"]', "calls[1]", '"shop/db" twice'),
         ('calls = ["shop/db", "app/db"]', "calls[1]", "workloads of the same"),
-        (
-            'serves = [1]\naccepts = ["app/db"]',
-            "accepts[0]",
-            "workloads of the same",
-        ),
+        ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "workloads of the same"),
         ('accepts = ["shop/db"]', "accepts", "write serves"),
         ('serves = [80]\nnetwork = "host"', "serves", "no address of its own"),
         ('serves = [80]\nnetwork = "none"', "serves", 'with network = "none"'),
@@ -227,9 +218,7 @@ def test_the_ports_of_an_image_may_be_served() -> None:
         ('network = "host"\nsysctls = { "net.a" = 1 }', "on the host network"),
     ],
 )
-def test_names_and_settings_of_the_kernel_are_checked(
-    fields: str, problem: str
-) -> None:
+def test_names_and_settings_of_the_kernel_are_checked(fields: str, problem: str) -> None:
     """Where a person reads the answer."""
     with pytest.raises(ManifestError) as caught:
         workload(fields)

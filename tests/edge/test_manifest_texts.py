@@ -75,7 +75,5 @@ def test_a_missing_file_is_named():
 def test_two_sets_do_not_share_what_is_reloaded():
     """The old one would have the new files before the promote."""
     text = f'{TEXT.format(files=ONE)}reload = "HUP"\n'
-    with pytest.raises(
-        ManifestError, match="cannot reload files of web with blue-green"
-    ):
+    with pytest.raises(ManifestError, match="cannot reload files of web with blue-green"):
         manifest.parse(f'{text}[rollout]\nstrategy = "blue-green"\n')

@@ -104,9 +104,7 @@ def test_a_wrong_policy_names_the_right_ones() -> None:
     assert "keep_original" in refusal('rejoin = "newest"').problem
 
 
-@pytest.mark.parametrize(
-    ("text", "seconds"), [('"3s"', 3.0), ("12.5", 12.5), ('"1h"', 3600.0)]
-)
+@pytest.mark.parametrize(("text", "seconds"), [('"3s"', 3.0), ("12.5", 12.5), ('"1h"', 3600.0)])
 def test_a_lease_is_a_duration(text: str, seconds: float) -> None:
     """From 3 s to an hour."""
     assert workload(f'failover = "strict"\nlease = {text}').lease == seconds
@@ -134,11 +132,7 @@ def test_an_image_is_needed() -> None:
 
 
 @pytest.mark.parametrize(
-    "text",
-    [
-        '{ role = "sensor", "fact.arch" = "arm64" }',
-        '["role=sensor", "fact.arch=arm64"]',
-    ],
+    "text", ['{ role = "sensor", "fact.arch" = "arm64" }', '["role=sensor", "fact.arch=arm64"]']
 )
 def test_labels_are_a_table_or_a_list(text: str) -> None:
     """Both mean the same."""
@@ -179,9 +173,7 @@ def test_an_unquoted_dot_in_a_label_gets_advice() -> None:
     assert "quote it" in refusal('require = { fact.arch = "arm64" }').problem
 
 
-@pytest.mark.parametrize(
-    "text", ["{ role = 1 }", '{ "Role" = "x" }', '{ "a=b" = "c" }']
-)
+@pytest.mark.parametrize("text", ["{ role = 1 }", '{ "Role" = "x" }', '{ "a=b" = "c" }'])
 def test_a_bad_label_is_refused(text: str) -> None:
     """With its own place."""
     assert refusal(f"require = {text}").path.startswith("workload.app.require.")
@@ -207,10 +199,7 @@ def test_a_number_in_a_command_has_its_place() -> None:
 def test_a_number_in_the_environment_gets_advice() -> None:
     """The environment holds text."""
     error = refusal("env = { PORT = 80 }")
-    assert (error.path, 'write "80"' in error.problem) == (
-        "workload.app.env.PORT",
-        True,
-    )
+    assert (error.path, 'write "80"' in error.problem) == ("workload.app.env.PORT", True)
 
 
 @pytest.mark.parametrize("name", sorted(workloads.RESERVED_ENV))
@@ -223,10 +212,7 @@ def test_what_its_device_sets_is_not_the_users(name: str) -> None:
 def test_limits_of_processes_are_numbers_or_pairs() -> None:
     """As in a Compose file."""
     found = workload("ulimits = { nofile = 9, core = { soft = 0, hard = -1 } }")
-    assert found.ulimits == {
-        "nofile": Ulimit(soft=9, hard=9),
-        "core": Ulimit(soft=0, hard=-1),
-    }
+    assert found.ulimits == {"nofile": Ulimit(soft=9, hard=9), "core": Ulimit(soft=0, hard=-1)}
 
 
 @pytest.mark.parametrize(
@@ -276,9 +262,7 @@ def test_a_preferred_fact_is_no_selection() -> None:
     assert workload(fields).prefer == {"fact.arch": "arm64"}
 
 
-@pytest.mark.parametrize(
-    "key", [key for key, word in workloads.WORKLOAD_KEYS.items() if not word]
-)
+@pytest.mark.parametrize("key", [key for key, word in workloads.WORKLOAD_KEYS.items() if not word])
 def test_every_known_key_is_read(key: str) -> None:
     """A field of the model that nobody reads would be ignored in silence."""
     text = f'name = "app"\n[workload.app]\n{key} = 2027-01-01\n'
@@ -295,9 +279,7 @@ def test_the_known_keys_are_the_models_fields() -> None:
     assert known == fields - {"name", "values", "scale"} | {"qemu"}
 
 
-@pytest.mark.parametrize(
-    "key", [key for key, word in workloads.WORKLOAD_KEYS.items() if word]
-)
+@pytest.mark.parametrize("key", [key for key, word in workloads.WORKLOAD_KEYS.items() if word])
 def test_a_word_of_another_tool_is_answered(key: str) -> None:
     """With ours."""
     assert workloads.WORKLOAD_KEYS[key] in refusal(f"{key} = 1").problem
@@ -312,9 +294,7 @@ def test_what_only_a_document_refuses_has_a_place() -> None:
 
 def test_replicas_may_be_a_range() -> None:
     """Its least is what runs in any case."""
-    found = workload(
-        'replicas = { min = 2, max = 4, cpu = "60 %" }\nresources.cpus = 1'
-    )
+    found = workload('replicas = { min = 2, max = 4, cpu = "60 %" }\nresources.cpus = 1')
     assert (found.replicas, found.scale) == (2, Scale(max=4, cpu=60))
 
 

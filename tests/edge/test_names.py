@@ -41,17 +41,13 @@ def test_the_decoder_and_is_name_agree(text):
     assert names.is_name(text) == fits(Name, text)
 
 
-@pytest.mark.parametrize(
-    "text", [names.HUB_IDENTITY, "view.wall", "operator:" + "A" * 43]
-)
+@pytest.mark.parametrize("text", [names.HUB_IDENTITY, "view.wall", "operator:" + "A" * 43])
 def test_the_hubs_and_operators_identities_are_no_names(text):
     """No device can ever be issued one of them."""
     assert not names.is_name(text)
 
 
-@pytest.mark.parametrize(
-    ("key", "value"), [("role", "sensor"), ("a/b.c", ""), ("a", "V1.2")]
-)
+@pytest.mark.parametrize(("key", "value"), [("role", "sensor"), ("a/b.c", ""), ("a", "V1.2")])
 def test_what_operators_may_label(key, value):
     """Keys may be grouped by dots and slashes, values may be empty."""
     assert names.is_label(key, value)
@@ -59,14 +55,7 @@ def test_what_operators_may_label(key, value):
 
 @pytest.mark.parametrize(
     ("key", "value"),
-    [
-        ("fact.arch", "arm64"),
-        ("", "x"),
-        ("A", "x"),
-        ("a", "x y"),
-        ("a", "é"),
-        ("a", "-"),
-    ],
+    [("fact.arch", "arm64"), ("", "x"), ("A", "x"), ("a", "x y"), ("a", "é"), ("a", "-")],
 )
 def test_what_nobody_may_label(key, value):
     """Facts are the device's own; the rest would need escaping."""

@@ -74,10 +74,7 @@ def test_nothing_has_to_be_said():
         ("[ethernet]\naddress='10.0.0.2/8'\ngateway='x'", "ethernet.gateway: 'x'"),
         ("[ethernet]\naddress='10.0.0.2/8'\ndns=['x']", "ethernet.dns: 'x'"),
         ("[ethernet]\naddress='10.0.0.2/8'\nmtu=9", "ethernet.mtu: unknown"),
-        (
-            "[ethernet]\naddress='10.0.0.2/8'\ninterface='e*'",
-            "ethernet.interface: 'e*'",
-        ),
+        ("[ethernet]\naddress='10.0.0.2/8'\ninterface='e*'", "ethernet.interface: 'e*'"),
         ("[ethernet]\naddress='10.0.0.2/8'\ninterface=0", "ethernet.interface: 0"),
         ("ethernet = 1", "ethernet: write a table"),
         ("wifi = 1", "wifi: write up to"),
@@ -106,9 +103,7 @@ def test_a_password_is_not_repeated():
     assert "horse" not in repr(networkfile.parse(FULL))
 
 
-WORDS = st.text(st.sampled_from("fe80:1%./ []\n=-aZ"), max_size=30) | st.text(
-    max_size=9
-)
+WORDS = st.text(st.sampled_from("fe80:1%./ []\n=-aZ"), max_size=30) | st.text(max_size=9)
 
 
 @given(WORDS, WORDS)

@@ -10,12 +10,7 @@ from edge import placement
 from edge.documents import Deployment
 from edge.model import MIB, Port, Resources, Serve, Workload
 from edge.names import NodeName, SiteName, Slot
-from edge.placement import (
-    Held,
-    NodeView,
-    Unmatched,
-    Unplaced,
-)
+from edge.placement import Held, NodeView, Unmatched, Unplaced
 from tests.support import builders
 
 HTTP = Port(host=8080, container=80)
@@ -101,9 +96,7 @@ def test_a_label_nobody_carries_is_said() -> None:
     """Or nothing at all would seem to be wrong."""
     found = placement.assign([deployment(every="role=x")], [node("n1")], {})
     reasons = {NodeName("n1"): "needs label role=x"}
-    assert found.unmatched == (
-        Unmatched(deployment="web", workload="web", reasons=reasons),
-    )
+    assert found.unmatched == (Unmatched(deployment="web", workload="web", reasons=reasons),)
 
 
 def test_one_port_is_one_device_for_each_replica() -> None:
@@ -191,9 +184,7 @@ def test_an_every_slot_that_stands_elsewhere_comes_home() -> None:
     """A hub's mistake is not kept."""
     web = deployment(every="*")
     held = Held(node=NodeName("n2"), workload=web.workloads[0])
-    assert places([web], [node("n1")], {Slot("web/web@n1"): held}) == {
-        "web/web@n1": "n1"
-    }
+    assert places([web], [node("n1")], {Slot("web/web@n1"): held}) == {"web/web@n1": "n1"}
 
 
 def test_an_every_slot_that_can_not_stay_says_what_is_missing() -> None:
@@ -211,9 +202,7 @@ def test_an_explanation_groups_devices_by_reason() -> None:
     reasons = {NodeName(f"n{index}"): "is drained" for index in range(1, 7)}
     reasons[NodeName("n7")] = "is cordoned"
     text = placement.explain(Unplaced(slot=Slot("web/web.1"), reasons=reasons))
-    assert text == (
-        "cannot place web/web.1: is drained (n1, n2, n3 and 3 more); is cordoned (n7)"
-    )
+    assert text == ("cannot place web/web.1: is drained (n1, n2, n3 and 3 more); is cordoned (n7)")
 
 
 def test_an_explanation_of_an_empty_fleet_says_so() -> None:
@@ -276,9 +265,7 @@ def test_a_site_that_is_not_meant_is_not_missed() -> None:
 def test_a_site_misses_nothing_before_a_device_of_it_is_approved() -> None:
     """Until then nothing may run there."""
     found = placement.assign(
-        [deployment(every="site")],
-        [node("n1"), node("n2", site="shop", ready=False)],
-        NOWHERE,
+        [deployment(every="site")], [node("n1"), node("n2", site="shop", ready=False)], NOWHERE
     )
     assert (found.places, found.unplaced) == ({"web/web~home": "n1"}, ())
 
@@ -313,8 +300,7 @@ def test_the_reason_names_who_does_not_fit() -> None:
     asked = shop(require={"disk": "ssd"})
     found = placement.assign([asked], nodes, NOWHERE)
     assert [placement.explain(each) for each in found.unplaced] == [
-        f"cannot place shop/{name}.1: db: needs label disk=ssd (n1, n2)"
-        for name in ("db", "web")
+        f"cannot place shop/{name}.1: db: needs label disk=ssd (n1, n2)" for name in ("db", "web")
     ]
     found = placement.assign([shop()], nodes[1:], NOWHERE)
     assert all("1: is drained (n2)" in placement.explain(e) for e in found.unplaced)

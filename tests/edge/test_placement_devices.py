@@ -41,19 +41,14 @@ def test_what_is_not_there_is_missing(name):
 def test_a_device_of_the_first_release_knows_only_some_names():
     """It tells no marks: what it does not list may be there."""
     assert device_files.reason("/dev/video0", ("/dev/video0",), "") is None
-    assert (
-        device_files.reason("/dev/ttyUSB0", ("/dev/video0",), "")
-        == "has no /dev/ttyUSB0"
-    )
+    assert device_files.reason("/dev/ttyUSB0", ("/dev/video0",), "") == "has no /dev/ttyUSB0"
     why = device_files.reason("/dev/net/tun", ("/dev/video0",), "")
     assert why == "does not report whether it has /dev/net/tun: upgrade its edge-node"
 
 
 def test_the_marks_of_a_small_machine_are_short():
     """They are in each report, also over a line that is paid by the byte."""
-    assert (
-        len(device_files.hash_names(f"/dev/input/event{n}" for n in range(100))) <= 300
-    )
+    assert len(device_files.hash_names(f"/dev/input/event{n}" for n in range(100))) <= 300
 
 
 def test_a_machine_with_very_many_devices_is_believed_to_have_all():
@@ -65,7 +60,4 @@ def test_a_machine_with_very_many_devices_is_believed_to_have_all():
 def test_the_names_that_a_machine_can_give_are_listed_once():
     """Two containers may have one device under two names."""
     words = ("/dev/ttyS0:/dev/a", "/dev/ttyS0", "/dev/kvm", "/dev/fuse")
-    assert device_files.available_paths(words, ("/dev/kvm",), TOLD) == (
-        "/dev/kvm",
-        "/dev/ttyS0",
-    )
+    assert device_files.available_paths(words, ("/dev/kvm",), TOLD) == ("/dev/kvm", "/dev/ttyS0")

@@ -60,11 +60,7 @@ REFUSALS: list[tuple[dict[str, Any], dict[str, Any], str]] = [
         {"ports": (HTTP,)},
         "port 8080/tcp is taken by another program on the device",
     ),
-    (
-        {"resources": Resources(memory=1000 * MIB)},
-        {},
-        "needs 1000 MiB, has 960 MiB free",
-    ),
+    ({"resources": Resources(memory=1000 * MIB)}, {}, "needs 1000 MiB, has 960 MiB free"),
 ]
 ALLOWANCES: list[tuple[dict[str, Any], dict[str, Any]]] = [
     ({}, {}),
@@ -79,9 +75,7 @@ ALLOWANCES: list[tuple[dict[str, Any], dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("asks", "is_", "why"), REFUSALS)
-def test_a_refusal_is_a_sentence(
-    asks: dict[str, Any], is_: dict[str, Any], why: str
-) -> None:
+def test_a_refusal_is_a_sentence(asks: dict[str, Any], is_: dict[str, Any], why: str) -> None:
     """What is needed, and what there is."""
     assert reason(builders.workload(**asks), node(**is_)) == why
 
@@ -109,9 +103,7 @@ def test_an_older_program_runs_only_what_was_made_for_its_very_processor() -> No
 
 def test_an_older_program_needs_the_id_of_an_image() -> None:
     """Newer ones read it in the manifest that was signed."""
-    image = builders.image(
-        platforms=(platforms.unresolved_platform("arm64", builders.MANIFEST),)
-    )
+    image = builders.image(platforms=(platforms.unresolved_platform("arm64", builders.MANIFEST),))
     workload = builders.workload(image=image)
     assert not reason(workload, node(architecture="arm64", schema=4))
     why = reason(workload, node(architecture="arm64", schema=3))
@@ -151,10 +143,7 @@ def test_a_log_in_memory_is_reserved_beside_the_limit() -> None:
 
 def test_more_is_promised_than_there_is_without_a_negative_number() -> None:
     """A person reads 0."""
-    load, workload = (
-        Load(memory=2048 * MIB),
-        builders.workload(resources=Resources(memory=MIB)),
-    )
+    load, workload = (Load(memory=2048 * MIB), builders.workload(resources=Resources(memory=MIB)))
     why = placement.reason(Ask(deployment="app", workload=workload), node(), load)
     assert why == "needs 1 MiB, has 0 MiB free"
 
@@ -183,18 +172,14 @@ def test_only_the_operator_moves_what_was_not_changed(
 @pytest.mark.parametrize(
     ("asks", "is_", "why"), [each for each in REFUSALS[:6] if "every" not in each[0]]
 )
-def test_the_operator_moves_what_runs(
-    asks: dict[str, Any], is_: dict[str, Any], why: str
-) -> None:
+def test_the_operator_moves_what_runs(asks: dict[str, Any], is_: dict[str, Any], why: str) -> None:
     """By labels, sites, approval and draining."""
     workload = builders.workload(**asks)
     assert reason(workload, node(**is_), was=workload) == why
 
 
 @pytest.mark.parametrize("is_", [{"scheduling": "cordoned"}, {"reporting": False}])
-def test_a_new_version_stays_on_a_silent_or_cordoned_device(
-    is_: dict[str, Any],
-) -> None:
+def test_a_new_version_stays_on_a_silent_or_cordoned_device(is_: dict[str, Any]) -> None:
     """A cordon keeps newcomers out, and what is there in."""
     old = builders.workload()
     new = msgspec.structs.replace(old, env={"A": "1"})
@@ -243,9 +228,7 @@ def test_limits_are_checked_without_a_fleet() -> None:
     assert placement.eligible(workload, site="away", labels=labels)
 
 
-def test_a_device_whose_program_is_too_old_says_for_what(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_device_whose_program_is_too_old_says_for_what(monkeypatch: pytest.MonkeyPatch) -> None:
     """And which program to upgrade; one that has not said yet is given the chance."""
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     asked = builders.workload(stop_after=3.0)

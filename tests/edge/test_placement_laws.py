@@ -18,8 +18,7 @@ from tests.support import builders
 SITES = st.sampled_from([SiteName("a"), SiteName("b")])
 LABELS = st.dictionaries(st.sampled_from("xy"), st.sampled_from("01"), max_size=2)
 PORTS = st.lists(
-    st.builds(Port, host=st.sampled_from([80, 81]), container=st.just(80)),
-    max_size=1,
+    st.builds(Port, host=st.sampled_from([80, 81]), container=st.just(80)), max_size=1
 ).map(tuple)
 RESOURCES = st.builds(
     Resources,
@@ -78,9 +77,7 @@ def fleets(draw: st.DrawFn) -> list[NodeView]:
             name=NodeName(f"n{index}"),
             site=draw(SITES),
             labels=draw(LABELS),
-            scheduling=draw(
-                st.sampled_from(["active", "active", "cordoned", "drained"])
-            ),
+            scheduling=draw(st.sampled_from(["active", "active", "cordoned", "drained"])),
             ready=draw(st.sampled_from([True, True, False])),
             reporting=draw(st.sampled_from([True, True, False])),
             architecture=draw(st.sampled_from(["amd64", "arm64", "riscv64", ""])),
@@ -114,9 +111,7 @@ def worlds(draw: st.DrawFn) -> World:
     requests = draw(st.just(first) | deployments())
     nodes = draw(st.just(nodes) | fleets())
     after = placement.assign(requests, nodes, current)
-    return World(
-        before=before, current=current, requests=requests, nodes=nodes, after=after
-    )
+    return World(before=before, current=current, requests=requests, nodes=nodes, after=after)
 
 
 def wanted(world: World) -> dict[str, tuple[str, Workload]]:
@@ -152,9 +147,7 @@ def is_other(world: World, slot: str) -> bool:
 
 def settled(world: World) -> dict[Slot, Held]:
     """Return where everything is after the answer was carried out."""
-    others = {
-        slot: held for slot, held in world.current.items() if is_other(world, slot)
-    }
+    others = {slot: held for slot, held in world.current.items() if is_other(world, slot)}
     return {**others, **placement.held(world.requests, world.after.places)}
 
 
@@ -240,17 +233,13 @@ def test_no_port_is_given_twice_on_a_device(world: World) -> None:
 
 
 @given(deployments(), fleets())
-def test_memory_is_not_promised_twice(
-    requests: list[Deployment], nodes: list[NodeView]
-) -> None:
+def test_memory_is_not_promised_twice(requests: list[Deployment], nodes: list[NodeView]) -> None:
     """The sum stays below what a known device has."""
     found = placement.assign(requests, nodes, {})
     held = placement.held(requests, found.places)
     for each in nodes:
         memory = sum(
-            one.workload.resources.memory
-            for one in held.values()
-            if one.node == each.name
+            one.workload.resources.memory for one in held.values() if one.node == each.name
         )
         room = each.memory - views.SYSTEM_RESERVE
         assert not each.is_known or memory <= room
@@ -261,8 +250,7 @@ def test_the_order_of_the_question_does_not_matter(world: World, random: Any) ->
     """Two hubs with the same facts decide alike."""
     requests = [
         msgspec.structs.replace(
-            request,
-            workloads=tuple(random.sample(request.workloads, k=len(request.workloads))),
+            request, workloads=tuple(random.sample(request.workloads, k=len(request.workloads)))
         )
         for request in random.sample(world.requests, k=len(world.requests))
     ]
@@ -277,9 +265,7 @@ def test_placing_again_changes_nothing(world: World) -> None:
     current = settled(world)
     again = placement.assign(world.requests, world.nodes, current)
     assert again.places == world.after.places
-    assert [each.slot for each in again.unplaced] == [
-        each.slot for each in world.after.unplaced
-    ]
+    assert [each.slot for each in again.unplaced] == [each.slot for each in world.after.unplaced]
 
 
 @given(worlds(), fleets())
@@ -298,9 +284,7 @@ def test_a_lost_device_moves_nothing_else(world: World, index: int) -> None:
     current = settled(world)
     nodes = [each for each in world.nodes if each.name != f"n{index}"]
     again = placement.assign(world.requests, nodes, current)
-    kept = {
-        slot: name for slot, name in world.after.places.items() if name != f"n{index}"
-    }
+    kept = {slot: name for slot, name in world.after.places.items() if name != f"n{index}"}
     assert kept.items() <= again.places.items()
 
 

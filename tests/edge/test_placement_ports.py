@@ -31,11 +31,7 @@ def test_the_same_number_clashes_where_addresses_meet(one: Port, other: Port) ->
 
 @pytest.mark.parametrize(
     ("one", "other"),
-    [
-        (port(), port(host=81)),
-        (port(), port(protocol="udp")),
-        (port("10.0.0.1"), port("10.0.0.2")),
-    ],
+    [(port(), port(host=81)), (port(), port(protocol="udp")), (port("10.0.0.1"), port("10.0.0.2"))],
 )
 def test_other_ports_do_not_clash(one: Port, other: Port) -> None:
     """Another number, another protocol, another address."""

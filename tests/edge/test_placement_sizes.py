@@ -23,8 +23,6 @@ def test_a_size_is_held_to_what_was_signed(had: int, placed: int) -> None:
 
 def test_only_slots_between_least_and_most_come_and_go() -> None:
     """The others are not the hub's to take, or to give."""
-    extra = [
-        n for n in range(1, 7) if slot_kinds.is_autoscaled_slot(WEB, f"web/web.{n}")
-    ]
+    extra = [n for n in range(1, 7) if slot_kinds.is_autoscaled_slot(WEB, f"web/web.{n}")]
     assert extra == [3, 4]
     assert replica_counts.at_max_scale(SHOP).workloads[0].replicas == 4

@@ -22,10 +22,7 @@ def test_a_question_takes_the_others_along():
     for copy, other in ((1, 2), (2, 1)):
         ask = placement.ask(SHOP, WEB, copy=copy)
         assert [(e.workload, e.copy) for e in ask.beside] == [(DB, 1), (WEB, other)]
-        slots = {
-            slot
-            for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/web.{copy}"))
-        }
+        slots = {slot for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/web.{copy}"))}
         assert slots == {"shop/db.1", "shop/web.1", "shop/web.2"}
 
 
@@ -33,11 +30,7 @@ def test_each_site_has_all_of_it():
     """And so has each device, where every one of them runs it."""
     for every, place in (("*", "@n1"), ("site", "~home")):
         both = tuple(a.workload(name, every=every) for name in ("db", "web"))
-        ask = placement.ask(
-            a.deployment("shop", workloads=both, together=True), both[0]
-        )
-        found = [
-            slot for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/db{place}"))
-        ]
+        ask = placement.ask(a.deployment("shop", workloads=both, together=True), both[0])
+        found = [slot for slot, _ in colocation.colocated_slots(ask, Slot(f"shop/db{place}"))]
         assert found == [f"shop/db{place}", f"shop/web{place}"]
         assert {colocation.group_key(slot) for slot in found} == {place}

@@ -11,12 +11,7 @@ def test_a_label_gives_its_value():
     text = "table=@{table} ${HOME} {{ x }} @@{table} @{other} me@example.org"
     told = "table=12 ${HOME} {{ x }} @{table} @{other} me@example.org"
     assert substitution.substitute(text, GIVEN) == told
-    assert substitution.referenced_labels([text, "@{site}"]) == (
-        "node",
-        "other",
-        "site",
-        "table",
-    )
+    assert substitution.referenced_labels([text, "@{site}"]) == ("node", "other", "site", "table")
     assert substitution.referenced_labels(["me@example.org ${HOME}"]) == ()
 
 

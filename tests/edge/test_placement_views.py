@@ -31,9 +31,7 @@ def test_facts_become_labels() -> None:
 
 
 @given(st.text(max_size=100), st.text(max_size=100))
-def test_labels_of_facts_are_regular_whatever_a_device_says(
-    architecture: str, model: str
-) -> None:
+def test_labels_of_facts_are_regular_whatever_a_device_says(architecture: str, model: str) -> None:
     """A device is not believed to be polite."""
     facts = builders.facts(architecture=architecture, model=model)
     for key, value in placement.facts_labels(facts).items():

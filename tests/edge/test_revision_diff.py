@@ -22,10 +22,7 @@ def changed(**changes):
 def test_a_nested_field_has_the_path_of_the_manifest():
     """`resources.memory`, in the manifest's own unit; no limit is nothing."""
     found = changed(resources=Resources(memory=32 * MIB, cpus=0.25))
-    assert found == {
-        "resources.memory": ("", "32MiB"),
-        "resources.cpus": ("", "0.25"),
-    }
+    assert found == {"resources.memory": ("", "32MiB"), "resources.cpus": ("", "0.25")}
 
 
 def test_an_image_is_its_tag_and_the_start_of_its_digest():
@@ -61,11 +58,7 @@ def test_an_image_for_other_architectures_is_shown_exactly():
             "ports",
             "[10.0.0.1:1:2/udp]",
         ),
-        (
-            {"volumes": (Volume(source="d", target="/x", read_only=True),)},
-            "volumes",
-            "[d:/x:ro]",
-        ),
+        ({"volumes": (Volume(source="d", target="/x", read_only=True),)}, "volumes", "[d:/x:ro]"),
         ({"command": ("sh", "-c")}, "command", '["sh", "-c"]'),
         ({"stop_after": 90.0}, "stop_after", "90s"),
         ({"failover": "strict"}, "failover", '"strict"'),
@@ -105,10 +98,7 @@ def test_a_first_version_has_nothing_to_compare():
 
 def test_numbers_dates_and_parents_are_no_difference():
     """They differ in each version."""
-    assert (
-        revision_diff.diff_revisions(ONE, a.deployment("web", 2, parent=a.digest(ONE)))
-        == ()
-    )
+    assert revision_diff.diff_revisions(ONE, a.deployment("web", 2, parent=a.digest(ONE))) == ()
 
 
 def test_workloads_come_and_go():
@@ -139,9 +129,7 @@ def test_limits_of_the_rollout_are_compared_too():
 def test_a_rollout_that_is_new_is_one_line():
     """Its limits are told elsewhere."""
     new = a.deployment("web", 2, rollout=a.rollout())
-    assert revision_diff.diff_revisions(ONE, new) == (
-        SectionDiff(name="[rollout]", kind="added"),
-    )
+    assert revision_diff.diff_revisions(ONE, new) == (SectionDiff(name="[rollout]", kind="added"),)
 
 
 @given(values(Rollout), values(Rollout))

@@ -24,9 +24,7 @@ def sealed(text: str = "no such table") -> SealedText:
 def test_each_reader_reads_it_and_nothing_of_it_shows(text):
     """Whatever a program prints."""
     found = sealed(text)
-    assert {sealed_text.unseal(found, key.public, key) for key in (ANNA, BERT)} == {
-        text
-    }
+    assert {sealed_text.unseal(found, key.public, key) for key in (ANNA, BERT)} == {text}
     if len(text) > 3:
         assert text.encode() not in msgspec.json.encode(found)
 
@@ -48,9 +46,7 @@ def test_what_was_changed_on_the_way_is_refused():
     other = sealing.to_text(content[:-1] + bytes([content[-1] ^ 1]))
     for box in (other, "", "=!"):
         with pytest.raises(TrustError):
-            sealed_text.unseal(
-                msgspec.structs.replace(found, box=box), ANNA.public, ANNA
-            )
+            sealed_text.unseal(msgspec.structs.replace(found, box=box), ANNA.public, ANNA)
 
 
 def test_nothing_is_sealed_to_nobody():

@@ -29,6 +29,4 @@ def test_what_an_older_device_would_break_is_recognised(name, path, is_needed):
         files={"/tls/cert.pem": "x"},
         volumes=(Volume(source="data", target="/data"),),
     )
-    assert secret_files.paths_needing_feature(workload) == (
-        (path,) if is_needed else ()
-    )
+    assert secret_files.paths_needing_feature(workload) == ((path,) if is_needed else ())

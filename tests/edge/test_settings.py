@@ -6,9 +6,7 @@ from edge.settings import SettingsReader, update_text
 def strays(*names: str) -> tuple[str, ...]:
     """What is said of variables, where ``name`` and ``mesh_port`` are settings."""
     found = dict.fromkeys(names, "1")
-    source = SettingsReader(
-        "EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value
-    )
+    source = SettingsReader("EDGE_NODE_", ("name", "mesh_port"), lambda _key, value, _: value)
     return source.unknown_variables(found)
 
 

@@ -16,9 +16,7 @@ def test_a_text_is_read_as_it_was_saved(encoding):
     assert text_utils.decode_text("café\r\n".encode(encoding)) == "café\r\n"
 
 
-@pytest.mark.parametrize(
-    "content", ["a\ncafé".encode("latin-1"), "a\nb".encode("utf-16")[:-1]]
-)
+@pytest.mark.parametrize("content", ["a\ncafé".encode("latin-1"), "a\nb".encode("utf-16")[:-1]])
 def test_what_is_no_text_is_named_with_its_line(content):
     """Nothing is guessed: one old code page looks like another."""
     with pytest.raises(ValueError, match=r"not UTF-8 text in line 2; save it as UTF-8"):
@@ -46,8 +44,7 @@ def test_what_was_copied_along_is_named(text, said):
 
 
 @pytest.mark.parametrize(
-    "text",
-    ["\x1b[2Jall is well", "a\rb", "\x9b31m", "x\u202egnp.exe", "a\u2028b", "\x00"],
+    "text", ["\x1b[2Jall is well", "a\rb", "\x9b31m", "x\u202egnp.exe", "a\u2028b", "\x00"]
 )
 def test_what_moves_the_cursor_or_turns_text_is_replaced(text):
     """A device's reason is shown, it does not act."""
@@ -78,9 +75,7 @@ def test_what_acts_is_a_blank(text):
 
 def test_rows_of_blanks_do_not_make_a_line():
     """Eighty of them would, on a terminal."""
-    assert (
-        text_utils.one_line("closed" + " " * 80 + "device d-1") == "closed device d-1"
-    )
+    assert text_utils.one_line("closed" + " " * 80 + "device d-1") == "closed device d-1"
 
 
 def test_other_languages_stay_in_a_line():
@@ -138,9 +133,7 @@ def test_nobody_hides_the_rest_of_a_line():
     assert text_utils.sanitise_output("a\x1b]0;and this") == "a�]0;and this"
 
 
-@given(
-    st.text(st.sampled_from("\x1b\x9b\x90\x9c[]P\\;0m\a\b\t\r\u202ea é"), max_size=300)
-)
+@given(st.text(st.sampled_from("\x1b\x9b\x90\x9c[]P\\;0m\a\b\t\r\u202ea é"), max_size=300))
 def test_nothing_that_a_program_prints_acts(text):
     """Whatever is left of sequences within sequences."""
     assert text_utils.sanitise_output(text).isprintable()

@@ -178,9 +178,7 @@ def test_a_certificate_without_dates_is_refused(peer):
     assert caught.value.reason == "certificate-unreadable"
 
 
-@given(
-    st.integers(0, 253_402_300_798), st.integers(1, 10**9), st.sampled_from([0, 0.25])
-)
+@given(st.integers(0, 253_402_300_798), st.integers(1, 10**9), st.sampled_from([0, 0.25]))
 def test_a_certificate_tells_its_own_dates(begin, length, fraction):
     """What the authority wrote is what the device reads, before and after 2050."""
     end = min(begin + length, 253_402_300_799)  # the last second of the year 9999

@@ -91,24 +91,9 @@ def test_a_topic_that_is_no_nodes_is_nobodys(topic):
 
 def test_what_a_node_listens_to():
     """The fleet's branch and its own, nothing of its neighbours'."""
-    own = (
-        topics.desired,
-        topics.secrets,
-        topics.plan,
-        topics.wanted,
-        topics.call,
-    )
-    mine = [
-        *(topic(FLEET, N1) for topic in own),
-        f"{topics.MAJOR}/shop/nodes/n1/mesh/+",
-    ]
-    everyones = (
-        topics.reads,
-        topics.trust,
-        topics.revocation,
-        topics.beacon,
-        topics.soon,
-    )
+    own = (topics.desired, topics.secrets, topics.plan, topics.wanted, topics.call)
+    mine = [*(topic(FLEET, N1) for topic in own), f"{topics.MAJOR}/shop/nodes/n1/mesh/+"]
+    everyones = (topics.reads, topics.trust, topics.revocation, topics.beacon, topics.soon)
     fleet = [topic(FLEET) for topic in everyones]
     assert sorted(topics.for_node(FLEET, N1)) == sorted(mine + fleet)
 

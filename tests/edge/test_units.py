@@ -57,12 +57,7 @@ def test_a_duration_typed_again_is_the_same(thousandths):
 
 @pytest.mark.parametrize(
     ("count", "text"),
-    [
-        (0, "0 B"),
-        (1229, "1.2 KiB"),
-        (394 * MIB, "394 MiB"),
-        (28 * 1024 * MIB, "28 GiB"),
-    ],
+    [(0, "0 B"), (1229, "1.2 KiB"), (394 * MIB, "394 MiB"), (28 * 1024 * MIB, "28 GiB")],
 )
 def test_bytes_are_told_in_a_unit_that_fits(count, text):
     """Traffic of a sensor and disks of a server, in one table."""
@@ -70,8 +65,7 @@ def test_bytes_are_told_in_a_unit_that_fits(count, text):
 
 
 @pytest.mark.parametrize(
-    ("count", "text"),
-    [(0, "0 MiB"), (3_565_158, "3.4 MiB"), (120 * MIB, "120 MiB")],
+    ("count", "text"), [(0, "0 MiB"), (3_565_158, "3.4 MiB"), (120 * MIB, "120 MiB")]
 )
 def test_bytes_are_told_roughly(count, text):
     """One digit behind the point where it matters."""

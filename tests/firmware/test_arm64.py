@@ -29,9 +29,7 @@ def test_every_package_can_be_installed(tmp_path: Path) -> None:
     said: list[str] = []
     tools.stream_command(*command, on_line=said.append, env={})
     chosen = {line.split()[1] for line in said if line.startswith("Inst ")}
-    assert {name.split(":")[0] for name in chosen} >= set(
-        recipe.debian_packages(ARM64, wishes)
-    )
+    assert {name.split(":")[0] for name in chosen} >= set(recipe.debian_packages(ARM64, wishes))
 
 
 def test_every_wheel_exists(tmp_path: Path) -> None:

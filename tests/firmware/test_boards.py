@@ -145,9 +145,7 @@ def test_every_wifi_card_joins_whatever_its_name(shop: Shop) -> None:
     shop.wait_inside(0, "ip -4 address show dev wlp2s0 | grep -q 169.254")
 
 
-def test_a_stick_is_given_to_a_container_by_its_stable_name(
-    shop: Shop, hands: Hands
-) -> None:
+def test_a_stick_is_given_to_a_container_by_its_stable_name(shop: Shop, hands: Hands) -> None:
     """Told before the next report is due; its user may write to it."""
     hands.plug_in()
     shop.wait_inside(0, "ls /dev/serial/by-id/*")

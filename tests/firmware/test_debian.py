@@ -27,13 +27,7 @@ from tests.support.labs import ROOT, Lab, lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
-PREINSTALLED = (
-    "apparmor",
-    "crun",
-    "python3",
-    "python3-venv",
-    *packages.DEVICE_PACKAGES,
-)
+PREINSTALLED = ("apparmor", "crun", "python3", "python3-venv", *packages.DEVICE_PACKAGES)
 TIMEOUT = 600.0  # seconds; the guest is emulated
 APP = """\
 name = "app"
@@ -115,9 +109,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module", params=debian.SUITES)
 def device(
-    request: pytest.FixtureRequest,
-    tmp_path_factory: pytest.TempPathFactory,
-    package: Path,
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, package: Path
 ) -> Iterator[Device]:
     """Return a booted guest without Tutti; the package is in root's home."""
     disk = debian.cached(request.param, *PREINSTALLED)
@@ -127,9 +119,7 @@ def device(
     ):
         machine.type("cat >tutti-node.deb", package.read_bytes())
         registry = f'[[registry]]\nlocation = "{hub.registry}"\ninsecure = true\n'
-        machine.type(
-            "cat >/etc/containers/registries.conf.d/lab.conf", registry.encode()
-        )
+        machine.type("cat >/etc/containers/registries.conf.d/lab.conf", registry.encode())
         yield Device(machine, hub, is_stacked=request.param != "bookworm")
 
 
@@ -166,9 +156,7 @@ def test_the_device_joins_and_runs_a_workload(device: Device) -> None:
     device.shell(app, "busybox nslookup -type=a app.app.internal")
 
 
-def test_image_volumes_and_secrets_work_in_the_sandbox(
-    device: Device, tmp_path
-) -> None:
+def test_image_volumes_and_secrets_work_in_the_sandbox(device: Device, tmp_path) -> None:
     """The image has no /bin/sh, so the daemon mounts a copy of the device's shell."""
     (tmp_path / "app").mkdir()
     (tmp_path / "data").mkdir()
@@ -225,9 +213,7 @@ def test_a_deployed_container_receives_sigterm_and_exits_with_0(device: Device) 
     device.assert_confined(app)
     device.lab.edgectl("delete", "app", "--yes")
     died = f"--filter container={app} --filter event=died"
-    events = (
-        f"podman events --stream=false {died} --format '{{{{.ContainerExitCode}}}}'"
-    )
+    events = f"podman events --stream=false {died} --format '{{{{.ContainerExitCode}}}}'"
     code = wait(lambda: device.run(events), "the container exits", within=TIMEOUT)
     print(f"exit code after `edgectl delete`: {code}")
     assert code == "0"  # only the trap of SIGTERM exits with 0

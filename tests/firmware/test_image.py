@@ -123,10 +123,7 @@ def test_a_boot_is_called_good(shop: Shop) -> None:
 
 def test_the_join_file_is_gone(shop: Shop) -> None:
     """It has done its work, and a card may get lost."""
-    assert shop.inside(0, "ls /run/tutti/card").split() == [
-        "README.txt",
-        "network.toml",
-    ]
+    assert shop.inside(0, "ls /run/tutti/card").split() == ["README.txt", "network.toml"]
 
 
 def test_the_root_is_read_only_and_nobody_can_log_in(shop: Shop) -> None:
@@ -145,9 +142,7 @@ def test_limits_are_the_kernel_s(shop: Shop) -> None:
     """Unified cgroups: memory and processor of a container are bounded."""
     assert shop.inside(0, "stat -fc %T /sys/fs/cgroup") == "cgroup2fs"
     group = shop.inside(
-        0,
-        "podman inspect -l --format '{{.State.Pid}}' | "
-        "xargs -I{} cut -d: -f3 /proc/{}/cgroup",
+        0, "podman inspect -l --format '{{.State.Pid}}' | xargs -I{} cut -d: -f3 /proc/{}/cgroup"
     )
     files = f"cd /sys/fs/cgroup{group} && cat memory.max cpu.max"
     assert shop.inside(0, files).split() == ["33554432", "25000", "100000"]
@@ -177,9 +172,7 @@ def test_nothing_listens_but_what_was_named(shop: Shop) -> None:
     found = {f"{row[0]}/{row[4].rpartition(':')[2]}" for row in rows}
     local = {"tcp/53", "udp/53"}  # aardvark-dns, on a bridge inside
     print(f"listening: {sorted(found)}")
-    assert {each for each in found if int(each.rpartition("/")[2]) < 32768} <= (
-        LISTENING | local
-    )
+    assert {each for each in found if int(each.rpartition("/")[2]) < 32768} <= (LISTENING | local)
     assert set(open_ports(shop.addresses[0])) <= {22, 8080}
 
 

@@ -17,21 +17,13 @@ FLEET = "shop"
 ANCHOR = "sha256:075d034361787d7b5bf999f635d736469e583b70f85ae4d31c8a50e12f5e88c1"
 NOW = 1_800_000_000.0
 N1 = "d-1df2c9be58fcb69b1104d08b"
-N1_OPENS = bytes.fromhex(
-    "7f68f9525e2129827c7c76e20a1563537cbe6d55e68a94e91fef30be272bb435"
-)
+N1_OPENS = bytes.fromhex("7f68f9525e2129827c7c76e20a1563537cbe6d55e68a94e91fef30be272bb435")
 ACCEPTED = sorted(FOLDER.glob("[0-9]*.json"))
 REFUSED = sorted(FOLDER.glob("refused-*.json"))
 UNOPENED = sorted(FOLDER.glob("unopened-*.json"))
 REASONS = typing.get_args(RejectReason)
 # Decided elsewhere than in `judge`: when a secret is opened, and on the device.
-ELSEWHERE = {
-    "not-sealed-to-us",
-    "re-wrapped",
-    "takes-away",
-    "out-of-limits",
-    "not-stored",
-}
+ELSEWHERE = {"not-sealed-to-us", "re-wrapped", "takes-away", "out-of-limits", "not-stored"}
 
 
 def story() -> Ledger:

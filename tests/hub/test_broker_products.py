@@ -11,17 +11,13 @@ from hub.broker import export, mosquitto_config
 from hub.broker.products.grants import ExternalBroker
 from tests.support import desks
 
-AT = ExternalBroker(
-    fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",)
-)
+AT = ExternalBroker(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
 
 
 @pytest.mark.parametrize("product", export.RENDERERS)
 def test_every_product_is_told_what_the_hubs_own_broker_is(product):
     """A new topic is forgotten for none of them."""
-    told = "".join(export.render_config(product, AT).values()).replace(
-        "${username}", "%u"
-    )
+    told = "".join(export.render_config(product, AT).values()).replace("${username}", "%u")
     own = mosquitto_config.render_acl(AT.fleet, AT.viewers).splitlines()
     words = [line.split()[-1].lower() for line in own if line]
     assert [e for e in (*words, "8899", "/etc/b/") if e not in told.lower()] == []
@@ -67,9 +63,7 @@ def test_the_command_warns_about_untested_brokers(product, warns, tmp_path, caps
     folder, umask = tmp_path / "out", os.umask(0o077)
     try:
         with pytest.raises(SystemExit, match="0"):
-            cli.main(
-                ["broker", str(folder), "--for", product, "--state", str(tmp_path)]
-            )
+            cli.main(["broker", str(folder), "--for", product, "--state", str(tmp_path)])
     finally:
         os.umask(umask)
     assert ("has not been tested" in capsys.readouterr().err) is warns

@@ -36,9 +36,7 @@ def test_init_makes_a_hub_and_says_how_to_adopt_it(
     assert word["broker"] == "mqtts://127.0.0.1:8883"
 
 
-def test_status_says_the_same_again(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_status_says_the_same_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Who lost what `init` printed."""
     run("init", "--state", str(tmp_path), *LISTEN, "-o", "json")
     made = json.loads(capsys.readouterr().out)
@@ -59,18 +57,14 @@ def test_a_running_hub_is_told_from_one_that_is_not(
     assert json.loads(capsys.readouterr().out)["running"]
 
 
-def test_a_known_root_needs_no_code(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_known_root_needs_no_code(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """It was compared beforehand."""
     root = "sha256:" + "a" * 64
     run("init", "--state", str(tmp_path), *LISTEN, "--root", root, "-o", "json")
     assert ":" not in json.loads(capsys.readouterr().out)["fingerprint"]
 
 
-def test_a_second_init_is_refused(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_second_init_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """And leaves the first alone."""
     run("init", "--state", str(tmp_path), *LISTEN)
     key = (tmp_path / "hub.key").read_text()
@@ -89,12 +83,7 @@ def test_where_there_is_no_hub_it_says_so(
 
 
 @pytest.mark.parametrize(
-    "words",
-    [
-        ("--root", "sha256:x"),
-        ("--url", "http://hub"),
-        ("--broker", "hub"),
-    ],
+    "words", [("--root", "sha256:x"), ("--url", "http://hub"), ("--broker", "hub")]
 )
 def test_a_bad_word_makes_no_hub(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], words: tuple[str, ...]
@@ -155,9 +144,7 @@ def test_a_trial_tells_who_would_hear_of_an_alert(
     assert run("test-alert", "--state", str(tmp_path)) == 0
     assert "no receivers" in capsys.readouterr().err
     with receivers.receiving() as good, receivers.receiving(status=410) as bad:
-        tables = (
-            f'[webhook.{n}]\nurl = "{s.url}"\n' for n, s in (("a", good), ("b", bad))
-        )
+        tables = (f'[webhook.{n}]\nurl = "{s.url}"\n' for n, s in (("a", good), ("b", bad)))
         (tmp_path / "alerts.toml").write_text("".join(tables))
         assert run("test-alert", "--state", str(tmp_path), "-o", "json") == 1
         assert len(good.posted) == len(bad.posted) == 1

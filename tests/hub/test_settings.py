@@ -28,9 +28,7 @@ def test_a_file_that_an_editor_marked_is_read(tmp_path: Path) -> None:
     assert load(tmp_path, '\ufefflisten = ":99"\r\n').api_address.port == 99
 
 
-def test_flags_come_before_the_environment_and_that_before_the_file(
-    tmp_path: Path,
-) -> None:
+def test_flags_come_before_the_environment_and_that_before_the_file(tmp_path: Path) -> None:
     """Each overrides what is further away."""
     (tmp_path / "hub.toml").write_text('listen = ":1"\nurl = "https://a:1"\n')
     environment = {
@@ -57,9 +55,7 @@ def test_flags_come_before_the_environment_and_that_before_the_file(
         ("0.0.0.0", HostPort(host="0.0.0.0", port=8443)),
     ],
 )
-def test_an_address_may_leave_out_either_half(
-    tmp_path: Path, listen: str, place: HostPort
-) -> None:
+def test_an_address_may_leave_out_either_half(tmp_path: Path, listen: str, place: HostPort) -> None:
     """The other has a default."""
     assert load(tmp_path, listen=listen).api_address == place
 
@@ -87,9 +83,7 @@ def test_somebody_elses_broker_is_not_started(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("listen", ["", "::", "0.0.0.0"])
-def test_a_hub_that_listens_everywhere_reaches_its_own_broker(
-    tmp_path: Path, listen: str
-) -> None:
+def test_a_hub_that_listens_everywhere_reaches_its_own_broker(tmp_path: Path, listen: str) -> None:
     """Mosquitto takes `::` for IPv6 alone, so it is never told that."""
     chosen = load(tmp_path, listen=listen)
     assert chosen.broker_address.host == "127.0.0.1"

@@ -76,10 +76,7 @@ def test_what_runs_can_be_put_into_a_folder(lab: Lab, folder: Path) -> None:
     for name in ("web", "clock"):
         lab.edgectl("show", name, "--into", str(into))
     lab.edgectl("plan", str(into), "--exit-code", code=0)
-    assert (
-        "it already exists"
-        in lab.edgectl("show", "web", "--into", str(into), code=1).stderr
-    )
+    assert "it already exists" in lab.edgectl("show", "web", "--into", str(into), code=1).stderr
 
 
 def test_one_wrong_file_changes_nothing(lab: Lab, folder: Path) -> None:

@@ -106,9 +106,7 @@ def lives(lab: Lab) -> list[str]:
 
 def places(lab: Lab) -> dict[str, str]:
     """Return replica → node, as the hub has them."""
-    return {
-        f"{row['deployment']}/{row['replica']}": row["node"] for row in lab.rows("ps")
-    }
+    return {f"{row['deployment']}/{row['replica']}": row["node"] for row in lab.rows("ps")}
 
 
 def image(lab: Lab, name: str, says: str) -> None:
@@ -136,10 +134,7 @@ def test_a_dead_hub_stops_no_device(fleet):
     assert all(fleet.fetch(node) for node in NODES)
     booted_at = time.time()
     fleet.lab("boot", "hub")
-    wait(
-        lambda: heard(fleet) > booted_at and works(fleet, 1),
-        "the hub to hear of every device",
-    )
+    wait(lambda: heard(fleet) > booted_at and works(fleet, 1), "the hub to hear of every device")
     assert (lives(fleet), places(fleet)) == (before, where)
 
 
@@ -290,18 +285,10 @@ def test_a_hub_that_was_lost_without_a_backup_comes_back(fleet):
     shutil.rmtree(folder)
     init, _, restore = recipes.lines("A hub that was lost without a backup")
     words = (*here(fleet, init), "--state", str(folder), "-o", "json")
-    programs.run(
-        programs.HUB,
-        words,
-        environment=labs.python_environment(),
-        folder=fleet.folder,
-    )
+    programs.run(programs.HUB, words, environment=labs.python_environment(), folder=fleet.folder)
     (folder / "hub.toml").write_text(told_before)
     fleet.lab("boot", "hub")
-    wait(
-        lambda: is_restored(fleet, restore),
-        "the new hub to answer, and to become the lost one",
-    )
+    wait(lambda: is_restored(fleet, restore), "the new hub to answer, and to become the lost one")
     wait(lambda: "resumed" in told(fleet), "the hub to have what it lost")
     wait(lambda: works(fleet, revision(fleet)), "the hub to know what runs")
     assert (lives(fleet), places(fleet)) == (before, where)

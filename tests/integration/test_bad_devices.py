@@ -185,9 +185,7 @@ def test_a_second_fleet_init_changes_nothing(fleet):
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
     done = fleet.edgectl("fleet", "init", fleet.name, "--no-passphrase", code=1)
     assert f"cannot create context {fleet.name!r}: it already exists" in done.stderr
-    assert before == {
-        path: path.read_bytes() for path in home.rglob("*") if path.is_file()
-    }
+    assert before == {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}
 
 
 def test_an_interrupted_enrolment_resumes_as_the_same_device(fleet, rng):
@@ -252,10 +250,7 @@ def test_a_copied_device_raises_an_alarm(fleet):
         wait(true.is_ready, "the device to join")
         shutil.copytree(true.state, copy.state)
         copy.start()
-        wait(
-            lambda: "reports from two machines" in fleet.edgectl("events").stdout,
-            "the alarm",
-        )
+        wait(lambda: "reports from two machines" in fleet.edgectl("events").stdout, "the alarm")
         shown = fleet.edgectl("doctor", code=None).stdout
         assert "twin reports from two machines" in shown
         assert "edgectl node revoke twin" in shown
@@ -285,10 +280,7 @@ def test_a_card_of_yesterday_is_believed_again(fleet):
 def test_a_full_disk_delays_a_deploy_and_stops_nothing(fleet):
     """The old revision serves, also after a reboot; with room it catches up."""
     join = token(fleet, "--label", "device=full")
-    with (
-        hands.hand(fleet, "n2", "full", join) as device,
-        hands.small_disk(device) as ballast,
-    ):
+    with hands.hand(fleet, "n2", "full", join) as device, hands.small_disk(device) as ballast:
         device.start()
         wait(device.is_ready, "the device to join")
         fleet.edgectl("deploy", manifest(fleet, "full"), "--yes")
@@ -467,9 +459,7 @@ def test_a_device_without_a_clock(fleet, tmp_path):
         renew_when_ended(fleet, device, issued_at, first)
         clock.set("@2100-01-02 00:00:00")
         fleet.edgectl(
-            *("deploy", manifest(fleet, "old", "web:2"), "--yes"),
-            *("--timeout", "2s"),
-            code=7,
+            *("deploy", manifest(fleet, "old", "web:2"), "--yes"), *("--timeout", "2s"), code=7
         )
         wait(
             lambda: any("it is 2100-" in each for each in device.events("refused")),

@@ -51,9 +51,7 @@ def device(lab_pool):
         yield lab
 
 
-def offer(
-    lab: Lab, port: int, back: int, keep_for: float = KEEP_FOR, **changes
-) -> None:
+def offer(lab: Lab, port: int, back: int, keep_for: float = KEEP_FOR, **changes) -> None:
     """Release the next version on a host port, to run beside what serves."""
     ports = [{"host": port, "container": 80}]
     limits = {**TWO_SETS, "keep_for": keep_for}

@@ -168,9 +168,7 @@ async def test_a_large_message_arrives_whole(site):
 
 async def test_what_was_not_taken_comes_again_with_a_session(site):
     """A message is acknowledged when the consumer asks for the next one."""
-    kept = replace(
-        site.settings(site.device("n1")), clean_start=False, session_for=3600
-    )
+    kept = replace(site.settings(site.device("n1")), clean_start=False, session_for=3600)
     async with running(site.mosquitto()), online(site.settings(site.hub())) as hub:
         async with online(kept, DESIRED) as n1:
             assert await hub.publish(DESIRED, b"once")
@@ -184,9 +182,7 @@ async def test_what_was_not_taken_comes_again_with_a_session(site):
 
 async def test_a_connection_is_announced_before_what_it_brings(site):
     """Whoever starts afresh on `Connected` must not lose the first message."""
-    kept = replace(
-        site.settings(site.device("n1")), clean_start=False, session_for=3600
-    )
+    kept = replace(site.settings(site.device("n1")), clean_start=False, session_for=3600)
     async with running(site.mosquitto()), online(site.settings(site.hub())) as hub:
         async with online(kept, DESIRED):
             pass
@@ -200,13 +196,9 @@ async def test_a_connection_is_announced_before_what_it_brings(site):
 async def test_who_leaves_is_offline(site):
     """The will is published at a goodbye as at a crash."""
     gone = replace(
-        site.settings(site.device("n1")),
-        will=LastWill(topic=STATUS, payload=b"offline"),
+        site.settings(site.device("n1")), will=LastWill(topic=STATUS, payload=b"offline")
     )
-    async with (
-        running(site.mosquitto()),
-        online(site.settings(site.hub()), STATUS) as hub,
-    ):
+    async with running(site.mosquitto()), online(site.settings(site.hub()), STATUS) as hub:
         async with online(gone) as n1:
             assert await n1.publish(STATUS, b"online", retain=True)
         assert await messages(hub, 2) == [(STATUS, b"online"), (STATUS, b"offline")]
@@ -236,15 +228,9 @@ async def test_a_renewed_certificate_is_used_without_a_restart(site):
 async def test_a_reload_ends_the_pause(site):
     """A corrected address is tried at once, not after the back-off."""
     wrong = replace(
-        site.settings(site.device("n1")),
-        port=free_port(),
-        retry_first=60,
-        retry_last=60,
+        site.settings(site.device("n1")), port=free_port(), retry_first=60, retry_last=60
     )
-    async with (
-        running(site.mosquitto()),
-        MqttClient(wrong, rng=Random(1)) as n1,
-    ):
+    async with running(site.mosquitto()), MqttClient(wrong, rng=Random(1)) as n1:
         await until(n1, Disconnected)
         await n1.reload(replace(wrong, port=site.port))
         await until(n1, Connected)
@@ -294,9 +280,7 @@ async def test_nothing_waits_while_a_client_connects(site):
     """A peer that swallows everything must not stop the daemon's other tasks."""
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        settings = replace(
-            site.settings(site.device("n1")), port=port, response_timeout=PATIENCE
-        )
+        settings = replace(site.settings(site.device("n1")), port=port, response_timeout=PATIENCE)
         began = time.monotonic()
         async with MqttClient(settings, rng=Random(1)):
             for _ in range(20):
@@ -308,9 +292,7 @@ async def test_leaving_while_connecting_is_quick(site):
     """A daemon that stops does not wait for a dead hub."""
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        settings = MqttSettings(
-            host=HOST, port=port, client_id="n1", response_timeout=PATIENCE
-        )
+        settings = MqttSettings(host=HOST, port=port, client_id="n1", response_timeout=PATIENCE)
         began = time.monotonic()
         async with MqttClient(settings, rng=Random(1)) as n1:
             await asyncio.sleep(0.05)
@@ -320,10 +302,7 @@ async def test_leaving_while_connecting_is_quick(site):
 
 async def test_a_topic_nobody_may_publish_to_is_a_wire_error(site):
     """A wildcard in a publish is a mistake of ours."""
-    async with (
-        running(site.mosquitto()),
-        online(site.settings(site.device("n1"))) as n1,
-    ):
+    async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         with pytest.raises(WireError):
             await n1.publish(f"{ROOT}/#", b"")
         assert n1.is_connected

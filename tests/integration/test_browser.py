@@ -100,9 +100,7 @@ def test_a_device_is_let_in_by_the_command_of_the_page(fleet, visitor):
     page.get_by_label("Compare").fill(device)
     expect(page.get_by_text("Fingerprint matches")).to_be_visible()
     typed(fleet, page, "edgectl node approve")
-    expect(page.get_by_role("heading", level=1)).to_have_text(
-        "No devices awaiting approval."
-    )
+    expect(page.get_by_role("heading", level=1)).to_have_text("No devices awaiting approval.")
 
 
 def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):
@@ -125,9 +123,7 @@ def test_a_rollout_is_watched_and_steered_from_its_page(fleet, visitor):
 
 def test_a_loss_is_told_with_its_true_seconds(fleet, visitor):
     """Those of the device that took over: who looks sees them without a reload."""
-    (holder,) = wait(
-        lambda: sites.answering(fleet, MACHINES, PRICES_PORT), "prices to answer"
-    )
+    (holder,) = wait(lambda: sites.answering(fleet, MACHINES, PRICES_PORT), "prices to answer")
     others = [each for each in MACHINES if each != holder]
     wait(
         lambda: any("prices/prices.1" in sites.slots(fleet, each) for each in others),

@@ -168,9 +168,7 @@ async def test_files_go_in_and_out(ask, box):
     body = CopyInRequest(slot=SLOT, path="/tmp")
     found = await ask(copy_handler.copy_in, body, *archived(NAME, BIG))
     assert msgspec.json.decode(found.said[0], type=CopyTarget).is_folder
-    back = await ask(
-        copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}")
-    )
+    back = await ask(copy_handler.copy_out, CopyOutRequest(slot=SLOT, path=f"/tmp/{NAME}"))
     with tarfile.open(fileobj=io.BytesIO(b"".join(back.said))) as archive:
         assert archive.extractfile(archive.getmembers()[0]).read() == BIG
     assert len(box.podman("exec", "calls", "ls", "-A", "/tmp").splitlines()) == 1

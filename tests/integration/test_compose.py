@@ -36,10 +36,7 @@ CONTENT = {
     "etc/group": "root:x:0:\nvideo:x:44:\n",
 }
 """What each image has beside busybox."""
-VALUES = {
-    ".env": "STORE_PASSWORD=correct-horse\n",
-    "admin.txt": "battery-staple",
-}
+VALUES = {".env": "STORE_PASSWORD=correct-horse\n", "admin.txt": "battery-staple"}
 """What lies beside the files, and in no repository."""
 STICK = "/dev/serial/by-id/usb-stick-0001"
 CAMERA = ("/dev/video0", "/dev/dri/renderD128")
@@ -66,9 +63,7 @@ def push_images(lab: Lab) -> None:
     for name in ("bin", "etc", "tmp", "www"):
         (root / name).mkdir(parents=True)
     shutil.copy("/usr/bin/busybox", root / "bin")
-    subprocess.run(
-        ["chroot", root, "/bin/busybox", "--install", "-s", "/bin"], check=True
-    )
+    subprocess.run(["chroot", root, "/bin/busybox", "--install", "-s", "/bin"], check=True)
     for name, text in CONTENT.items():
         (root / name).write_text(text)
         (root / name).chmod(0o755)
@@ -78,9 +73,7 @@ def push_images(lab: Lab) -> None:
     layers = (images.build_layer(root, lab.folder / "layer"),)
     for name, port in IMAGES.items():
         command = ("httpd", "-f", "-p", str(port), "-h", f"/www/{port}")
-        settings = images.LabImageConfig(
-            command=command, port=port, stop_signal="SIGKILL"
-        )
+        settings = images.LabImageConfig(command=command, port=port, stop_signal="SIGKILL")
         images.push(lab.layout, layers, name, settings)
 
 
@@ -207,9 +200,7 @@ def test_data_is_where_somebody_agreed_to_have_it(lab):
     file.write_text(text)
     said = lab.edgectl("deploy", str(file), code=1).stderr
     (node,) = re.findall(r"would keep its data on (n\d)", said)
-    assert (
-        f"keep its data on {node}" in lab.edgectl("deploy", str(file), "--yes").stderr
-    )
+    assert f"keep its data on {node}" in lab.edgectl("deploy", str(file), "--yes").stderr
     file.write_text(text.replace("image:", "init: true, image:"))
     lab.edgectl("deploy", str(file))
     assert {row["node"] for row in lab.rows("ps", "notes")} == {node}

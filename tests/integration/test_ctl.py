@@ -121,9 +121,7 @@ def test_looking_is_remembered(story):
 def test_a_plan_signs_nothing(story):
     """It says where each replica would go."""
     plan = story.rows("plan", story.manifest("web", replicas=3))
-    assert [(c["kind"], c["node"]) for c in plan["changes"]] == [
-        ("new", node) for node in NODES
-    ]
+    assert [(c["kind"], c["node"]) for c in plan["changes"]] == [("new", node) for node in NODES]
     assert story.rows("get", "deployments") == []
 
 
@@ -160,9 +158,7 @@ def test_a_plan_says_what_is_fetched_and_who_is_away(story):
     manifest = story.manifest("web", "web:2", replicas=3)
     plan = story.rows("plan", manifest)
     size = len(b"web 2 amd64")
-    assert [(c["pull"], c["order"]) for c in plan["changes"]] == [
-        (size, "stop-first")
-    ] * 3
+    assert [(c["pull"], c["order"]) for c in plan["changes"]] == [(size, "stop-first")] * 3
     assert plan["pulls"] == ["0.0 MiB on 3 devices, at most 0.0 MiB on one"]
     assert "the manifest has no [rollout]" in plan["losses"][0]
 
@@ -200,9 +196,7 @@ def test_another_image_is_the_next_version(story):
         ("web:1", {"replicas": '"three"'}, 1, "bad.toml:4: workload.w.replicas"),
     ],
 )
-def test_what_cannot_run_is_refused_before_it_is_signed(
-    story, image, fields, code, said
-):
+def test_what_cannot_run_is_refused_before_it_is_signed(story, image, fields, code, said):
     """With the line, or with a reason for each device."""
     done = story.ec("deploy", story.manifest("bad", image, **fields), code=code)
     assert said in done.stderr
@@ -277,9 +271,7 @@ def test_a_secret_that_is_not_set_is_said(story):
     manifest = story.manifest(
         "sensor", every='"role=sensor"', secrets='{ token = "/run/secrets/token" }'
     )
-    assert story.rows("plan", manifest)["secrets"] == [
-        "secret sensor/token was never set"
-    ]
+    assert story.rows("plan", manifest)["secrets"] == ["secret sensor/token was never set"]
     said = story.ec("deploy", manifest, code=6).stderr
     step = "`edgectl secret set sensor/token --from-file FILE`"
     assert f"waiting for secret sensor/token: run {step}" in said
@@ -294,20 +286,11 @@ def test_a_secret_reaches_the_devices_that_need_it(story):
 
     def has_it():
         held = {name: story.device(name).secrets for name in NODES}
-        return held == {
-            "n1": {"sensor/token": VALUE},
-            "n2": {"sensor/token": VALUE},
-            "n3": {},
-        }
+        return held == {"n1": {"sensor/token": VALUE}, "n2": {"sensor/token": VALUE}, "n3": {}}
 
     story.site.until("n1 and n2 hold the secret, n3 does not", has_it)
     (row,) = story.rows("secret", "list")
-    assert row == {
-        "name": "sensor/token",
-        "version": 1,
-        "nodes": ["n1", "n2"],
-        "used": True,
-    }
+    assert row == {"name": "sensor/token", "version": 1, "nodes": ["n1", "n2"], "used": True}
 
 
 def test_a_newcomer_gets_it_by_sync(story):
@@ -324,9 +307,7 @@ def test_a_new_value_replaces_the_old_one(story):
     story.ec("secret", "set", "sensor/token", "--from-file", "-", given=b"new")
 
     def is_new():
-        return all(
-            story.device(name).secrets == {"sensor/token": b"new"} for name in NODES
-        )
+        return all(story.device(name).secrets == {"sensor/token": b"new"} for name in NODES)
 
     story.site.until("everyone has the new value", is_new)
 
@@ -415,9 +396,7 @@ def test_another_operator_deploys_from_another_machine(story):
     """Root adds the key; from then on each sees what the other signed."""
     root = story.rows("fleet", "show")["root"]
     other = story.other = hubs.Site(
-        folder=story.site.folder / "other",
-        port=story.site.port,
-        broker_port=story.site.broker_port,
+        folder=story.site.folder / "other", port=story.site.port, broker_port=story.site.broker_port
     )
     words = ("--fleet", "shop", "--hub", story.site.url, "--root", root)
     other.edgectl("context", "add", "shop", *words)
@@ -454,10 +433,7 @@ def test_an_older_answer_of_the_hub_is_noticed(story):
     """This machine remembers what it saw."""
     heads = story.site.home / "contexts/shop/heads.json"
     kept = json.loads(heads.read_bytes())
-    kept["heads"]["deployment/gone"] = {
-        "counter": [3],
-        "digest": "sha256:" + "0" * 64,
-    }
+    kept["heads"]["deployment/gone"] = {"counter": [3], "digest": "sha256:" + "0" * 64}
     heads.write_text(json.dumps(kept))
     done = story.ec("get", "deployments")
     assert "the hub no longer has deployment/gone" in done.stderr

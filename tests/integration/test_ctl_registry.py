@@ -43,11 +43,7 @@ def test_an_image_of_one_architecture(hub, resolve):
     """Its config says which; all three digests are pinned."""
     pushed = hub.image("web", "1", "arm64")
     image = resolve(hub.name, "web:1")
-    assert (image.reference, image.tag, image.digest) == (
-        f"{hub.name}/web",
-        "1",
-        pushed.digest,
-    )
+    assert (image.reference, image.tag, image.digest) == (f"{hub.name}/web", "1", pushed.digest)
     (platform,) = image.platforms
     assert platform == PlatformImage(
         architecture="arm64", manifest=pushed.digest, image_id=pushed.image_id

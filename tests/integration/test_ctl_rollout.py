@@ -125,9 +125,7 @@ def story(tmp_path_factory):
             stage.join(name, join)
         site.until(
             "three devices are ready",
-            lambda: (
-                [row["state"] for row in site.rows("get", "nodes")] == ["ready"] * 3
-            ),
+            lambda: [row["state"] for row in site.rows("get", "nodes")] == ["ready"] * 3,
         )
         made = Story(site, registry, stage)
         made.ec("deploy", made.manifest("1"))
@@ -185,23 +183,15 @@ def test_history_lists_what_was(story):
 
 def test_an_undo_may_name_a_version(story):
     """One that there was."""
-    assert (
-        "no such revision"
-        in story.ec("rollout", "undo", "web", "--to", "9", code=3).stderr
-    )
-    assert story.rows("rollout", "undo", "web", "--to", "2") == {
-        "name": "web",
-        "version": 4,
-    }
+    assert "no such revision" in story.ec("rollout", "undo", "web", "--to", "9", code=3).stderr
+    assert story.rows("rollout", "undo", "web", "--to", "2") == {"name": "web", "version": 4}
     assert set(story.versions().values()) == {4}
 
 
 def test_another_machine_believes_the_line(story):
     """It saw no old version; the newest one leads to them."""
     other = hubs.Site(
-        folder=story.site.folder / "other",
-        port=story.site.port,
-        broker_port=story.site.broker_port,
+        folder=story.site.folder / "other", port=story.site.port, broker_port=story.site.broker_port
     )
     root = story.rows("fleet", "show")["root"]
     words = ("--fleet", "shop", "--hub", story.site.url, "--root", root)
@@ -233,13 +223,7 @@ def test_a_pause_is_signed_and_taken_back(story):
     assert "paused by an operator" in story.ec("rollout", "status", "web").stdout
     assert "it is paused" in story.ec("rollout", "pause", "web", code=1).stderr
     word = story.rows("rollout", "resume", "web")
-    assert word == {
-        "name": "web",
-        "version": 2,
-        "target": 6,
-        "action": "resume",
-        "wave": 0,
-    }
+    assert word == {"name": "web", "version": 2, "target": 6, "action": "resume", "wave": 0}
     story.until("it goes on", lambda found: found["phase"] == "rolling")
     assert "it is not paused" in story.ec("rollout", "resume", "web", code=1).stderr
 
@@ -258,9 +242,7 @@ def test_a_promote_opens_the_next_wave(story):
     """Without any proof; the rest of the way is watched."""
     story.ec("rollout", "promote", "web")
     story.until("its last wave is open", lambda found: found["wave"] == 2)
-    assert (
-        "its last wave is open" in story.ec("rollout", "promote", "web", code=1).stderr
-    )
+    assert "its last wave is open" in story.ec("rollout", "promote", "web", code=1).stderr
     with ThreadPoolExecutor(max_workers=1) as pool:
         watching = pool.submit(story.ec, "rollout", "watch", "web", "-o", "json")
         story.mood(proved)
@@ -273,19 +255,14 @@ def test_a_promote_opens_the_next_wave(story):
 def test_a_failure_is_told_with_its_reason_and_its_log(story):
     """Exit 6; everything is back at the version before."""
     slot = next(u["slot"] for u in story.status()["units"] if u["node"] == "n1")
-    story.stage.puppets["n1"].failures = (
-        story.stage.puppets["n1"].failed(slot, 7, "code 1", LOG),
-    )
+    story.stage.puppets["n1"].failures = (story.stage.puppets["n1"].failed(slot, 7, "code 1", LOG),)
     story.sign(7)
     done = story.ec("rollout", "watch", "web", code=6)
     assert "on n1" in done.stderr
     assert "    no such table: users" in done.stderr
     assert "rolled back to revision 6" in done.stderr
     assert set(story.versions().values()) == {6}
-    assert (
-        "failed and was rolled back"
-        in story.ec("rollout", "pause", "web", code=1).stderr
-    )
+    assert "failed and was rolled back" in story.ec("rollout", "pause", "web", code=1).stderr
 
 
 def test_an_undo_goes_through_the_waves(story):

@@ -14,10 +14,7 @@ from tests.support import hubs, programs, puppets
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """A hub with one device."""
-    with (
-        hubs.site(tmp_path_factory.mktemp("dashboard")) as made,
-        puppets.stage() as all_,
-    ):
+    with hubs.site(tmp_path_factory.mktemp("dashboard")) as made, puppets.stage() as all_:
         made.edgectl("fleet", "init", "shop", "--no-passphrase")
         proof = made.init()
         made.start()

@@ -207,9 +207,7 @@ def return_to_data(lab: Lab, database: Database, node: str) -> None:
     (empty,) = [each for each in database.volumes() if each["node"] != node]
     name = f"{database.name}/{empty['volume']}@{empty['node']}"
     wait(
-        lambda: (
-            not lab.edgectl("volumes", "remove", name, "--yes", code=None).returncode
-        ),
+        lambda: not lab.edgectl("volumes", "remove", name, "--yes", code=None).returncode,
         "the removal",
     )
     wait(lambda: name not in lab.edgectl("doctor", code=None).stdout, "a new report")
@@ -248,9 +246,7 @@ def test_a_failover_is_reported_and_can_be_undone(lab: Lab) -> None:
     lab.lab("boot", node)
     wait(lambda: database.states().get(node) == "left-behind", "the old volume")
     wait(
-        lambda: (
-            "data-left-behind" in lab.edgectl("alerts", "-o", "json", code=None).stdout
-        ),
+        lambda: "data-left-behind" in lab.edgectl("alerts", "-o", "json", code=None).stdout,
         "the alert",
         within=240,
     )

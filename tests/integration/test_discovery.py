@@ -81,11 +81,7 @@ def found(within: float) -> tuple[list[str], str, float]:
     """What a device finds, whether it kept zeroconf, and how long it took."""
     began = time.monotonic()
     printed = subprocess.run(
-        inside(DEVICE, FIND, str(within)),
-        cwd=ROOT,
-        check=True,
-        capture_output=True,
-        text=True,
+        inside(DEVICE, FIND, str(within)), cwd=ROOT, check=True, capture_output=True, text=True
     ).stdout
     urls, kept = printed.splitlines()
     return urls.split(), kept, time.monotonic() - began
@@ -128,17 +124,7 @@ def test_a_lan_with_ipv6_alone():
             assert found(60)[0] == [f"https://[{places[HUB]}]:8443"]
     finally:
         for namespace, address in ((HUB, HUB_ADDRESS), (DEVICE, DEVICE_ADDRESS)):
-            ip(
-                "-n",
-                namespace,
-                "-6",
-                "address",
-                "flush",
-                "dev",
-                "eth0",
-                "scope",
-                "global",
-            )
+            ip("-n", namespace, "-6", "address", "flush", "dev", "eth0", "scope", "global")
             ip("-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
 
 

@@ -58,9 +58,7 @@ class Machine:
 
     def commands(self) -> list[str]:
         """The commands that are there; each has to work."""
-        found = [
-            each for each in COMMANDS if (self.folder / "tutti/bin" / each).exists()
-        ]
+        found = [each for each in COMMANDS if (self.folder / "tutti/bin" / each).exists()]
         for name in found:
             subprocess.run(
                 [self.folder / "tutti/bin" / name, "--help"],
@@ -81,9 +79,7 @@ def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both wheels."""
     old, made = (tmp_path_factory.mktemp(name) for name in ("old", "wheels"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
-    packed = subprocess.run(
-        [*git, "archive", FIRST_RELEASE], capture_output=True, check=True
-    )
+    packed = subprocess.run([*git, "archive", FIRST_RELEASE], capture_output=True, check=True)
     subprocess.run(["tar", "x", "-C", old], input=packed.stdout, check=True)
     for checkout in (old, ROOT):
         build = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", made)
@@ -97,10 +93,7 @@ def machine(wheels: Path, tmp_path: Path) -> Machine:
     made = Machine(shutil.copytree(wheels, tmp_path / "opt"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
     page = subprocess.run(
-        [*git, "show", f"{FIRST_RELEASE}:{PAGE}"],
-        capture_output=True,
-        text=True,
-        check=True,
+        [*git, "show", f"{FIRST_RELEASE}:{PAGE}"], capture_output=True, text=True, check=True
     )
     made.type(block(page.stdout, "-m venv"))
     return made

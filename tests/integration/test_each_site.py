@@ -83,9 +83,9 @@ def test_callers_reach_that_of_their_own_site(lab: Lab) -> None:
         for node in nodes:
             slot, ask = f"iot/reader@{node}", "curl -s -m 5 http://broker/ || true"
             wait(
-                lambda n=node, s=slot, a=ask, at=site: inside.run(
-                    lab, n, s, a
-                ).startswith(f"web 1 on broker-{at}"),
+                lambda n=node, s=slot, a=ask, at=site: inside.run(lab, n, s, a).startswith(
+                    f"web 1 on broker-{at}"
+                ),
                 f"{node} reaches the broker of {site}",
             )
 
@@ -144,10 +144,7 @@ def test_an_operator_chooses_the_device(lab: Lab) -> None:
     (free,) = set(B) - {only(lab, B, BROKER_PORT)}
     file = lab.manifest("solo", solo)
     wait(
-        lambda: (
-            set(B)
-            <= {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"}
-        ),
+        lambda: set(B) <= {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"},
         "site b is back at the broker",
     )
     lab.edgectl("deploy", file, "--on", free, "--yes")

@@ -118,9 +118,7 @@ def write_zone(path: Path, ahead: int) -> None:
     """Write a time zone that is always so many seconds ahead of UTC (tzfile(5))."""
     path.parent.mkdir()
     counts = struct.pack(">6l", 0, 0, 0, 0, 1, 4)
-    path.write_bytes(
-        b"TZif" + bytes(16) + counts + struct.pack(">l2x4s", ahead, b"LAB")
-    )
+    path.write_bytes(b"TZif" + bytes(16) + counts + struct.pack(">l2x4s", ahead, b"LAB"))
 
 
 def shop_says(lab: Lab) -> set[str]:
@@ -160,17 +158,13 @@ def test_production_gets_what_worked_in_staging(lab: Lab, tmp_path: Path) -> Non
         lab.edgectl("delete", name)
 
 
-def test_the_old_set_of_the_shop_serves_beside_the_new_one(
-    lab: Lab, outage: Outage
-) -> None:
+def test_the_old_set_of_the_shop_serves_beside_the_new_one(lab: Lab, outage: Outage) -> None:
     """Nobody has promoted that yet."""
     assert sum(len(running(lab, node, "shop_web")) for node in NODES) == 2 * 2
     assert shop_says(lab) == {OLD}
 
 
-def test_the_day_is_packed_and_sent_without_hub_and_broker(
-    lab: Lab, outage: Outage
-) -> None:
+def test_the_day_is_packed_and_sent_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
     """It was counted while they were there."""
     first = done(lab, "n2", "evening/count")[0]
     assert not done(lab, "n2", "evening/pack")
@@ -182,9 +176,7 @@ def test_the_day_is_packed_and_sent_without_hub_and_broker(
     assert done(lab, "n2", "evening/")[:3] == steps
 
 
-def test_a_message_prints_a_label_without_hub_and_broker(
-    lab: Lab, outage: Outage
-) -> None:
+def test_a_message_prints_a_label_without_hub_and_broker(lab: Lab, outage: Outage) -> None:
     """Through the site's own broker, from the other device."""
     (other,) = set(NODES) - {outage.press}
     device = lab.address(outage.press)
@@ -232,9 +224,7 @@ def test_the_hub_is_told_afterwards(lab: Lab) -> None:
 
     wait(lambda: told() >= happened, f"the hub to know of {happened}")
     for name, line in wrote.items():
-        wait(
-            lambda n=name, it=line: it in lab.edgectl("logs", n, code=None).stdout, line
-        )
+        wait(lambda n=name, it=line: it in lab.edgectl("logs", n, code=None).stdout, line)
 
 
 @pytest.mark.usefixtures("healed")

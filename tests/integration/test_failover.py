@@ -79,9 +79,7 @@ def answering(lab: Lab, port: int) -> list[str]:
 
 def only(lab: Lab, port: int) -> str:
     """The one device that answers on a port, once it is the only one."""
-    found = wait(
-        lambda: len(now := answering(lab, port)) == 1 and now, f"one answers {port}"
-    )
+    found = wait(lambda: len(now := answering(lab, port)) == 1 and now, f"one answers {port}")
     return str(found[0])
 
 
@@ -94,8 +92,7 @@ def events(lab: Lab, node: str) -> list[str]:
 def is_whole(lab: Lab) -> bool:
     """Whether everybody sees everybody alive."""
     return all(
-        peers(lab, node) == {each: "alive" for each in NODES if each != node}
-        for node in NODES
+        peers(lab, node) == {each: "alive" for each in NODES if each != node} for node in NODES
     )
 
 
@@ -116,12 +113,9 @@ def test_everybody_knows_what_may_move(fleet):
 
 
 @pytest.mark.parametrize(
-    ("port", "slot"),
-    [(SHOP_PORT, "shop/shop.1"), (RECORDER_PORT, "recorder/recorder.1")],
+    ("port", "slot"), [(SHOP_PORT, "shop/shop.1"), (RECORDER_PORT, "recorder/recorder.1")]
 )
-def test_work_moves_without_hub_and_broker_and_is_there_once_afterwards(
-    fleet, port, slot
-):
+def test_work_moves_without_hub_and_broker_and_is_there_once_afterwards(fleet, port, slot):
     """The device that runs it dies, a neighbour answers; it comes back, one is left."""
     for machine in ("hub", "broker"):
         fleet.lab("cut", machine)

@@ -91,16 +91,7 @@ def test_devices_enrol_by_themselves(fleet):
     assert [row["name"] for row in rows] == list(NODES)
     assert {row["state"] for row in rows} == {"ready"}
     assert [row["address"] for row in rows] == [fleet.address(n) for n in NODES]
-    keys = [
-        "name",
-        "id",
-        "site",
-        "labels",
-        "state",
-        "address",
-        "revisions",
-        "last_seen",
-    ]
+    keys = ["name", "id", "site", "labels", "state", "address", "revisions", "last_seen"]
     assert list(rows[0]) == keys
     told = json.loads(fleet.edgectl("describe", "node", "n1", "-o", "json").stdout)
     assert told["node"]["version"] == __version__
@@ -149,13 +140,7 @@ def test_a_private_image_runs(fleet, tmp_path):
     lent.another("web:1", "private/till:1")
     name, password = registries.LOGIN
     with registries.guarded(lent, pem, host) as private:
-        words = (
-            "--username",
-            name,
-            "--password-stdin",
-            "--ca",
-            str(tmp_path / "ca.pem"),
-        )
+        words = ("--username", name, "--password-stdin", "--ca", str(tmp_path / "ca.pem"))
         fleet.edgectl("registry", "login", private.name, *words, given=password)
         text = TILL.replace("PRIVATE", private.name)
         fleet.edgectl("deploy", fleet.manifest("till", text), "--yes")
@@ -186,9 +171,7 @@ def test_lists_are_as_narrow_or_wide_as_one_asks(fleet):
 def test_a_list_is_watched_until_somebody_stops_it(fleet):
     """Each device as a line, then what changes."""
     words = [*EDGECTL, "get", "nodes", "--watch", "-o", "json"]
-    watching = subprocess.Popen(
-        words, env=fleet.environment, cwd=labs.ROOT, stdout=subprocess.PIPE
-    )
+    watching = subprocess.Popen(words, env=fleet.environment, cwd=labs.ROOT, stdout=subprocess.PIPE)
     news = (json.loads(line) for line in watching.stdout)
     assert [next(news)["name"] for _ in NODES] == list(NODES)
     fleet.edgectl("node", "cordon", "n2")
@@ -396,18 +379,14 @@ def test_prometheus_reads_the_fleet_until_it_is_switched_off(fleet):
     wait(lambda: healthy in fleet.run("n1", ask), "web to be healthy everywhere")
     fleet.edgectl("integrations", "disable", "prometheus")
     assert fleet.run("n1", ask).endswith("401")
-    states = {
-        each["name"]: each["is_on"] for each in fleet.rows("integrations", "list")
-    }
+    states = {each["name"]: each["is_on"] for each in fleet.rows("integrations", "list")}
     assert states == {"home-assistant": True, "prometheus": False}
 
 
 def test_a_restarted_daemon_adopts_its_containers(fleet):
     """Kill -9 of edge-node touches no container."""
     before = fleet.containers("n1", "web")
-    started = fleet.run(
-        "n1", f"podman inspect -f '{{{{.State.StartedAt}}}}' {before[0]}"
-    )
+    started = fleet.run("n1", f"podman inspect -f '{{{{.State.StartedAt}}}}' {before[0]}")
     for pid in pids(fleet, "node.cli", "n1"):
         os.kill(pid, signal.SIGKILL)
     fleet.lab("start", "n1")
@@ -428,10 +407,7 @@ def test_a_wiped_broker_is_filled_again(fleet):
     if database is not None:
         database.unlink(missing_ok=True)
     fleet.edgectl("node", "label", "n2", "healed=yes")
-    wait(
-        lambda: "healed" in fleet.run("n2", "edge-node status"),
-        "n2 to hear the hub again",
-    )
+    wait(lambda: "healed" in fleet.run("n2", "edge-node status"), "n2 to hear the hub again")
     assert [fleet.containers(node, "web") for node in NODES] == before
 
 
@@ -445,10 +421,7 @@ def test_an_offline_reboot_runs_what_ran(fleet):
     wait(lambda: fleet.fetch("n2"), "n2 to answer without hub and broker")
     fleet.lab("heal", "hub")
     fleet.lab("heal", "broker")
-    wait(
-        lambda: all(row["healthy"] for row in fleet.rows("ps")),
-        "the hub to hear of it",
-    )
+    wait(lambda: all(row["healthy"] for row in fleet.rows("ps")), "the hub to hear of it")
 
 
 def test_what_cannot_be_placed_says_why(fleet):

@@ -54,9 +54,7 @@ class Container:
     def __init__(self, box: PodmanBox) -> None:
         words = ("run", "--detach", "--init", "--network=none", "localhost/web:1")
         self.id = box.podman(*words, "sh", "-c", "sleep 1000 & sleep 1000").strip()
-        shown = box.podman(
-            "inspect", "--format={{.PidFile}} {{.State.Pid}}", self.id
-        ).split()
+        shown = box.podman("inspect", "--format={{.PidFile}} {{.State.Pid}}", self.id).split()
         self.pidfile, self.pid = Path(shown[0]), int(shown[1])
 
     @property
@@ -192,8 +190,5 @@ def test_the_guard_works_without_its_daemon(container, tmp_path, number):
 
 async def test_podman_says_where_the_pid_file_is(device, container):
     """The daemon asks between create and start."""
-    assert await device.runtime.id_and_pid_file(container.id) == (
-        container.id,
-        container.pidfile,
-    )
+    assert await device.runtime.id_and_pid_file(container.id) == (container.id, container.pidfile)
     assert int(container.pidfile.read_text()) == container.pid

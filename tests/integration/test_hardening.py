@@ -67,19 +67,14 @@ async def test_what_writes_more_than_it_may_is_made_anew(device, web):
     (log,) = device.box.folder.glob("root/overlay/*/diff/var/log")
     await until(lambda: log.stat().st_size >= 3 * MIB)
     limits = StorageLimiter(
-        runtime=device.runtime,
-        free=lambda: 0,
-        clock=time.monotonic,
-        on_excess=lambda: None,
+        runtime=device.runtime, free=lambda: 0, clock=time.monotonic, on_excess=lambda: None
     )
     limits.watch({first.id: 4 * MIB})
     await limits.check()
     assert not limits.violations
     limits.watch({first.id: 2 * MIB})
     await limits.check()
-    for action in (
-        await device.plan(wanted, storage_violations=limits.violations)
-    ).actions:
+    for action in (await device.plan(wanted, storage_violations=limits.violations)).actions:
         await device.runtime.perform(action)
     assert not log.exists()
     assert (await device.running(wanted)).id != first.id
@@ -158,9 +153,7 @@ async def test_volumes_outlive_their_containers(device, web, tmp_path):
     (tmp_path / "x").write_text("from the device")
     container = await device.running(replica(web, volumes=volumes, command=SLEEP))
     script = "cat /host/x > /data/x && ! touch /host/y"
-    assert (
-        await device.runtime.execute(container.id, ["sh", "-c", script], within=5) == 0
-    )
+    assert await device.runtime.execute(container.id, ["sh", "-c", script], within=5) == 0
     await device.settle()
     assert "tutti-web_files" in device.box.podman("volume", "ls", "-q")
 
@@ -169,9 +162,7 @@ async def test_logs_are_bounded(device, web):
     """A chatty workload must not fill the disk."""
     script = "head -c 4000000 /dev/zero | tr '\\0' x | fold -w 80; sleep 1000"
     container = await device.running(replica(web, command=("sh", "-c", script)))
-    path = device.box.podman(
-        "inspect", "--format={{.HostConfig.LogConfig.Path}}", container.id
-    )
+    path = device.box.podman("inspect", "--format={{.HostConfig.LogConfig.Path}}", container.id)
     time.sleep(1)
     assert 0 < Path(path.strip()).stat().st_size <= 1.1 * log_config.DEFAULT_LOG.size
 
@@ -187,10 +178,7 @@ async def test_a_container_has_what_its_manifest_gives_it(device, web):
                 Tmpfs(target="/run"),
             ),
             shm_size=128 * MIB,
-            ulimits={
-                "nofile": Ulimit(soft=77, hard=99),
-                "core": Ulimit(soft=0, hard=0),
-            },
+            ulimits={"nofile": Ulimit(soft=77, hard=99), "core": Ulimit(soft=0, hard=0)},
             groups=("web", "44"),
             hostname="camera",
             security=Security(read_only=True),
@@ -213,9 +201,7 @@ async def test_a_container_has_what_its_manifest_gives_it(device, web):
     status = status_of(workload_pid(container))
     assert {"44", "2345"} <= {*status["Groups"].split()}
     limits = Path(f"/proc/{workload_pid(container)}/limits").read_text().splitlines()
-    (files,) = (
-        line.split()[3:5] for line in limits if line.startswith("Max open files")
-    )
+    (files,) = (line.split()[3:5] for line in limits if line.startswith("Max open files"))
     assert files == ["77", "99"]
 
 
@@ -240,9 +226,7 @@ def stick():
     shutil.rmtree(folder)
 
 
-async def test_a_plain_user_opens_a_device_by_the_name_that_was_written(
-    device, web, stick
-):
+async def test_a_plain_user_opens_a_device_by_the_name_that_was_written(device, web, stick):
     """And gets the right one when it was plugged in again as another."""
     script = f": > /dev/radio && : > {stick} && exec sleep 1234"
     asked = (f"{stick}:/dev/radio", str(stick))

@@ -133,9 +133,7 @@ def test_nobody_reads_along_when_operators_reach_in(fleet, tmp_path):
     for way in ("call", "answer"):
         sizes = [len(said) // 2 for topic, said in seen if topic.endswith(f"/{way}")]
         assert sum(sizes) > len(SPOKEN * 9000)
-    assert not [
-        topic for topic, said in seen if is_inside(SPOKEN.encode(), bytes.fromhex(said))
-    ]
+    assert not [topic for topic, said in seen if is_inside(SPOKEN.encode(), bytes.fromhex(said))]
 
 
 @pytest.mark.long
@@ -148,10 +146,7 @@ def test_a_command_that_got_lost_is_missed(fleet, monkeypatch):
         fresh = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         wire.send(frames.GREETING, handshake.encode_greeting(fresh))
         unheard = CallChannel(key=fresh.shared_key(fresh.public), is_device=False)
-        with (
-            CallStream(unheard, wire) as stream,
-            pytest.raises(CommandExit, match="lost"),
-        ):
+        with CallStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
             stream.take(labs.PATIENCE)
 
 
@@ -309,9 +304,7 @@ def test_a_narrow_operator_is_told_before_anything_is_signed(fleet, bob):
     assert "peek" not in [row["name"] for row in fleet.rows("get", "deployments")]
 
 
-def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(
-    fleet, bob, monkeypatch
-):
+def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(fleet, bob, monkeypatch):
     """A key and the library are enough to sign; the hub may be on his side, too."""
     bob.edgectl("deploy", bob.manifest("peek", PEEK), "--yes")
     monkeypatch.setenv("EDGE_HOME", bob.environment["EDGE_HOME"])
@@ -322,9 +315,7 @@ def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(
         volumes = (Volume(source=opened_secrets(fleet), target="/look"),)
         workload = msgspec.structs.replace(signed.workloads[0], volumes=volumes)
         data = opened.sign(
-            msgspec.structs.replace(
-                signed, version=signed.version + 1, workloads=(workload,)
-            )
+            msgspec.structs.replace(signed, version=signed.version + 1, workloads=(workload,))
         )
         with pytest.raises(RequestError, match="beyond the scope"):
             opened.hub.post([data])
@@ -332,9 +323,7 @@ def test_what_is_signed_past_edgectl_is_refused_by_hub_and_device(
     shutil.copytree(fleet.machine("n1") / "state", copy)
     device = open_device(Settings(state=copy), None, os.urandom, time.time)
     assert device.ledger.deployments["peek"].version == signed.version
-    received = DocumentVerifier(ledger=device.ledger).receive(
-        envelope.bundle([data]), time.time()
-    )
+    received = DocumentVerifier(ledger=device.ledger).receive(envelope.bundle([data]), time.time())
     assert [each.reason for each in received.refused] == ["out-of-scope"]
     fleet.edgectl("delete", "peek")
 

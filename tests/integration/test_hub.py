@@ -15,12 +15,7 @@ from random import Random
 import pytest
 
 from edge import documents, tls, topics
-from edge.documents import (
-    Assignment,
-    CertificateRequest,
-    Deployment,
-    Secret,
-)
+from edge.documents import Assignment, CertificateRequest, Deployment, Secret
 from edge.mqtt.client import MqttClient
 from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Connected, Disconnected, MqttMessage
@@ -30,15 +25,7 @@ from hub.fleet.rate_limits import ConnectionLimits
 from tests.support import builders, real_hub
 from tests.support.builders import DAY, OPERATOR, STRANGER, Device, signed
 from tests.support.hubs import ROOT
-from tests.support.real_hub import (
-    FLEET,
-    PATIENCE,
-    RealHub,
-    deployment,
-    nodes,
-    probe,
-    run,
-)
+from tests.support.real_hub import FLEET, PATIENCE, RealHub, deployment, nodes, probe, run
 
 N1, N2 = Device("n1"), Device("n2")
 
@@ -256,9 +243,7 @@ def alarm(hub: RealHub) -> str:
 async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
     """By a certificate an operator asked for."""
     wall, seed = Device("wall"), Device("wall").tls
-    request = CertificateRequest(
-        fleet=FLEET, subject="view.wall", key=seed.public, serial=1
-    )
+    request = CertificateRequest(fleet=FLEET, subject="view.wall", key=seed.public, serial=1)
     _, (result,) = hub.post(documents.sign(request, OPERATOR))
     first = hub.enrol(N1)
     settings = MqttSettings(
@@ -268,10 +253,7 @@ async def test_a_dashboard_sees_telemetry_and_nothing_else(hub):
         tls=tls.device_context(hub.ca, result["certificate"].encode(), wall.tls.seed),
     )
     seen: set[str] = set()
-    async with (
-        probe(hub, N1, first) as device,
-        MqttClient(settings, rng=Random(1)) as view,
-    ):
+    async with probe(hub, N1, first) as device, MqttClient(settings, rng=Random(1)) as view:
         await view.subscribe(f"{topics.root(FLEET)}/#")
         async with asyncio.timeout(PATIENCE):
             while not any("telemetry" in topic for topic in seen):
@@ -327,10 +309,7 @@ async def test_anothers_broker_serves_as_well(apart):
     """Deploy, report, and a thief is cut off although nobody gave it the list."""
     certificate, second = apart.enrol(N1), apart.enrol(N2)
     with another_broker(apart):
-        async with (
-            probe(apart, N1, certificate) as thief,
-            probe(apart, N2, second) as neighbour,
-        ):
+        async with probe(apart, N1, certificate) as thief, probe(apart, N2, second) as neighbour:
             await thief.report()
             apart.until("n1 reports", lambda: nodes(apart)["n1"] == "ready")
             apart.accept(deployment())
@@ -402,9 +381,7 @@ def test_a_port_that_is_taken_is_named(fresh):
     words = [sys.executable, "-m", "hub.cli"]
     place = ("--state", str(other), "--listen", f"127.0.0.1:{port}")
     subprocess.run([*words, "init", *place], cwd=ROOT, check=True, capture_output=True)
-    done = subprocess.run(
-        [*words, "run", *place], cwd=ROOT, check=False, capture_output=True
-    )
+    done = subprocess.run([*words, "run", *place], cwd=ROOT, check=False, capture_output=True)
     assert done.returncode == 1
     assert b"cannot listen on 127.0.0.1, port " + port.encode() in done.stderr
     assert b"Traceback" not in done.stderr

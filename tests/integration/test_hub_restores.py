@@ -143,18 +143,13 @@ def test_a_device_comes_back_to_a_hub_that_was_begun_anew(hub, tmp_path):
 
 def on_disk(folder: Path, *envelopes: bytes) -> devices.Device:
     """N1 as it stands on its disk, with what it believes."""
-    ledger, store = (
-        builders.empty_ledger(me=N1.id, counts_uses=False),
-        StateStore(folder),
-    )
+    ledger, store = (builders.empty_ledger(me=N1.id, counts_uses=False), StateStore(folder))
     for data in envelopes:
         verdict = judge(data, ledger, time.time())
         assert isinstance(verdict, Accepted), verdict
         ledger.record(verdict)
         store.save_documents([verdict], ledger)
-    keys = Identity(
-        sign=N1.sign, seal=N1.seal, public=N1.keys, tls=N1.tls.seed, mesh=N1.mesh
-    )
+    keys = Identity(sign=N1.sign, seal=N1.seal, public=N1.keys, tls=N1.tls.seed, mesh=N1.mesh)
     return devices.Device(identity=keys, store=store, ledger=ledger, clock=time.time)
 
 
@@ -166,7 +161,5 @@ def asks_for(hub: RealHub) -> str:
 def held(document: Document) -> Held:
     """What a device lists of a document."""
     return Held(
-        stream=document.stream,
-        version=document.counter[-1],
-        digest=builders.digest(document),
+        stream=document.stream, version=document.counter[-1], digest=builders.digest(document)
     )

@@ -159,9 +159,7 @@ def test_the_dashboard_says_who_leads(fleet: HubsLab) -> None:
         expect(foot).not_to_contain_text(first)
 
 
-@pytest.mark.parametrize(
-    ("fault", "cure"), [("freeze", "thaw"), ("kill", "boot"), ("cut", "heal")]
-)
+@pytest.mark.parametrize(("fault", "cure"), [("freeze", "thaw"), ("kill", "boot"), ("cut", "heal")])
 def test_the_follower_goes_on_for_a_lost_leader(fleet: HubsLab, fault, cure) -> None:
     """One command waits for it; the old one ends, and leaves the broker alone."""
     leader, follower = fleet.both()
@@ -361,9 +359,7 @@ def test_devices_bring_back_what_a_database_forgot(fleet: HubsLab) -> None:
     with without_database(fleet):
         shutil.rmtree(data)
         copy.rename(data)
-    wait(
-        lambda: "signing resumed" in fleet.lab.edgectl("events").stdout, "all", every=2
-    )
+    wait(lambda: "signing resumed" in fleet.lab.edgectl("events").stdout, "all", every=2)
     assert (revisions(fleet), fleet.containers("web")) == (newest, containers)
     fleet.deploy()
 

@@ -46,9 +46,7 @@ def guest(tmp_path: Path, image: Path) -> Iterator[QemuGuest]:
 
 def esp(image: Path) -> FatVolume:
     """The boot partition of an image."""
-    return fat.partition_volume(
-        image, disk.read_partition_table(image)[gpt.ESP_NAME], images.EPOCH
-    )
+    return fat.partition_volume(image, disk.read_partition_table(image)[gpt.ESP_NAME], images.EPOCH)
 
 
 def boot(guest: QemuGuest) -> list[str]:
@@ -57,9 +55,7 @@ def boot(guest: QemuGuest) -> list[str]:
     guest.wait_for(FAILED, WITHIN)
     guest.kill()
     plain = guest.folder / "plain"
-    tools.run_command(
-        "qemu-img", "convert", "-O", "raw", guest.folder / "disk.qcow2", plain
-    )
+    tools.run_command("qemu-img", "convert", "-O", "raw", guest.folder / "disk.qcow2", plain)
     return sorted(fat.list_folder(esp(plain), ENTRIES))
 
 
@@ -69,9 +65,7 @@ def second_slot(version: int) -> bytes:
     return text.replace("version 1", f"version {version}").encode()
 
 
-def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(
-    guest: QemuGuest,
-) -> None:
+def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(guest: QemuGuest) -> None:
     """On the disk, before the kernel starts: a device that hangs has used one up.
 
     With nothing else to start, a used-up entry is started all the same.
@@ -82,18 +76,13 @@ def test_each_try_is_counted_and_a_lone_slot_is_never_given_up(
     assert boot(guest) == ["tutti-a+0-4.conf"]
 
 
-def test_a_new_version_in_the_other_slot_is_tried_first(
-    guest: QemuGuest, image: Path
-) -> None:
+def test_a_new_version_in_the_other_slot_is_tried_first(guest: QemuGuest, image: Path) -> None:
     """The loader of today's images is the one that tomorrow's updates rely on."""
     volume = esp(image)
-    fat.write_files(
-        volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"}
-    )
+    fat.write_files(volume, {f"{ENTRIES}/tutti-b+3.conf": second_slot(2), "b/vmlinuz": b"B"})
     fat.remove(volume, systemd_boot.ENTRY_PATH)
     fat.write_files(
-        volume,
-        {f"{ENTRIES}/tutti-a.conf": systemd_boot.render_entry("Tutti", "ro").encode()},
+        volume, {f"{ENTRIES}/tutti-a.conf": systemd_boot.render_entry("Tutti", "ro").encode()}
     )
     assert boot(guest) == ["tutti-a.conf", "tutti-b+2-1.conf"]
 
@@ -103,7 +92,5 @@ def test_a_new_version_that_never_came_up_is_left_for_the_old_one(
 ) -> None:
     """Nobody has to drive there."""
     volume = esp(image)
-    fat.write_files(
-        volume, {f"{ENTRIES}/tutti-b+0-3.conf": second_slot(2), "b/vmlinuz": b"B"}
-    )
+    fat.write_files(volume, {f"{ENTRIES}/tutti-b+0-3.conf": second_slot(2), "b/vmlinuz": b"B"})
     assert boot(guest) == ["tutti-a+2-1.conf", "tutti-b+0-3.conf"]

@@ -28,9 +28,7 @@ def push(box) -> Push:
     registry = box.start_registry()
 
     def pushed(name: str) -> Image:
-        image_id = box.make_image(
-            f"localhost/{name}:1", "CMD " + words(SLEEP), f"ENV NAME={name}"
-        )
+        image_id = box.make_image(f"localhost/{name}:1", "CMD " + words(SLEEP), f"ENV NAME={name}")
         digest_file = box.folder / f"{name}.digest"
         target = f"{registry}/{name}:1"
         box.podman("push", "-q", f"--digestfile={digest_file}", image_id, target)
@@ -39,9 +37,7 @@ def push(box) -> Push:
         platform = PlatformImage(
             architecture=facts.architecture(), manifest=digest, image_id=image_id
         )
-        return Image(
-            reference=f"{registry}/{name}", digest=digest, platforms=(platform,)
-        )
+        return Image(reference=f"{registry}/{name}", digest=digest, platforms=(platform,))
 
     return pushed
 
@@ -83,9 +79,7 @@ async def test_an_image_that_came_by_two_of_our_names_goes(device, push):
     box, other = device.box, f"{image.reference}-copy"
     digest_file = box.folder / "twin-copy.digest"
     box.podman("push", "-q", f"--digestfile={digest_file}", image_id, f"{other}:1")
-    copy = msgspec.structs.replace(
-        image, reference=other, digest=digest_file.read_text().strip()
-    )
+    copy = msgspec.structs.replace(image, reference=other, digest=digest_file.read_text().strip())
     box.podman("pull", "-q", copy.pinned)
     assert not await device.runtime.remove_image(image_id, {image.reference})
     assert await device.runtime.has_image(image_id)
@@ -128,15 +122,11 @@ async def test_what_was_built_on_ours_works_on(device, push):
     box.podman("commit", "-q", "builder", "localhost/child:1")
     box.podman("rm", "builder")
     await device.runtime.remove_image(image_id, {image.reference})
-    assert "hello" in box.podman(
-        "run", "--rm", "localhost/child:1", "cat", "/www/index.html"
-    )
+    assert "hello" in box.podman("run", "--rm", "localhost/child:1", "cat", "/www/index.html")
 
 
 @pytest.mark.long
-async def test_what_the_daemon_fetched_goes_an_hour_after_its_last_need(
-    device, push, folder
-):
+async def test_what_the_daemon_fetched_goes_an_hour_after_its_last_need(device, push, folder):
     """Noted before it was fetched, by an earlier start; needed for a while."""
     image, brought = push("ours"), push("brought")
     device.box.podman("pull", "-q", brought.pinned)

@@ -60,9 +60,7 @@ def image(tmp_path: Path, packed: Path) -> Path:
     return Path(shutil.copy(packed, tmp_path))
 
 
-def edgectl(
-    folder: Path, *words: str, given: str = ""
-) -> subprocess.CompletedProcess[str]:
+def edgectl(folder: Path, *words: str, given: str = "") -> subprocess.CompletedProcess[str]:
     """Run edgectl with its work in ``folder``."""
     return subprocess.run(
         [sys.executable, "-m", "edge.ctl.main", "image", *words],
@@ -101,9 +99,7 @@ def test_another_name_at_the_second_question_ends_it(
         assert file.read(GIB // 1024) == bytes(GIB // 1024)
 
 
-def test_a_script_names_the_device_twice(
-    tmp_path: Path, device: str, image: Path
-) -> None:
+def test_a_script_names_the_device_twice(tmp_path: Path, device: str, image: Path) -> None:
     """A variable that is empty, or of yesterday, erases nothing."""
     words = ("flash", str(image), device, "--yes-erase")
     assert edgectl(tmp_path, *words, "/dev/sda").returncode == 2
@@ -162,9 +158,7 @@ def test_a_join_file_is_put_on_a_packed_image(tmp_path: Path, image: Path) -> No
     done = edgectl(tmp_path, "configure", str(image), *words)
     assert done.returncode == 0, done.stderr
     assert "for 20 devices at store-7 until" in done.stderr
-    subprocess.run(
-        ["sha256sum", "--check", f"{image.name}.sha256"], cwd=tmp_path, check=True
-    )
+    subprocess.run(["sha256sum", "--check", f"{image.name}.sha256"], cwd=tmp_path, check=True)
     raw = tmp_path / "again.img"
     compression.decompress(image, raw, images.silent)
     join = joinfile.parse(disk.read_card(raw, disk.read_partition_table(raw)).join)

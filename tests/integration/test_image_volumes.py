@@ -16,15 +16,7 @@ from node.containers.replica import Container, JobAttempt, Replica
 from node.containers.volume_store import VolumeStore
 from node.reconcile import perform, planner
 from node.reconcile.planner import PlannerInput
-from tests.support.podman_device import (
-    SLEEP,
-    VALUES,
-    Device,
-    device_on,
-    signed,
-    until,
-    words,
-)
+from tests.support.podman_device import SLEEP, VALUES, Device, device_on, signed, until, words
 from tests.support.replicas import a_replica
 
 DATA = "/var/db/data"
@@ -219,9 +211,7 @@ async def test_a_standby_device_gets_no_volume(device, image):
     """It only fetches the image; a container that an older release prepared goes."""
     create_as_before(device, db(image))
     for _ in range(2):
-        seen = PlannerInput(
-            snapshot=await device.look(db(image)), standbys=(db(image),)
-        )
+        seen = PlannerInput(snapshot=await device.look(db(image)), standbys=(db(image),))
         plan = planner.plan((), seen, {}, device.host, 0.0)
         for action in plan.actions:
             assert not isinstance(action, Create)

@@ -45,9 +45,7 @@ def answers(url: str) -> bool:
     """Whether the neighbour gets an answer."""
     ask = ["curl", "--silent", "--fail", "--retry", "5", "--retry-connrefused", url]
     inside = ["nsenter", f"--net=/run/netns/{NEIGHBOUR}", *ask]
-    return (
-        subprocess.run(inside, check=False, stdout=subprocess.DEVNULL).returncode == 0
-    )
+    return subprocess.run(inside, check=False, stdout=subprocess.DEVNULL).returncode == 0
 
 
 def networks(box, container) -> str:

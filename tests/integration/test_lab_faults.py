@@ -316,15 +316,11 @@ def test_the_commands_say_what_is_wrong(fleet, lab):
     assert "partitioned with n2" in shown
     run((*words, "heal", "--name", NAME), environment)
     assert not any(fleet.active_faults().values())
-    assert json.loads(
-        run((*words, "status", "--name", NAME, "-o", "json"), environment)
-    )
+    assert json.loads(run((*words, "status", "--name", NAME, "-o", "json"), environment))
 
 
 def run(words: tuple[str, ...], environment: dict[str, str]) -> str:
     """What a command prints."""
-    done = subprocess.run(
-        words, env=environment, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout

@@ -40,9 +40,7 @@ def ask(lab: LabController, mac: str) -> str:
         namespace=lab.lab.lan,
     )
     switch.ip_batch(
-        f"link set dev {CLIENT} address {mac}",
-        f"link set dev {CLIENT} up",
-        namespace=inside,
+        f"link set dev {CLIENT} address {mac}", f"link set dev {CLIENT} up", namespace=inside
     )
     told = lab.lab.run / "told.sh"
     told.write_text('#!/bin/sh\n[ "$1" != bound ] || echo "$ip/$mask via $router"\n')

@@ -198,9 +198,7 @@ def test_hub_and_broker_reach_the_nodes(lab: Tried) -> None:
 def test_a_host_firewall_that_forwards_nothing_is_no_obstacle(lab: Tried) -> None:
     """The switch has rules of its own, and they are empty."""
     enter = ("nsenter", f"--net=/run/netns/{lab.lab.lan}")
-    rules = subprocess.run(
-        (*enter, "iptables", "-S", "FORWARD"), capture_output=True, check=True
-    )
+    rules = subprocess.run((*enter, "iptables", "-S", "FORWARD"), capture_output=True, check=True)
     assert rules.stdout == b"-P FORWARD ACCEPT\n"
 
 
@@ -264,9 +262,7 @@ def test_a_crashed_container_can_be_started_again(lab: Tried) -> None:
 def test_podman_answers_on_its_socket_and_leaves_when_idle(lab: Tried) -> None:
     """No service stays running; the socket stays."""
     assert b"OK" in lab.ping("n2")
-    serving = processes.with_arguments(
-        "podman", "service", f"--root={lab.lab.nodes[1].store}"
-    )
+    serving = processes.with_arguments("podman", "service", f"--root={lab.lab.nodes[1].store}")
     running = [pid for pid in lab.inside("n2") if serving(pid)]
     assert len(running) == 1
     assert eventually(lambda: not any(serving(pid) for pid in lab.inside("n2")))
@@ -278,9 +274,7 @@ def test_an_image_is_built_from_a_folder(lab: Tried, tmp_path: Path) -> None:
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "sh").write_bytes(Path("/bin/busybox").read_bytes())
     (tmp_path / "bin" / "sh").chmod(0o755)
-    told = LabImageConfig(
-        command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"}
-    )
+    told = LabImageConfig(command=("/bin/sh", "-c", "echo $WORD"), environment={"WORD": "hi"})
     reference = images.build(lab.lab, tmp_path, "own/tool:7", told)
     assert lab.podman("n1", "run", "--rm", "--quiet", reference) == "hi"
     assert images.build(lab.lab, tmp_path, "own/tool:8", told) == reference
@@ -320,10 +314,7 @@ def test_loss_takes_its_share_each_way(lab: Tried, sender: str) -> None:
 
 def datagrams_through(lab: Tried, sender: str, receiver: str, count: int) -> int:
     """Send datagrams from one machine to another and count what arrives."""
-    with (
-        socket_in(lab.substrate, receiver) as inbox,
-        socket_in(lab.substrate, sender) as outbox,
-    ):
+    with socket_in(lab.substrate, receiver) as inbox, socket_in(lab.substrate, sender) as outbox:
         inbox.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 22)
         inbox.bind((lab.lab.machine(receiver).address, 0))
         # The first one finds the way (ARP); a lossy link may take several. A burst of
@@ -424,9 +415,7 @@ def test_hub_and_broker_lose_power_and_return(lab: Tried, name: str) -> None:
     lab.substrate.kill(name)
     powered = {one.machine.name: one.powered for one in lab.substrate.statuses()}
     lab.substrate.boot(name)
-    assert powered == {"hub": True, "broker": True, "n1": True, "n2": True} | {
-        name: False
-    }
+    assert powered == {"hub": True, "broker": True, "n1": True, "n2": True} | {name: False}
     assert lab.answers(name, "n1")
 
 
@@ -469,9 +458,7 @@ def test_a_subnet_in_use_is_refused_and_nothing_is_left(lab: Tried, home: Path) 
     assert lab.answers("n2", "n1")
 
 
-def test_a_lab_of_the_same_name_elsewhere_is_refused(
-    lab: Tried, tmp_path: Path
-) -> None:
+def test_a_lab_of_the_same_name_elsewhere_is_refused(lab: Tried, tmp_path: Path) -> None:
     """And the first one is not taken for a failed attempt of it."""
     other = layout.plan_lab(NAME, "10.91.23.0/24", lab.lab.node_specs, tmp_path)
     with pytest.raises(LabError, match=f"it belongs to {lab.lab.folder}"):
@@ -482,9 +469,7 @@ def test_a_lab_of_the_same_name_elsewhere_is_refused(
 def test_a_lab_of_another_shape_is_refused(lab: Tried, home: Path) -> None:
     """`up` with other nodes means another lab."""
     places = layout.parse_nodes(3, None)
-    with pytest.raises(
-        LabError, match=f"cannot bring up lab {NAME}: the name is taken"
-    ):
+    with pytest.raises(LabError, match=f"cannot bring up lab {NAME}: the name is taken"):
         LabController(layout.plan_lab(NAME, SUBNET, places, home)).up()
 
 

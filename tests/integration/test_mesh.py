@@ -148,9 +148,7 @@ def test_a_daemon_that_starts_again_moves_nothing(fleet):
     # Started while the old one still ends, it would be taken for running.
     wait(lambda: not Path(f"/proc/{pid}").exists(), "the old daemon's end")
     fleet.lab("start", before["shop/shop.1"])
-    wait(
-        lambda: sites.status(fleet, before["shop/shop.1"])["pid"] != pid, "a new daemon"
-    )
+    wait(lambda: sites.status(fleet, before["shop/shop.1"])["pid"] != pid, "a new daemon")
     settle(fleet)
     assert holders(fleet) == before
     assert slot_terms(fleet) == terms

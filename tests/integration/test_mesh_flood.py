@@ -13,12 +13,7 @@ from contextlib import contextmanager
 from threading import Event, Thread
 
 import pytest
-from zeroconf import (
-    DNSAddress,
-    DNSOutgoing,
-    DNSService,
-    DNSText,
-)
+from zeroconf import DNSAddress, DNSOutgoing, DNSService, DNSText
 
 from netmesh import wire
 from netmesh.mdns import browser
@@ -167,9 +162,7 @@ def cable(lab: Lab) -> Iterator[socket.socket]:
     own = f"{lab.prefix}.1"
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
         made.bind((own, 0))
-        made.setsockopt(
-            socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(own)
-        )
+        made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(own))
         yield made
 
 
@@ -190,9 +183,7 @@ def test_a_quiet_site_costs_little(fleet):
     for node in NODES:
         said = payload(fleet, node) - before[node]
         assert said / (time.monotonic() - began) < PAYLOAD_MAX
-        assert usage.named(
-            "netmesh.mdns.browser", sites.status(fleet, node)["device"]
-        ) == (set())
+        assert usage.named("netmesh.mdns.browser", sites.status(fleet, node)["device"]) == (set())
         ours = {sites.status(fleet, node)["pid"]}
         guard = usage.named("guard.sh", f"/run/tutti/{fleet.name}/{node}/")
         assert usage.memory(ours | guard).alone < MEMORY_MAX

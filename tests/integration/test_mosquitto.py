@@ -17,13 +17,7 @@ import pytest
 
 from edge import tls
 from edge.errors import ConfigError, TrustError, Unreachable
-from edge.mqtt.client import (
-    Connected,
-    Disconnected,
-    LastWill,
-    MqttClient,
-    PublishResult,
-)
+from edge.mqtt.client import Connected, Disconnected, LastWill, MqttClient, PublishResult
 from hub.broker import child_process, mosquitto
 from hub.keys import authority
 from node.telemetry import budget
@@ -74,19 +68,13 @@ MAY_NOT_WRITE += ["fleet/trust", "fleet/beacon", "nodes/n2/mesh/n2", "nodes/n1",
 
 async def test_a_device_writes_its_own_topics_and_no_others(site):
     """The broker says which: MQTT 5 answers "not authorized"."""
-    async with (
-        running(site.mosquitto()),
-        online(site.settings(site.device("n1"))) as n1,
-    ):
+    async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         for leaf in (*(f"nodes/n1/{own}" for own in MAY_WRITE), "nodes/n2/mesh/n1"):
             assert await n1.publish(f"{ROOT}/{leaf}", b""), leaf
         for leaf in MAY_NOT_WRITE:
             verdict = await n1.publish(f"{ROOT}/{leaf}", b"")
             assert verdict is PublishResult.REFUSED, leaf
-        assert (
-            await n1.publish("edge/v1/else/nodes/n1/report", b"")
-            is PublishResult.REFUSED
-        )
+        assert await n1.publish("edge/v1/else/nodes/n1/report", b"") is PublishResult.REFUSED
         assert n1.counters["refused"] == len(MAY_NOT_WRITE) + 1
 
 
@@ -119,10 +107,7 @@ async def test_a_device_leaves_a_handful_of_messages_with_the_broker(site):
     """However many topics it invents: what is retained costs the broker memory."""
     invented = [f"telemetry/{number}" for number in range(200)]
     invented += [f"stream/{number}" for number in range(200)]
-    async with (
-        running(site.mosquitto()),
-        online(site.settings(site.device("n1"))) as n1,
-    ):
+    async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         for leaf in (*MAY_WRITE, *invented):
             await n1.publish(f"{ROOT}/nodes/n1/{leaf}", b"x", retain=True)
         async with online(site.settings(site.hub()), f"{ROOT}/nodes/n1/#") as hub:
@@ -155,9 +140,7 @@ async def test_a_dashboard_reads_telemetry_and_writes_nothing_anyone_reads(site)
         running(site.mosquitto(viewers=["wall", "grafana"])),
         online(site.settings(site.device("n1"))) as n1,
         online(site.settings(site.viewer("wall")), "#") as wall,
-        online(
-            site.settings(site.viewer("grafana")), f"{ROOT}/nodes/+/status"
-        ) as other,
+        online(site.settings(site.viewer("grafana")), f"{ROOT}/nodes/+/status") as other,
     ):
         for leaf in ("report", "event", "status", "telemetry/system"):
             assert await n1.publish(f"{ROOT}/nodes/n1/{leaf}", b"1")
@@ -275,10 +258,7 @@ async def test_a_database_that_does_not_load_is_moved_aside(site, content):
     """The broker holds nothing that hub and devices do not publish again."""
     state = site.folder / "broker" / "state"
     topic = f"{ROOT}/nodes/n1/report"
-    async with (
-        running(site.mosquitto()),
-        online(site.settings(site.device("n1"))) as n1,
-    ):
+    async with running(site.mosquitto()), online(site.settings(site.device("n1"))) as n1:
         assert await n1.publish(topic, b"x" * 500, retain=True)
     database = state / "mosquitto.db"
     database.write_bytes(content or database.read_bytes()[:200])

@@ -301,14 +301,10 @@ def test_who_slipped_through_is_thrown_out(fleet):
     assert len(own) == 2  # of IPv4 and of IPv6
     with ThreadPoolExecutor(2) as pool:
         place = f"reports/weekly@{near}"
-        commands = [
-            f"{shlex.quote(sys.executable)} {script} {address}" for address in own
-        ]
+        commands = [f"{shlex.quote(sys.executable)} {script} {address}" for address in own]
         trying = [pool.submit(fleet.inside, near, place, each) for each in commands]
         marks = [script.with_name(f"{script.name}.{address}") for address in own]
-        while not all(
-            m.exists() or t.done() for m, t in zip(marks, trying, strict=True)
-        ):
+        while not all(m.exists() or t.done() for m, t in zip(marks, trying, strict=True)):
             lab.run(near, "nft flush ruleset")
             time.sleep(0.5)
         for each in marks:
@@ -323,10 +319,7 @@ def test_an_answer_that_was_begun_is_finished(fleet):
     lab.edgectl("deploy", lab.manifest("slow", SLOW.format(turn=1)))
     ask = "timeout 12 busybox nc db 80 </dev/null || echo none"
     with ThreadPoolExecutor(2) as pool:
-        asking = [
-            pool.submit(fleet.inside, node, f"slow/web@{node}", ask)
-            for node in ("n1", "n2")
-        ]
+        asking = [pool.submit(fleet.inside, node, f"slow/web@{node}", ask) for node in ("n1", "n2")]
         time.sleep(1)
         lab.edgectl("deploy", lab.manifest("slow", SLOW.format(turn=2)))
     assert [each.result() for each in asking] == ["answered", "answered"]

@@ -34,9 +34,7 @@ class Shop:
     def operator(self, name, *limits):
         """Add an operator with a machine of its own."""
         other = hubs.Site(
-            folder=self.site.folder / name,
-            port=self.site.port,
-            broker_port=self.site.broker_port,
+            folder=self.site.folder / name, port=self.site.port, broker_port=self.site.broker_port
         )
         root = self.rows("fleet", "show")["root"]
         words = ("--fleet", "shop", "--hub", self.site.url, "--root", root)
@@ -113,9 +111,7 @@ def test_whoever_takes_a_name_gets_no_secret_that_waited_for_it(shop):
     words = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
     shop.ec(*words, given=b"fleet")
     bob = hubs.Site(
-        folder=shop.site.folder / "bob",
-        port=shop.site.port,
-        broker_port=shop.site.broker_port,
+        folder=shop.site.folder / "bob", port=shop.site.port, broker_port=shop.site.broker_port
     )
     manifest = shop.manifest("sensor", "token", sites='["lab"]')
     bob.edgectl("deploy", manifest, "--timeout", "2s", "--yes", code=6)

@@ -11,12 +11,7 @@ import pytest
 
 from edge import tls
 from edge.documents import CertificateRequest, Trust
-from edge.mqtt.events import (
-    MQTT5_REQUIRED_MESSAGE,
-    Connected,
-    Disconnected,
-    MqttMessage,
-)
+from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Connected, Disconnected, MqttMessage
 from hub.broker.checks.messages import MESSAGES
 from hub.broker.products.ejabberd import NET_TICK_TIME
 from tests.support import brokers, builders, hubs
@@ -197,10 +192,7 @@ def test_a_broker_without_mqtt_5_is_refused_with_those_that_have_it(alone):
         f'cert_file: "{folder}/server.pem", key_file: "{folder}/server.key"}}}}\n'
     )
     alone.start(FIRST, "/usr/sbin/nats-server", "-c", str(folder / "nats.conf"))
-    hub.until(
-        "it says so",
-        lambda: MQTT5_REQUIRED_MESSAGE in str(hub.ask("GET", "/v1/events")),
-    )
+    hub.until("it says so", lambda: MQTT5_REQUIRED_MESSAGE in str(hub.ask("GET", "/v1/events")))
     (found,) = hub.ask("POST", "/v1/broker/checks")[1]["checks"]
     assert found["level"] == "problem"
     assert MQTT5_REQUIRED_MESSAGE in found["text"]

@@ -170,17 +170,7 @@ def test_two_that_share_ipv6_alone_meet():
             assert other.next(10) == f"{FIRST} fd00:78::1 8445"
     finally:
         for namespace, address in ADDRESSES.items():
-            ip(
-                "-n",
-                namespace,
-                "-6",
-                "address",
-                "flush",
-                "dev",
-                "eth0",
-                "scope",
-                "global",
-            )
+            ip("-n", namespace, "-6", "address", "flush", "dev", "eth0", "scope", "global")
             ip("-n", namespace, "address", "add", f"{address}/24", "dev", "eth0")
 
 

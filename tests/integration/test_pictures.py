@@ -118,9 +118,7 @@ def open_store_7(lab: Lab, stack: ExitStack) -> None:
         lab.edgectl("node", "label", each, f"role={role_of(each)}")
 
 
-def join(
-    lab: Lab, crowd: puppets.Stage, site: str, devices: tuple[str, ...], *words: str
-) -> None:
+def join(lab: Lab, crowd: puppets.Stage, site: str, devices: tuple[str, ...], *words: str) -> None:
     """Open a site whose devices do as they are told."""
     for role, found in groupby(devices, role_of):
         text = token(lab, site, "--label", f"role={role}", *words)

@@ -20,14 +20,7 @@ from node.device import facts
 from node.reconcile import perform
 from node.telemetry.endpoint import SOCKET, CustomMetricsServer
 from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
-from tests.support.podman_device import (
-    SLEEP,
-    Device,
-    replica,
-    signed,
-    until,
-    words,
-)
+from tests.support.podman_device import SLEEP, Device, replica, signed, until, words
 from tests.support.replicas import a_replica
 
 
@@ -45,9 +38,7 @@ async def test_a_missing_host_path_fails_before_the_old_one_stops(device, web):
 async def test_a_new_revision_replaces_the_old_one(device, web):
     """Created, switched, removed; the old name is gone."""
     await device.settle(replica(web))
-    newer = a_replica(
-        version=2, workload=Workload(name="web", image=web, env={"V": "2"})
-    )
+    newer = a_replica(version=2, workload=Workload(name="web", image=web, env={"V": "2"}))
     assert (await device.running(newer)).name == "tutti-web_web.1_r2"
 
 
@@ -113,9 +104,7 @@ async def test_the_service_leaves_when_it_is_not_needed(device, web):
 async def test_nobody_at_the_socket_is_a_temporary_failure(tmp_path):
     """With the address and what to check."""
     logs = LogLocations(str(tmp_path / "disk"), str(tmp_path / "memory"))
-    host = HostConfig(
-        fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs
-    )
+    host = HostConfig(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
     runtime = PodmanRuntime(f"unix://{tmp_path}/podman.sock", host)
     with pytest.raises(Unreachable, match=r"podman\.socket"):
         await runtime.observe(())
@@ -133,18 +122,12 @@ async def test_a_container_that_is_gone_may_be_stopped_and_removed(device):
 def pushed(box) -> Image:
     """An image that only the registry has, pinned by what the registry answers."""
     registry = box.start_registry()
-    image_id = box.make_image(
-        "localhost/pulled:1", "CMD " + words(SLEEP), "ENV P=1"
-    ).strip()
+    image_id = box.make_image("localhost/pulled:1", "CMD " + words(SLEEP), "ENV P=1").strip()
     digest_file = box.folder / "digest"
-    box.podman(
-        "push", "-q", f"--digestfile={digest_file}", image_id, f"{registry}/pulled:1"
-    )
+    box.podman("push", "-q", f"--digestfile={digest_file}", image_id, f"{registry}/pulled:1")
     box.podman("rmi", "--force", image_id)
     digest = digest_file.read_text().strip()
-    platform = PlatformImage(
-        architecture=facts.architecture(), manifest=digest, image_id=image_id
-    )
+    platform = PlatformImage(architecture=facts.architecture(), manifest=digest, image_id=image_id)
     return Image(reference=f"{registry}/pulled", digest=digest, platforms=(platform,))
 
 
@@ -156,9 +139,7 @@ async def test_a_pulled_image_is_the_signed_one_and_runs(device, pushed):
     assert container.image_id == pushed.platforms[0].image_id
 
 
-async def test_what_was_signed_for_a_device_comes_whatever_podman_would_choose(
-    device, pushed
-):
+async def test_what_was_signed_for_a_device_comes_whatever_podman_would_choose(device, pushed):
     """It asks the processor: that of a Pi Zero says 7, and runs what is for v6."""
     box, name = device.box, f"{pushed.reference.partition('/')[0]}/list"
     digest_file = box.folder / "index"
@@ -212,9 +193,7 @@ async def test_the_store_is_where_images_are(device):
 async def test_two_creations_of_one_name_make_one_container(device, web):
     """A request that is made twice does no harm."""
     wanted = replica(web)
-    create = Create(
-        replica=wanted, container=container_spec.container_name(wanted), reason="x"
-    )
+    create = Create(replica=wanted, container=container_spec.container_name(wanted), reason="x")
     await perform.perform(create, device.runtime, device.vault, lambda _: {})
     with pytest.raises(RuntimeFailure, match="already in use"):
         await perform.perform(create, device.runtime, device.vault, lambda _: {})

@@ -177,9 +177,7 @@ async def test_registry_that_wants_to_be_left_alone(fetching, pushed, log):
     assert len(log.read_text().splitlines()) == 1
 
 
-async def test_image_without_room_is_refused_before_a_layer_comes(
-    fetching, pushed, log
-):
+async def test_image_without_room_is_refused_before_a_layer_comes(fetching, pushed, log):
     """The promised space stays free, and what it takes is known from then on."""
     sent(log, "")
     wanted, image_id = pull(pushed, "plain"), pushed.platforms[0].image_id
@@ -221,9 +219,7 @@ async def test_registry_behind_a_proxy(device, fetching, pushed, log):
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}
 
 
-async def test_image_of_which_only_the_manifest_was_signed(
-    device, fetching, pushed, log
-):
+async def test_image_of_which_only_the_manifest_was_signed(device, fetching, pushed, log):
     """Its ID is read there; where only Podman knows the way, Podman says it."""
     known = pushed.platforms[0]
     later = platforms.unresolved_platform(known.architecture, known.manifest)

@@ -12,22 +12,13 @@ from node.containers import container_spec
 from node.containers.probes import Prober
 from node.containers.replica import Container, Replica
 from tests.support.podman_box import PodmanBox, run
-from tests.support.podman_device import (
-    SLEEP,
-    VALUES,
-    Device,
-    signed,
-    words,
-    workload_pid,
-)
+from tests.support.podman_device import SLEEP, VALUES, Device, signed, words, workload_pid
 from tests.support.replicas import a_replica
 
 
 async def test_secrets_are_readable_by_the_container_user_alone(device, box):
     """0400, owned by the user the image names, from its own /etc/passwd."""
-    image = signed(
-        box.make_image("localhost/user:1", "USER web", "CMD " + words(SLEEP))
-    )
+    image = signed(box.make_image("localhost/user:1", "USER web", "CMD " + words(SLEEP)))
     secrets = {"token": "/run/secrets/token"}
     wanted = with_secrets(image, secrets)
     container = await device.running(wanted)

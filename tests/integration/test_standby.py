@@ -52,9 +52,7 @@ def home(monkeypatch, tmp_path):
 def typed(program, *words, **options):
     """Run a command, by the one that stands by or anew."""
     command = [sys.executable, "-c", program, *words]
-    return subprocess.run(
-        command, check=False, capture_output=True, text=True, **options
-    )
+    return subprocess.run(command, check=False, capture_output=True, text=True, **options)
 
 
 def test_a_command_ends_as_it_would_without(home):

@@ -46,11 +46,7 @@ SLOWER = {"healthy_for": 1.0, "progress_deadline": 300.0}
 SAYS = "echo this version does not work; exec httpd -f -p 80 -h /www"
 LATE = {
     "command": ["httpd", "-f", "-p", "80", "-h", "/www"],
-    "health": {
-        "command": ["sh", "-c", "[ -f /tmp/ok ]"],
-        "every": 0.5,
-        "fail_after": 600,
-    },
+    "health": {"command": ["sh", "-c", "[ -f /tmp/ok ]"], "every": 0.5, "fail_after": 600},
 }
 BROKEN = {
     "command": ["sh", "-c", SAYS],
@@ -227,9 +223,7 @@ def test_a_power_cut_after_going_back_tries_nothing_again(device):
 
 
 @pytest.mark.parametrize(("after", "version"), [(0.1, 4), (0.5, 5)])
-def test_a_power_cut_in_the_middle_of_a_switch_leaves_one_version(
-    device, after, version
-):
+def test_a_power_cut_in_the_middle_of_a_switch_leaves_one_version(device, after, version):
     """While it is received, created, stopped, started or given up."""
     release(device, "web", rollout=SHORT, **BROKEN)
     time.sleep(after)

@@ -46,10 +46,7 @@ RELAY = RELAY_PORT
 def lab(tmp_path_factory) -> Iterator[Lab]:
     """Three devices at one site, two at the other one."""
     folder = tmp_path_factory.mktemp("sites")
-    with (
-        labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as made,
-        routers(made, A, B),
-    ):
+    with labs.lab(folder, "--nodes", "5", "--site", "a:3,b:2") as made, routers(made, A, B):
         for name, text in (("shop", SHOP), ("reports", REPORTS)):
             words = ("deploy", made.manifest(name, text), "--yes")
             wait(  # behind a new router devices are away for a moment
@@ -127,8 +124,4 @@ def test_a_relay_that_ended_is_back(lab: Lab) -> None:
 def test_a_neighbour_takes_the_way_of_a_lost_device(lab: Lab) -> None:
     """The hub sees the loss, and tells both sites who meets there now."""
     lab.lab("kill", "n4")
-    wait(
-        lambda: asked(lab, "n5", "daily", "http://db/") == DB,
-        "db by another way",
-        within=180,
-    )
+    wait(lambda: asked(lab, "n5", "daily", "http://db/") == DB, "db by another way", within=180)

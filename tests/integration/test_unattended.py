@@ -147,9 +147,7 @@ def test_another_fleet_s_card_changes_nothing(device: Device) -> None:
     device.join.unlink()
 
 
-def test_damaged_keys_are_kept_and_a_new_device_joins(
-    device: Device, good: str
-) -> None:
+def test_damaged_keys_are_kept_and_a_new_device_joins(device: Device, good: str) -> None:
     """Only when a card allows it, and under another name."""
     device.stop()
     for path in (device.folder / "state").glob("keys*"):

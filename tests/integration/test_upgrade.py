@@ -134,9 +134,7 @@ class Mixed:
         """Every container of ours, by its full id."""
         names = ("web", "till", "sensor")
         nodes = ("n1", "n2", "n3")
-        return {
-            c for n in nodes for name in names for c in self.lab.containers(n, name)
-        }
+        return {c for n in nodes for name in names for c in self.lab.containers(n, name)}
 
     def told(self, kind: str) -> set[tuple[str, str, str]]:
         """The hub's newest events of a kind: who told it, of what, and what."""
@@ -185,9 +183,7 @@ def mixed(first_release: Path, tmp_path: Path) -> Iterator[Mixed]:
             made.before("lab", "up", "--name", lab.name, "--subnet", network)
             for name, text in (("web", WEB), ("till", TILL)):
                 made.before("deploy", lab.manifest(name, text), "--yes")
-            made.before(
-                "secret", "set", "sensor/token", "--from-file", "-", given=SECRET
-            )
+            made.before("secret", "set", "sensor/token", "--from-file", "-", given=SECRET)
             made.before("deploy", lab.manifest("sensor", SENSOR), "--yes")
             yield made
         finally:
@@ -237,10 +233,7 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
         return {node for node, slot, _ in mixed.told("takeover") if slot in own}
 
     # A neighbour that was never heard is not called dead.
-    wait(
-        lambda: time.monotonic() > since + UNKNOWN_PEER_TIMEOUT,
-        "n1 to hear its neighbours",
-    )
+    wait(lambda: time.monotonic() > since + UNKNOWN_PEER_TIMEOUT, "n1 to hear its neighbours")
     mixed.set_loss("n2")
     wait(
         lambda: ("n1", "n2") in {each[:2] for each in mixed.told("dead")},

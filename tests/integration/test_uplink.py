@@ -73,10 +73,7 @@ async def test_a_report_says_what_the_hub_reads(tmp_path, monkeypatch):
             addresses.external_addresses(netlink.read_network_state()) or (HOST,)
         )
         assert await told() == 0
-        for notice, restarts in (
-            (schemas.encode_notice(schemas.newest_schema()), 4),
-            (b"", 0),
-        ):
+        for notice, restarts in ((schemas.encode_notice(schemas.newest_schema()), 4), (b"", 0)):
             link.report_due.clear()
             await hub.publish(READS, notice, retain=True)
             await asyncio.wait_for(link.report_due.wait(), PATIENCE)

@@ -86,14 +86,9 @@ def test_an_image_signed_before_the_first_device_of_its_kind_runs(lab, monkeypat
     lab.edgectl("deploy", manifest(lab, "later", ""))
     names = {"": manifests.reference(f"{lab.registry}/web:2")}
     found = (
-        ImageResolver(lab.folder / "manifests", [lab.registry])
-        .resolve_images(names)
-        .result()[""]
+        ImageResolver(lab.folder / "manifests", [lab.registry]).resolve_images(names).result()[""]
     )
-    unread = [
-        platforms.unresolved_platform(e.architecture, e.manifest)
-        for e in found.platforms
-    ]
+    unread = [platforms.unresolved_platform(e.architecture, e.manifest) for e in found.platforms]
     image = msgspec.structs.replace(found, platforms=tuple(unread))
     with open_fleet() as opened:
         opened.sync_trust()

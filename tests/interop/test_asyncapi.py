@@ -58,14 +58,10 @@ def test_what_a_lab_says_is_as_described(lab, desk) -> None:
         *("-t", f"edge/v1/{lab.name}/#"),
     )
     missing = set(SAID)
-    with subprocess.Popen(
-        (*desk.local_access, *listen), stdout=subprocess.PIPE
-    ) as client:
+    with subprocess.Popen((*desk.local_access, *listen), stdout=subprocess.PIPE) as client:
         for line in client.stdout:
             topic, _, said = line.rstrip(b"\n").partition(b" ")
-            (name,) = (
-                n for n, each in places.items() if each.fullmatch(topic.decode())
-            )
+            (name,) = (n for n, each in places.items() if each.fullmatch(topic.decode()))
             check(name, said)
             missing.discard(name)
             if not missing:

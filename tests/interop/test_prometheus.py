@@ -67,12 +67,7 @@ def prometheus(lab, desk) -> Iterator[Prometheus]:
 
 def test_its_own_checker_finds_nothing(prometheus):
     """Neither in the configuration nor in the rules that it names."""
-    checked = (
-        "promtool",
-        "check",
-        "config",
-        prometheus.folder / "tutti-prometheus.yml",
-    )
+    checked = ("promtool", "check", "config", prometheus.folder / "tutti-prometheus.yml")
     said = subprocess.run(checked, capture_output=True, text=True, check=False)
     assert said.returncode == 0, said.stdout + said.stderr
     assert "rules found" in said.stdout

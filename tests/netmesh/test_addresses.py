@@ -10,9 +10,7 @@ from netmesh.addresses import Interface, InterfaceAddress, NetworkState
 LOOPBACK, CARD, DOCKER = 1, 2, 3
 
 
-def machine(
-    *interfaces: Interface, gateways: tuple[int, ...] = (), **owned: int
-) -> NetworkState:
+def machine(*interfaces: Interface, gateways: tuple[int, ...] = (), **owned: int) -> NetworkState:
     """A machine whose addresses are spelled as keywords: ``a192_168_1_5=2``."""
     found = [
         InterfaceAddress(address=name[1:].replace("_", "."), interface=index)
@@ -32,9 +30,7 @@ def test_bridges_of_containers_hide_no_card(count):
     ports = [Interface(index=90 + n, kind="veth", master=DOCKER) for n in range(3)]
     inside = {f"a172_{17 + n}_0_1": DOCKER + n for n in range(count)}
     card = Interface(index=CARD)
-    found = machine(
-        *bridges, *ports, card, gateways=(CARD,), **inside, a192_168_1_5=CARD
-    )
+    found = machine(*bridges, *ports, card, gateways=(CARD,), **inside, a192_168_1_5=CARD)
     assert addresses.external_addresses(found) == ("192.168.1.5",)
     assert addresses.ranked_addresses(found)[0] == "192.168.1.5"
     assert len(addresses.ranked_addresses(found)) == count + 1
@@ -107,9 +103,7 @@ def test_a_neighbour_is_told_the_ipv4_address_beside_another():
     assert addresses.best_on_same_interface(both, "2001:db8::aaaa") == "10.0.0.7"
     alone = NetworkState(interfaces=interfaces, addresses=tuple(own[:1]))
     assert addresses.best_on_same_interface(alone, "2001:db8::aaaa") == "2001:db8::aaaa"
-    assert (
-        addresses.best_on_same_interface(NetworkState(), "2001:db8::1") == "2001:db8::1"
-    )
+    assert addresses.best_on_same_interface(NetworkState(), "2001:db8::1") == "2001:db8::1"
 
 
 def test_a_device_on_the_broker_s_machine_tells_no_loopback():

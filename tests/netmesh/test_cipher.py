@@ -19,9 +19,7 @@ def pair(device: Device) -> PairCipher:
 
 def header(device: Device, count: int = 0) -> bytes:
     """The header of one datagram."""
-    made = DatagramHeader(
-        hint=wire.id_hash(device.id), session=b"session1", count=count
-    )
+    made = DatagramHeader(hint=wire.id_hash(device.id), session=b"session1", count=count)
     return wire.encode_header(made)
 
 

@@ -17,10 +17,7 @@ def trial(loss: float = failure_detector.LOSS_FLOOR, **unanswered: int) -> Failu
 def test_a_lossy_network_needs_more_questions(loss, direct, peer):
     """Law: the more is lost, the less each silence says; more silence says more."""
     here = trial(loss, direct=direct, peer=peer).score
-    assert (
-        here
-        <= trial(failure_detector.LOSS_FLOOR, direct=direct, peer=peer).score + 1e-9
-    )
+    assert here <= trial(failure_detector.LOSS_FLOOR, direct=direct, peer=peer).score + 1e-9
     assert here <= trial(loss, direct=direct + 1, peer=peer).score
 
 
@@ -34,12 +31,8 @@ def test_questions_alone_are_no_death():
     """A busy device answers late: there is a time that nothing shortens."""
     hasty = trial(direct=100)
     hasty.confirmed_by.update({"a", "b", "c", "d"})
-    assert not failure_detector.is_dead(
-        hasty, failure_detector.SILENCE_MIN - 0.01, 2.0, 0.0
-    )
-    assert not failure_detector.is_dead(
-        hasty, 2.0, failure_detector.PROBING_MIN - 0.01, 0.0
-    )
+    assert not failure_detector.is_dead(hasty, failure_detector.SILENCE_MIN - 0.01, 2.0, 0.0)
+    assert not failure_detector.is_dead(hasty, 2.0, failure_detector.PROBING_MIN - 0.01, 0.0)
 
 
 def test_others_shorten_the_wait_but_not_below_its_end():

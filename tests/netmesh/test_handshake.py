@@ -40,9 +40,7 @@ def test_a_new_way_is_tried_at_once() -> None:
     """The broker is back: nobody waits for the next turn."""
     net = alone()
     net.run(60.0)
-    net.say(
-        "n1", lambda machine: machine.set_links(hub=False, broker=True, now=net.now)
-    )
+    net.say("n1", lambda machine: machine.set_links(hub=False, broker=True, now=net.now))
     missing = net.machines["n1"].neighbours.values()
     assert [each.handshake_at for each in missing] == [net.now, net.now]
 

@@ -247,9 +247,7 @@ def test_members_meet_by_hints_alone():
     assert not net.is_whole()
     for one, other in (("n1", "n2"), ("n3", "n1"), ("n3", "n2")):
         id_ = net.devices[other].id
-        net.say(
-            one, lambda m, i=id_, o=other: m.suggest_address(i, address(o), net.now)
-        )
+        net.say(one, lambda m, i=id_, o=other: m.suggest_address(i, address(o), net.now))
     net.run_until(net.is_whole, 5)
 
 
@@ -341,9 +339,7 @@ def test_a_liar_kills_nobody():
         lie = Suspicion(wire.id_hash(n2), liar.neighbours[n2].incarnation)
         for name in ("n1", "n4", "n5"):
             victim = liar.neighbours[net.devices[name].id]
-            sent = liar.transport.send(
-                victim, GossipOnly(), victim.direct_route, 0, (lie,)
-            )
+            sent = liar.transport.send(victim, GossipOnly(), victim.direct_route, 0, (lie,))
             net.act("n3", [*sent])
         net.run(0.1)
     assert net.deaths() == []
@@ -446,10 +442,7 @@ def test_the_roster_says_who_belongs():
     for name in ("n1", "n2", "n3"):
         net.say(name, lambda m: m.set_roster(smaller, net.now))
     net.run(3)
-    assert set(net.machines["n1"].neighbours) == {
-        net.devices["n2"].id,
-        net.devices["n3"].id,
-    }
+    assert set(net.machines["n1"].neighbours) == {net.devices["n2"].id, net.devices["n3"].id}
     assert net.sees("n1", "n2") == "alive"
     assert net.machines["n1"].transport.refused["stranger"] > 0
 

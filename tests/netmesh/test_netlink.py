@@ -7,9 +7,7 @@ def test_every_machine_has_a_loopback():
     """Up, and with its address."""
     machine = netlink.read_network_state()
     (loopback,) = (each for each in machine.addresses if each.address == "127.0.0.1")
-    (interface,) = (
-        each for each in machine.interfaces if each.index == loopback.interface
-    )
+    (interface,) = (each for each in machine.interfaces if each.index == loopback.interface)
     assert interface.is_up
     assert not interface.is_point_to_point
     assert loopback.interface not in machine.gateways

@@ -46,9 +46,7 @@ def test_nothing_random_is_a_message(content):
 def test_what_is_too_long_or_of_another_version_has_no_header():
     """What is too long or of another version has no header."""
     good = wire.encode_header(DatagramHeader(hint=HINT, session=b"s" * 8, count=1))
-    assert (
-        wire.decode_header(good + b"\0" * (wire.DATAGRAM_MAX - len(good))) is not None
-    )
+    assert wire.decode_header(good + b"\0" * (wire.DATAGRAM_MAX - len(good))) is not None
     assert wire.decode_header(good + b"\0" * wire.DATAGRAM_MAX) is None
     assert wire.decode_header(b"\x02" + good[1:] + b"\0" * 40) is None
     assert wire.decode_header(good + b"\0" * wire.AUTH_TAG_BYTES) is None

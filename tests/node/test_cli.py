@@ -109,9 +109,7 @@ def test_who_reads_only_the_beginning_gets_no_traceback(tmp_path):
     words = [sys.executable, "-m", "node.cli", "events", "--state", str(tmp_path)]
     reader, writer = os.pipe()
     os.close(reader)
-    done = subprocess.run(
-        words, stdout=writer, stderr=subprocess.PIPE, check=False, text=True
-    )
+    done = subprocess.run(words, stdout=writer, stderr=subprocess.PIPE, check=False, text=True)
     os.close(writer)
     assert (done.returncode, done.stderr) == (1, "")
 

@@ -57,9 +57,7 @@ def test_folders_become_paths():
 def test_a_metered_uplink_says_less():
     """The profile sets the pace, one figure may be overruled."""
     metered = settings.Settings(uplink="metered")
-    assert (
-        metered.uplink_profile.keepalive > settings.Settings().uplink_profile.keepalive
-    )
+    assert metered.uplink_profile.keepalive > settings.Settings().uplink_profile.keepalive
     quick = settings.Settings(telemetry_every=1.0)
     assert quick.uplink_profile.telemetry_every == 1.0
 

@@ -16,9 +16,7 @@ STATUS = {
     "hub": "connected",
     "trust": 1,
     "generation": 1,
-    "replicas": [
-        {"slot": "web/web.1", "version": 2, "state": "running", "healthy": True}
-    ],
+    "replicas": [{"slot": "web/web.1", "version": 2, "state": "running", "healthy": True}],
     "refusals": {"deployment: rolled-back": 3},
 }
 
@@ -83,9 +81,7 @@ def test_trials_and_bad_versions_are_told_with_their_last_lines():
     """Why a device went back, when no hub can be asked."""
     bad = {"slot": "web/web.2", "version": 3, "reason": "unhealthy", "log": "a\nb"}
     trials = [{"slot": "web/web.1", "version": 4, "healthy_for": 10.0}]
-    lines = status.format_status(
-        {**STATUS, "trials": trials, "bad": [bad]}
-    ).splitlines()
+    lines = status.format_status({**STATUS, "trials": trials, "bad": [bad]}).splitlines()
     at = lines.index("failed  web/web.2 revision 3: unhealthy")
     assert lines[at + 1 : at + 3] == ["        | a", "        | b"]
     healthy = "baking  web/web.1 revision 4: must stay healthy for 10 s"

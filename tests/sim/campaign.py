@@ -14,12 +14,7 @@ import secrets
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import (
-    FIRST_COMPLETED,
-    Future,
-    ProcessPoolExecutor,
-    wait,
-)
+from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import dataclass, field
 from itertools import count
 
@@ -122,9 +117,7 @@ def _count(tally: Tally, waiting: set[Future[Played]]) -> set[Future[Played]]:
     return others
 
 
-def _work(
-    tally: Tally, first: int, seeds: int, seconds: float
-) -> Iterator[tuple[str, int]]:
+def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tuple[str, int]]:
     """Seeds in order, until there were enough of them, or enough broke a law."""
     for number in count():
         is_enough = number >= seeds and tally.lasted >= seconds

@@ -115,9 +115,7 @@ def test_a_step_before_its_turn_is_found() -> None:
 def test_a_job_that_never_began_is_found() -> None:
     """At the end of a world everything had its chance."""
     jobs = ("night/clean.1", "night/count.1")
-    assert invariants.find_unstarted_jobs([job(1, 1)], jobs) == [
-        "night/count.1 never began"
-    ]
+    assert invariants.find_unstarted_jobs([job(1, 1)], jobs) == ["night/count.1 never began"]
 
 
 def test_what_nobody_signed_is_found() -> None:
@@ -142,9 +140,7 @@ def test_what_ran_at_another_site_is_found() -> None:
         ContainerRun(slot=f"iot/broker~{site}", node="n1", began_at=0.0, **ran)
         for site in ("a", "b")
     ]
-    (found,) = invariants.find_unsigned_runs(
-        record, {("iot", 1): document}, {"n1": "a"}
-    )
+    (found,) = invariants.find_unsigned_runs(record, {("iot", 1): document}, {"n1": "a"})
     assert "iot/broker~b" in found
 
 
@@ -165,7 +161,5 @@ def test_replica_that_runs_twice_or_nowhere_at_the_end_is_found() -> None:
     """Whatever happened before."""
     both = [run("n1", 1, 0.0, None), run("n2", 2, 5.0, None)]
     assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset()) != []
-    assert (
-        invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset({"n1"})) == []
-    )
+    assert invariants.find_wrong_copy_counts(both, [SLOT], is_down=frozenset({"n1"})) == []
     assert invariants.find_wrong_copy_counts([], [SLOT], is_down=frozenset()) != []

@@ -53,9 +53,7 @@ def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
 
 def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
     """It is heard by all, and so is everybody it speaks of."""
-    scenario = replace(
-        generators.quiet_scenario(3), duration=LASTS, link_quality=GOOD_LAN, busy=()
-    )
+    scenario = replace(generators.quiet_scenario(3), duration=LASTS, link_quality=GOOD_LAN, busy=())
     world = Simulation(scenario)
     world.kernel.at(LIES_AT, lambda: lie(world))
     world.run(LIES_AT)
@@ -64,9 +62,7 @@ def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
     after = {run.slot: run.node for run in world.container_runs if run.is_running}
     assert after == before
     assert (
-        invariants.find_wrong_copy_counts(
-            world.container_runs, world.slots, is_down=frozenset()
-        )
+        invariants.find_wrong_copy_counts(world.container_runs, world.slots, is_down=frozenset())
         == []
     )
     kinds = {line.kind for line in world.trace.lines if line.at > LIES_AT}
@@ -78,15 +74,11 @@ def test_liar_has_no_run_started_too_often(ended: int) -> None:
     """Whether it says that nothing is over or something, also around a power cut."""
     minutely, once = Run(at="* * * * *", retries=1), Run(retries=1)
     jobs = (
-        generators.fake_workload(
-            "bill", "strict", lease=8.0, every="site", run=minutely
-        ),
+        generators.fake_workload("bill", "strict", lease=8.0, every="site", run=minutely),
         generators.fake_workload("pay", "strict", 1, lease=8.0, run=once),
         generators.fake_workload("count", "available", 1, run=minutely),
     )
-    quiet = replace(
-        generators.quiet_scenario(3), duration=150.0, link_quality=GOOD_LAN, busy=()
-    )
+    quiet = replace(generators.quiet_scenario(3), duration=150.0, link_quality=GOOD_LAN, busy=())
     scenario = replace(quiet, deployments={"night": jobs}, job_failure_rate=0.3)
     first = Simulation(scenario).run(LIES_AT)
     (holder,) = {e.node for e in first.container_runs if e.slot == "night/pay.1"}

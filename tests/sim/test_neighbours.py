@@ -21,9 +21,7 @@ BEFORE, AFTER = 0, 1
 
 def world() -> Simulation:
     """A site that runs what was deployed, and lost hub and broker then."""
-    quiet = replace(
-        generators.quiet_scenario(3), sites={"a": 3}, duration=LASTS, busy=()
-    )
+    quiet = replace(generators.quiet_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
     played = Simulation(replace(quiet, link_quality=GOOD_LAN))
     played.run(AWAY_AT)
     played.network.cut(network.links_of(network.BROKER, [*played.nodes, network.HUB]))

@@ -18,17 +18,12 @@ def test_a_neighbour_of_its_site_takes_it_over(failover: str) -> None:
     """The other site keeps its own one, and gets no second."""
     one = generators.fake_workload("one", failover, every="site")
     quiet = replace(
-        generators.quiet_scenario(7),
-        sites={"a": 3, "b": 3},
-        busy=(),
-        link_quality=GOOD_LAN,
+        generators.quiet_scenario(7), sites={"a": 3, "b": 3}, busy=(), link_quality=GOOD_LAN
     )
     world = Simulation(replace(quiet, deployments={"iot": (one,)}))
     world.run(CUT_AT)
     assert (
-        invariants.find_wrong_copy_counts(
-            world.container_runs, world.slots, is_down=frozenset()
-        )
+        invariants.find_wrong_copy_counts(world.container_runs, world.slots, is_down=frozenset())
         == []
     )
     world.network.cut(network.links_of(network.BROKER, [*world.nodes, network.HUB]))
@@ -47,12 +42,8 @@ def test_a_neighbour_of_its_site_takes_it_over(failover: str) -> None:
 
 def test_what_is_together_is_taken_over_together() -> None:
     """By one neighbour, which has room for all of it."""
-    works = tuple(
-        generators.fake_workload(each, "available", 1) for each in ("api", "db", "web")
-    )
-    quiet = replace(
-        generators.quiet_scenario(9), sites={"a": 4}, busy=(), link_quality=GOOD_LAN
-    )
+    works = tuple(generators.fake_workload(each, "available", 1) for each in ("api", "db", "web"))
+    quiet = replace(generators.quiet_scenario(9), sites={"a": 4}, busy=(), link_quality=GOOD_LAN)
     shop = replace(quiet, deployments={"shop": works}, together=frozenset({"shop"}))
     world = Simulation(shop)
     world.run(CUT_AT)

@@ -31,9 +31,7 @@ def test_a_bad_version_runs_on_the_canary_only() -> None:
     shop.breaks(2)
     shop.until(lambda: shop.phase() == "failed")
     shop.until(lambda: shop.count(1) == 6)
-    assert {each.node for each in shop.world.container_runs if each.version == 2} == {
-        "n2"
-    }
+    assert {each.node for each in shop.world.container_runs if each.version == 2} == {"n2"}
     assert "web/web@n2 failed at revision 2 on n2: failed 2 times" in shop.told()
 
 

@@ -40,9 +40,7 @@ def test_a_replica_that_only_the_newest_has_fails_and_all_are_gone() -> None:
     holder = holder_of(shop)
     shop.deploy(2, fallback=1, limits=limits(holder), workloads=(THREE,))
     shop.until(lambda: shop.count(2) == 3)
-    extra = next(
-        name for name, ran in shop.versions().items() if ran and name != holder
-    )
+    extra = next(name for name, ran in shop.versions().items() if ran and name != holder)
     shop.breaks(2, extra)
     shop.until(lambda: shop.phase() == "failed")
     shop.until(lambda: shop.count(2) == 0)

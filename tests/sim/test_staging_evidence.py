@@ -35,9 +35,7 @@ def test_one_that_comes_after_the_canary_was_revoked_changes_on_a_promote() -> N
     shop.until(lambda: shop.versions()["n5"] == [2])
 
 
-def test_one_that_comes_after_the_failed_one_was_revoked_goes_back_on_an_abort() -> (
-    None
-):
+def test_one_that_comes_after_the_failed_one_was_revoked_goes_back_on_an_abort() -> None:
     """Nobody's word takes a version away, except a device's own and the operator's."""
     shop = Shop()
     waves = (Wave(nodes=("n5",)), Wave(share=10_000))

@@ -65,9 +65,7 @@ def pausing(*waves: Wave, **changes: object) -> Rollout:
         pytest.param((Wave(nodes=("n2", "n3")), REST), ("n2", "n3"), id="all failed"),
         pytest.param((Wave(nodes=ALL[:4]), REST), ("n1", "n2", "n4"), id="most failed"),
         pytest.param((Wave(nodes=ALL[:3]), REST), ("n1",), id="one of three failed"),
-        pytest.param(
-            (Wave(nodes=("n2",)), Wave(share=1), REST), ("n2",), id="an empty wave next"
-        ),
+        pytest.param((Wave(nodes=("n2",)), Wave(share=1), REST), ("n2",), id="an empty wave next"),
         pytest.param(
             (Wave(nodes=("n2",)), Wave(nodes=("n3", "n4")), REST),
             ("n2", "n3", "n4"),
@@ -76,9 +74,7 @@ def pausing(*waves: Wave, **changes: object) -> Rollout:
         pytest.param((REST,), ("n1", "n5"), id="one wave"),
     ],
 )
-def test_it_goes_on_without_what_failed(
-    waves: tuple[Wave, ...], bad: tuple[str, ...]
-) -> None:
+def test_it_goes_on_without_what_failed(waves: tuple[Wave, ...], bad: tuple[str, ...]) -> None:
     """Every resume leads to a proof or to another failure, and soon."""
     desk = Desk(pausing(*waves), *bad)
     for _ in bad:
@@ -90,9 +86,7 @@ def test_it_goes_on_without_what_failed(
         desk.shop.until(lambda: desk.shop.phase() in {"paused", "done"}, within=SOON)
     assert desk.shop.phase() == "done"
     desk.shop.until(
-        lambda: (
-            desk.shop.versions() == {node: [1 if node in bad else 2] for node in ALL}
-        )
+        lambda: desk.shop.versions() == {node: [1 if node in bad else 2] for node in ALL}
     )
 
 

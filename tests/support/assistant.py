@@ -31,12 +31,7 @@ exec chroot "$0" python3 -m homeassistant --skip-pip --config /mnt
 """Its mounts are seen by nobody else, and end with it."""
 ENVIRONMENT = {"HOME": "/tmp", "PATH": "/usr/sbin:/usr/bin:/bin", "PYTHONPATH": PROGRAM}
 JSON, FORM = "application/json", "application/x-www-form-urlencoded"
-OWNER = {
-    "name": "Ada",
-    "username": "ada",
-    "password": "correct horse",
-    "language": "en",
-}
+OWNER = {"name": "Ada", "username": "ada", "password": "correct horse", "language": "en"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +44,7 @@ class Assistant:
     def ask(self, path: str, body: bytes | None = None, kind: str = JSON) -> Any:
         """Return what it answers: to a GET, or to a POST with that body."""
         headers = {"Content-Type": kind, "Authorization": f"Bearer {self.token}"}
-        with urlopen(
-            Request(f"http://{self.place}{path}", body, headers), timeout=60
-        ) as answer:
+        with urlopen(Request(f"http://{self.place}{path}", body, headers), timeout=60) as answer:
             return json.load(answer)
 
     def post(self, path: str, **said: object) -> Any:

@@ -72,9 +72,7 @@ class Root:
 
     def write(self, path: str, text: str) -> None:
         """Write a file in it."""
-        self.run(
-            "sh", "-c", 'mkdir -p "$(dirname "$0")"; printf %s "$1" >"$0"', path, text
-        )
+        self.run("sh", "-c", 'mkdir -p "$(dirname "$0")"; printf %s "$1" >"$0"', path, text)
 
     def copy(self, source: Path, target: str) -> None:
         """Copy a file or folder of this machine into it."""

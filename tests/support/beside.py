@@ -30,9 +30,7 @@ class Desk:
 
     def run(self, *words: str, code: int = 0) -> str:
         """Run a program to its end; return what it printed."""
-        done = subprocess.run(
-            [*self.enter, *words], capture_output=True, text=True, check=False
-        )
+        done = subprocess.run([*self.enter, *words], capture_output=True, text=True, check=False)
         assert done.returncode == code, f"{words}: {done.stdout}{done.stderr}"
         return done.stdout
 

@@ -57,9 +57,7 @@ class BrokerSite:
 
     def material(self, viewers: Iterable[str] = ()) -> BrokerCredentials:
         """What the broker gets now, the revoked serials included."""
-        certificate = authority.issue_server(
-            self.ca, [HOST], self._server_key, self.window
-        )
+        certificate = authority.issue_server(self.ca, [HOST], self._server_key, self.window)
         crl = authority.crl(self.ca, self.revoked, time.time(), number=1)
         return BrokerCredentials(
             ca=self.ca_pem,
@@ -92,10 +90,7 @@ class BrokerSite:
     def settings(self, person: Person, **changed) -> MqttSettings:
         """How a person connects."""
         return MqttSettings(
-            host=HOST,
-            port=self.port,
-            tls=person.tls,
-            **{"client_id": person.name, **changed},
+            host=HOST, port=self.port, tls=person.tls, **{"client_id": person.name, **changed}
         )
 
     def _person(self, name: str, issue) -> Person:
@@ -126,9 +121,7 @@ async def ready(mosquitto: Mosquitto, task: asyncio.Task | None = None) -> None:
     """Wait until the broker accepts connections; raise what its task raised."""
     waiting = asyncio.create_task(mosquitto.ready.wait())
     tasks = {waiting, task} if task else {waiting}
-    done, _ = await asyncio.wait(
-        tasks, timeout=PATIENCE, return_when=asyncio.FIRST_COMPLETED
-    )
+    done, _ = await asyncio.wait(tasks, timeout=PATIENCE, return_when=asyncio.FIRST_COMPLETED)
     waiting.cancel()
     for finished in done:
         finished.result()

@@ -138,9 +138,7 @@ def operator(name: str = "operator", **changes: Any) -> Operator:
 def hub_site(**changes: Any) -> documents.HubSite:
     """Return the hub as a trust document names it."""
     made = documents.HubSite(
-        key=HUB.public,
-        url="https://127.0.0.1:8443",
-        broker="mqtts://127.0.0.1:8883",
+        key=HUB.public, url="https://127.0.0.1:8443", broker="mqtts://127.0.0.1:8883"
     )
     return _changed(made, changes)
 
@@ -174,20 +172,14 @@ def image(**changes: Any) -> model.Image:
 
 def workload(name: str = "web", **changes: Any) -> model.Workload:
     """Return a workload of one replica; ``every`` replaces ``replicas``."""
-    made = model.Workload(
-        name=name, image=image(), replicas=0 if "every" in changes else 1
-    )
+    made = model.Workload(name=name, image=image(), replicas=0 if "every" in changes else 1)
     return _changed(made, changes)
 
 
 def deployment(name: str = "web", version: int = 1, **changes: Any) -> Deployment:
     """Return a deployment with one workload of its own name."""
     made = Deployment(
-        fleet=FLEET,
-        name=name,
-        version=version,
-        issued_at=NOW,
-        workloads=(workload(name),),
+        fleet=FLEET, name=name, version=version, issued_at=NOW, workloads=(workload(name),)
     )
     return _changed(made, changes)
 
@@ -248,16 +240,10 @@ def revocation(version: int = 1, **changes: Any) -> Revocation:
     return _changed(Revocation(fleet=FLEET, version=version, issued_at=NOW), changes)
 
 
-def secret(
-    name: str, device: Device, value: bytes = b"hunter2", version: int = 1
-) -> Secret:
+def secret(name: str, device: Device, value: bytes = b"hunter2", version: int = 1) -> Secret:
     """Return a secret sealed to a device, signed inside by `OPERATOR_PREFIX`."""
     inside = SecretValue(
-        fleet=FLEET,
-        name=name,
-        version=version,
-        recipient=device.id,
-        value=sealing.to_text(value),
+        fleet=FLEET, name=name, version=version, recipient=device.id, value=sealing.to_text(value)
     )
     box = sealing.seal(device.seal.public, documents.sign(inside, OPERATOR))
     return Secret(
@@ -313,29 +299,15 @@ def beacon(seq: int = 1, **changes: Any) -> Beacon:
 
 def control(name: str = "web", version: int = 1, **changes: Any) -> Control:
     """Return the operator's word on a rollout: pause it, by default."""
-    made = Control(
-        fleet=FLEET,
-        name=name,
-        version=version,
-        target=1,
-        action="pause",
-        issued_at=NOW,
-    )
+    made = Control(fleet=FLEET, name=name, version=version, target=1, action="pause", issued_at=NOW)
     return _changed(made, changes)
 
 
-def integration(
-    name: str = "prometheus", version: int = 1, **changes: Any
-) -> Integration:
+def integration(name: str = "prometheus", version: int = 1, **changes: Any) -> Integration:
     """A program that may read; its token is ``name`` unless ``changes`` say else."""
     token = f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
     made = Integration(
-        fleet=FLEET,
-        name=name,
-        kind="prometheus",
-        version=version,
-        issued_at=NOW,
-        token=token,
+        fleet=FLEET, name=name, kind="prometheus", version=version, issued_at=NOW, token=token
     )
     return _changed(made, changes)
 
@@ -360,17 +332,13 @@ def voters(*devices: Device, version: int = 1, **changes: Any) -> Voters:
 
 def maintenance(version: int = 1, **changes: Any) -> Maintenance:
     """Return two hours of work at site ``home``."""
-    made = Maintenance(
-        fleet=FLEET, site="home", version=version, until=NOW + 7200, issued_at=NOW
-    )
+    made = Maintenance(fleet=FLEET, site="home", version=version, until=NOW + 7200, issued_at=NOW)
     return _changed(made, changes)
 
 
 def site_settings(version: int = 1, **changes: Any) -> SiteSettings:
     """Return a site ``home`` that answers DNS."""
-    made = SiteSettings(
-        fleet=FLEET, site="home", version=version, issued_at=NOW, dns=True
-    )
+    made = SiteSettings(fleet=FLEET, site="home", version=version, issued_at=NOW, dns=True)
     return _changed(made, changes)
 
 
@@ -389,17 +357,13 @@ def plan_slot(slot: str, device: Device, **changes: Any) -> PlanSlot:
 def plan(*devices: Device, seq: int = 1, **changes: Any) -> Plan:
     """Return the hub's word to site ``home``; without slots by default."""
     members = tuple(site_member(each) for each in devices)
-    made = Plan(
-        fleet=FLEET, site="home", generation=1, term=1, seq=seq, members=members
-    )
+    made = Plan(fleet=FLEET, site="home", generation=1, term=1, seq=seq, members=members)
     return _changed(made, changes)
 
 
 def facts(**changes: Any) -> model.Facts:
     """Return what a small board says of itself."""
-    made = model.Facts(
-        architecture="amd64", memory=1024 * model.MIB, cpus=4, disk=8192 * model.MIB
-    )
+    made = model.Facts(architecture="amd64", memory=1024 * model.MIB, cpus=4, disk=8192 * model.MIB)
     return _changed(made, changes)
 
 

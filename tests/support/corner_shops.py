@@ -86,12 +86,7 @@ class Shops:
         """Let a device in."""
         role = name.removeprefix(f"{site}-").partition("-")[0]
         member = Member(
-            fleet=FLEET,
-            device=print_of(name),
-            name=name,
-            version=1,
-            voucher="",
-            keys=KEYS,
+            fleet=FLEET, device=print_of(name), name=name, version=1, voucher="", keys=KEYS
         )
         node = Node(
             fleet=FLEET,
@@ -150,9 +145,7 @@ class Shops:
             if each.slot not in gone
         )
         self._seq += 1
-        document = builders.assignment(
-            builders.Device(name), self._seq, replicas=places
-        )
+        document = builders.assignment(builders.Device(name), self._seq, replicas=places)
         device = print_of(name)
         self.state.assignments[device] = builders._changed(  # noqa: SLF001
             document, {"device": device}
@@ -212,9 +205,7 @@ class Shops:
             if each != name:
                 state = self.lost.get(each, "alive")
                 why = "silent for 0.9 s" if state == "dead" else ""
-                yield Neighbour(
-                    device=print_of(each), name=each, state=state, reason=why
-                )
+                yield Neighbour(device=print_of(each), name=each, state=state, reason=why)
 
 
 def deployments(shops: Shops) -> None:
@@ -225,16 +216,12 @@ def deployments(shops: Shops) -> None:
         _deploy(shops, name, every)
     prices = builders.workload("prices", replicas=9, failover="available")
     _deploy(shops, "prices", prices)
-    _deploy(
-        shops, "payments", builders.workload("queue", replicas=8, failover="strict")
-    )
+    _deploy(shops, "payments", builders.workload("queue", replicas=8, failover="strict"))
 
 
 def _deploy(shops: Shops, name: str, workload: Any) -> None:
     shops.add_document(
-        builders.deployment(
-            name, VERSIONS[name], workloads=(workload,), issued_at=at("8:00")
-        )
+        builders.deployment(name, VERSIONS[name], workloads=(workload,), issued_at=at("8:00"))
     )
 
 
@@ -262,9 +249,7 @@ def troubled() -> Shops:
     player = {"state": "backing-off", "healthy": False, "restarts": 9}
     player["since"] = at("13:51")
     why = "cannot open /dev/dri/card0"
-    shops.run(
-        "store-3-display-1", "signs/player@store-3-display-1", reason=why, **player
-    )
+    shops.run("store-3-display-1", "signs/player@store-3-display-1", reason=why, **player)
     shops.add_report("store-3-display-1", shops.now)
     shops.silence("depot-spare-1", at("11:40"), "dead")
     shops.move("prices/prices.9", "depot-spare-1", "depot-spare-2", at("11:40"))
@@ -283,9 +268,7 @@ def happened() -> tuple[Event, ...]:
     ids = count(1)
 
     def told(clock: float, kind: str, subject: str, text: str, **parts: Any) -> Event:
-        return Event(
-            id=next(ids), at=clock, kind=kind, subject=subject, text=text, **parts
-        )
+        return Event(id=next(ids), at=clock, kind=kind, subject=subject, text=text, **parts)
 
     def at_store(kind: str, node: str, after: float, **parts: Any) -> Event:
         return told(
@@ -307,9 +290,7 @@ def happened() -> tuple[Event, ...]:
     return (
         told(at("2:14"), "rollout", "signs", "revision 8 failed, all are back at 7"),
         told(at("9:12:03"), "disconnected", "broker", "connection lost"),
-        told(
-            at("9:16:11"), "connected", "broker", "republishing all retained messages"
-        ),
+        told(at("9:16:11"), "connected", "broker", "republishing all retained messages"),
         *(at_store("dead", each, 0.9, **dead) for each in others),
         at_store("takeover", f"{site}-till-3", 0.9, **prices),
         at_store("served", f"{site}-till-3", 1.6, **prices, served_after=1.6),

@@ -102,10 +102,7 @@ class Machine:
         """Wait until it is up; then it knows its name, as Debian's installer has it."""
 
         def is_up() -> bool:
-            return self._ssh("systemctl is-system-running --wait", b"").returncode in {
-                0,
-                1,
-            }
+            return self._ssh("systemctl is-system-running --wait", b"").returncode in {0, 1}
 
         try:
             wait(is_up, f"{self.name} is up", within=JOINS_WITHIN)
@@ -166,8 +163,7 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
     subprocess.run(keygen, check=True)
     hook = folder / "customize"
     script = MAKE.format(
-        folder=shlex.quote(str(folder)),
-        network=shlex.quote(NETWORK.replace("\n", "\\n")),
+        folder=shlex.quote(str(folder)), network=shlex.quote(NETWORK.replace("\n", "\\n"))
     )
     hook.write_text(f"#!/bin/sh\n{script}{more_script}")
     hook.chmod(0o755)
@@ -199,9 +195,7 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
             extra_args=(*disk.boot(name), *PROCESSOR),
         )
         folder = lab.folder / f"guest-{name}"
-        guest = QemuGuest(
-            disk.folder / "disk.img", folder, hardware, cable.command_prefix
-        )
+        guest = QemuGuest(disk.folder / "disk.img", folder, hardware, cable.command_prefix)
         found.append(Machine(name, guest, cable.address, disk.key))
     try:
         for each in found:

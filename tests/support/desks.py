@@ -74,9 +74,7 @@ def make(folder: Path, **meta: str) -> HubIdentity:
 
     All hubs of one process have the same CA, and each its own key.
     """
-    for name, (content, mode) in _prepared(
-        **(meta or {adoption.CODE_KEY: CODE})
-    ).items():
+    for name, (content, mode) in _prepared(**(meta or {adoption.CODE_KEY: CODE})).items():
         (folder / name).write_bytes(content)
         (folder / name).chmod(mode)
     return identity.finish(folder)
@@ -91,16 +89,11 @@ def _prepared(**meta: str) -> dict[str, tuple[bytes, int]]:
         store = Database(folder / "hub.db")
         store.commit(WriteBatch(meta=meta))
         store.close()
-        return {
-            path.name: (path.read_bytes(), path.stat().st_mode)
-            for path in folder.iterdir()
-        }
+        return {path.name: (path.read_bytes(), path.stat().st_mode) for path in folder.iterdir()}
 
 
 @asynccontextmanager
-async def open_desk(
-    folder: Path, clock: Clock | None = None
-) -> AsyncIterator[StateWriter]:
+async def open_desk(folder: Path, clock: Clock | None = None) -> AsyncIterator[StateWriter]:
     """A desk over the database in a folder, read anew."""
     async with DatabaseThread(
         connect.open_database(settings.load({}, {"state": folder}))

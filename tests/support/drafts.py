@@ -39,9 +39,7 @@ def ground(
     return ImpactInput(before=before, after=after, nodes=named, **changes)
 
 
-def planned(
-    found: ImpactInput, places: dict[str, str], where: dict[str, str]
-) -> DeployPlan:
+def planned(found: ImpactInput, places: dict[str, str], where: dict[str, str]) -> DeployPlan:
     """Return the plan; ``where`` is slot → device now, ``places`` afterwards."""
     placed = Placement(places=_named(places))
     made = plans.make_plan(found.before, found.after, placed, _named(where))

@@ -111,9 +111,7 @@ class Shop:
 
     def wipe(self, number: int, label: str) -> None:
         """Cut a device's power, and fill one partition of its disk with zeros."""
-        block = (
-            f"/sys/class/block/$(basename $(realpath /dev/disk/by-partlabel/{label}))"
-        )
+        block = f"/sys/class/block/$(basename $(realpath /dev/disk/by-partlabel/{label}))"
         told = self.inside(number, f"cat {block}/start {block}/size")
         start, size = (int(each) * 512 for each in told.split())
         guest = self.guests[number]
@@ -201,9 +199,7 @@ def shop(folder: Path, *, uses: int = 3, network: str = "") -> Iterator[Shop]:
         token = made.edgectl("token", "create", "--site", SITE, "--uses", str(uses))
         (folder / "join.toml").write_text(token.stdout)
         build(made)
-        compression.decompress(
-            folder / "shop.img.zst", opened.image, lambda _what, _share: None
-        )
+        compression.decompress(folder / "shop.img.zst", opened.image, lambda _what, _share: None)
         try:
             yield opened
         finally:

@@ -39,9 +39,7 @@ def shelf_of(*envelopes: bytes) -> DocumentCache:
     return shelf
 
 
-def desired(
-    *deployments: Deployment, generation: int = 1, **places: str
-) -> DesiredPlacement:
+def desired(*deployments: Deployment, generation: int = 1, **places: str) -> DesiredPlacement:
     """Return what is wanted; places are spelled ``web_1="n1"`` for ``web/web.1``."""
     return DesiredPlacement(
         deployments={each.name: each for each in deployments},
@@ -63,9 +61,7 @@ def known(
     return CurrentPlacement(**{**fields, **changes})
 
 
-def places_of(
-    assignments: tuple[Assignment, ...],
-) -> dict[str, tuple[ReplicaPlace, ...]]:
+def places_of(assignments: tuple[Assignment, ...]) -> dict[str, tuple[ReplicaPlace, ...]]:
     """Return what was assigned, by node name."""
     return {each.node: each.replicas for each in assignments}
 

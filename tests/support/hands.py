@@ -203,9 +203,7 @@ def daemon(lab: Lab, machine: str, program: str = "edge-node") -> int:
     return int(json.loads(record.read_bytes())["pid"])
 
 
-def end_daemon(
-    lab: Lab, machine: str, program: str = "edge-node", within: float = 10.0
-) -> None:
+def end_daemon(lab: Lab, machine: str, program: str = "edge-node", within: float = 10.0) -> None:
     """End a machine's own program, by its pid, and wait until it is gone."""
     pid = daemon(lab, machine, program)
     descriptor = os.pidfd_open(pid)

@@ -88,10 +88,7 @@ class Site:
         words = ("run", "--state", str(self.state))
         with (self.folder / "hub.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*inside, sys.executable, "-m", "hub.cli", *words],
-                cwd=ROOT,
-                stdout=log,
-                stderr=log,
+                [*inside, sys.executable, "-m", "hub.cli", *words], cwd=ROOT, stdout=log, stderr=log
             )
         deadline = time.monotonic() + PATIENCE
         while True:

@@ -56,11 +56,7 @@ def parts(folder: Path, architecture: Architecture = "amd64") -> ImageParts:
     paths = {name: folder / name for name in made}
     options = "root=PARTLABEL=tutti-root-a"
     return ImageParts(
-        architecture=architecture,
-        title="Tutti for tests",
-        options=options,
-        epoch=EPOCH,
-        **paths,
+        architecture=architecture, title="Tutti for tests", options=options, epoch=EPOCH, **paths
     )
 
 

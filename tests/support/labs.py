@@ -42,10 +42,7 @@ class Lab:
 
     @property
     def environment(self) -> dict[str, str]:
-        home = {
-            "EDGE_HOME": str(self.folder / "home"),
-            "EDGE_LAB_HOME": str(self.folder / "labs"),
-        }
+        home = {"EDGE_HOME": str(self.folder / "home"), "EDGE_LAB_HOME": str(self.folder / "labs")}
         return {**python_environment(), **home}
 
     @property
@@ -156,9 +153,7 @@ def wait(
 
 
 @contextmanager
-def lab(
-    folder: Path, *words: str, name: str = "", mounts: Path | None = None
-) -> Iterator[Lab]:
+def lab(folder: Path, *words: str, name: str = "", mounts: Path | None = None) -> Iterator[Lab]:
     """Bring up a lab in ``folder`` and remove it, whatever happens in between."""
     with subnet() as octet:
         made = Lab(name=name or f"t{octet}", prefix=f"10.{octet}.0", folder=folder)

@@ -69,11 +69,7 @@ class Fleet:
         """What it prints."""
         command = self.command(machine, program, *words)
         done = subprocess.run(
-            command,
-            env=self.environment,
-            cwd=self.folder,
-            check=True,
-            stdout=subprocess.PIPE,
+            command, env=self.environment, cwd=self.folder, check=True, stdout=subprocess.PIPE
         )
         return done.stdout.decode()
 

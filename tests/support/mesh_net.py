@@ -89,9 +89,7 @@ class Net:
         """Start a machine, for the first time or anew."""
         device = self.devices[name]
         cipher: Cipher = (
-            PairCipher(device.mesh, device.sign)
-            if self.is_sealed
-            else FakeCipher(device.id)
+            PairCipher(device.mesh, device.sign) if self.is_sealed else FakeCipher(device.id)
         )
         rng = Random(f"{self.seed} {name} {self.now}")
         me = LocalMember(device=device.id)
@@ -228,9 +226,7 @@ class Net:
         if {name, target} <= self.online:
             self._deliver(target, sent.datagram, None, 0.02)
 
-    def _deliver(
-        self, target: str, datagram: bytes, source: Address | None, after: float
-    ) -> None:
+    def _deliver(self, target: str, datagram: bytes, source: Address | None, after: float) -> None:
         def arrive() -> None:
             stalled = self.stalls.get(target, 0.0)
             if stalled > self.now:

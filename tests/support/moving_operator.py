@@ -64,9 +64,7 @@ class Operator:
     def name(self, *hubs: str) -> None:
         """Have the hub's name stand for these machines."""
         layout = self.fleet.machines.lab
-        lines = (
-            f"{self.fleet.address(each)} {layout.server_host('hub')}" for each in hubs
-        )
+        lines = (f"{self.fleet.address(each)} {layout.server_host('hub')}" for each in hubs)
         hosts.set_entries(layout, [each.encode() for each in lines])
 
     def status(self, hub: str) -> dict[str, Any]:
@@ -87,10 +85,7 @@ class Operator:
         self._wait_for_devices()
 
     def _type(self, machine: str, line: str) -> None:
-        answers = {
-            "createuser": f"{self.password}\n" * 2,
-            "cat": f"*:*:*:tutti:{self.password}\n",
-        }
+        answers = {"createuser": f"{self.password}\n" * 2, "cat": f"*:*:*:tutti:{self.password}\n"}
         shell = ("sh", "-c", self._typed(machine, line))
         said = self.fleet.lab.edgectl(
             *("lab", "exec", machine, "--", *self._login(machine), *shell),

@@ -24,9 +24,7 @@ class Operator:
         sealed = documents.sign(answer, key)
         self.token = (await self.ask("POST", "/v1/sessions", sealed)).json["token"]
 
-    async def ask(
-        self, verb: str, path: str, body: bytes = b"", **headers: str
-    ) -> Answer:
+    async def ask(self, verb: str, path: str, body: bytes = b"", **headers: str) -> Answer:
         if self.token:
             headers = {"Authorization": f"Bearer {self.token}", **headers}
         return await asgi.ask(self.api.app, verb, path, body, **headers)

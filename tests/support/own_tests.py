@@ -31,9 +31,7 @@ def run(machine: Machine, *files: str) -> str:
     machine.type(f"mkdir -p {HOME} && tar -xz -C {HOME}", archive)
     # Debian 13 has /tmp in memory.
     there = f"cd {HOME} && TMPDIR=/var/tmp PYTHONPATH=site"
-    return machine.type(
-        f"{there} python3 -m pytest -p no:cacheprovider {' '.join(files)}"
-    )
+    return machine.type(f"{there} python3 -m pytest -p no:cacheprovider {' '.join(files)}")
 
 
 def _fetch(python: str, folder: Path) -> None:

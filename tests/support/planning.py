@@ -5,11 +5,7 @@ from hypothesis import strategies as st
 from node.containers.replica import Container, Replica
 from node.reconcile import planner
 from node.reconcile.planner import PlannerInput
-from tests.support.replicas import (
-    HOST,
-    PodmanModel,
-    image_id,
-)
+from tests.support.replicas import HOST, PodmanModel, image_id
 
 SLOTS = ("web/web.1", "web/web.2", "db/db.1", "db/agent@n1")
 ROUNDS = 40  # far more than the longest way to converge: pull, swap ports, tidy
@@ -25,9 +21,7 @@ class Device:
 
     def plan(self, wanted, **observed) -> planner.ReconcilePlan:
         seen = PlannerInput(
-            snapshot=self.model.sighting,
-            secret_digests=dict(self.model.provided),
-            **observed,
+            snapshot=self.model.sighting, secret_digests=dict(self.model.provided), **observed
         )
         plan = planner.plan(wanted, seen, self.history, HOST, self.now)
         self.history = plan.history
@@ -47,9 +41,7 @@ class Device:
                 for slot, count in self._counts().items():
                     # Two that run since a switch may; no action makes them two.
                     assert count <= max(at_once(slot, wanted), before[slot])
-        raise AssertionError(
-            f"did not converge: {[a.describe() for a in plan.actions]}"
-        )
+        raise AssertionError(f"did not converge: {[a.describe() for a in plan.actions]}")
 
     def _counts(self):
         """Return how many of each slot run."""

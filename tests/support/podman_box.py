@@ -65,9 +65,7 @@ http: {{addr: "127.0.0.1:5000"}}
 PASSWD = "root:x:0:0:root:/:/bin/sh\nweb:x:1234:2345:web:/:/bin/sh\n"
 GROUP = "root:x:0:\nweb:x:2345:\n"
 # httpd has to be somebody's child: as process 1 it would ignore SIGTERM.
-SERVE = (
-    "mkdir -p /tmp/www; hostname > /tmp/www/index.html; exec httpd -f -p 80 -h /tmp/www"
-)
+SERVE = "mkdir -p /tmp/www; hostname > /tmp/www/index.html; exec httpd -f -p 80 -h /tmp/www"
 
 
 class PodmanBox:
@@ -210,9 +208,7 @@ class PodmanBox:
         conf = self.folder / "containers.conf"
         networks = self.folder / "networks"
         conf.write_text(
-            CONTAINERS_CONF.format(
-                name=program.name, runtime=runtime, networks=networks
-            )
+            CONTAINERS_CONF.format(name=program.name, runtime=runtime, networks=networks)
         )
         (self.folder / "registries.conf").write_text(REGISTRIES_CONF)
 
@@ -248,9 +244,7 @@ def podman_box(name: str) -> Iterator[PodmanBox]:
         box.close()
 
 
-def run(
-    *words: str, env: dict[str, str] | None = None, ok: tuple[int, ...] = ()
-) -> str:
+def run(*words: str, env: dict[str, str] | None = None, ok: tuple[int, ...] = ()) -> str:
     """Run a program; return its standard output, fail with what it complained.
 
     ``ok`` are exit codes beside 0 that are answers, not failures.

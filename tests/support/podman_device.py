@@ -34,9 +34,7 @@ def words(command: tuple[str, ...]) -> str:
 def signed(image_id: str, **changes: Any) -> Image:
     """Return an image that is already here, pinned by its ID."""
     full = image_id if image_id.startswith("sha256:") else f"sha256:{image_id}"
-    platform = PlatformImage(
-        architecture=facts.architecture(), manifest=full, image_id=full
-    )
+    platform = PlatformImage(architecture=facts.architecture(), manifest=full, image_id=full)
     made = Image(reference="localhost/web", digest=full, platforms=(platform,))
     return msgspec.structs.replace(made, **changes)
 
@@ -104,9 +102,7 @@ class Device:
             if not plan.actions and all(s.state == "running" for s in plan.statuses):
                 return plan
             for action in plan.actions:
-                await perform.perform(
-                    action, self.runtime, self.vault, lambda _: values
-                )
+                await perform.perform(action, self.runtime, self.vault, lambda _: values)
             if not plan.actions:
                 time.sleep(0.05)
         raise AssertionError(f"did not settle: {plan.statuses}")
@@ -120,9 +116,7 @@ class Device:
         return await self.one(wanted)
 
     def conmon(self, container: Container) -> int:
-        shown = self.box.podman(
-            "inspect", "--format={{.State.ConmonPid}}", container.id
-        )
+        shown = self.box.podman("inspect", "--format={{.State.ConmonPid}}", container.id)
         return int(shown)
 
 

@@ -22,11 +22,7 @@ EDGECTL, HUB = "edge.ctl.main", "hub.cli"
 COMMANDS_OF_EDGECTL = {place.partition(":")[0] for place, _ in COMMANDS.values()}
 LATE = ("alembic.context", "hub.daemon", *sorted(COMMANDS_OF_EDGECTL))
 """What they import only when they need it."""
-STREAMS = (
-    ("stdin", os.O_RDONLY, "r"),
-    ("stdout", os.O_WRONLY, "w"),
-    ("stderr", os.O_WRONLY, "w"),
-)
+STREAMS = (("stdin", os.O_RDONLY, "r"), ("stdout", os.O_WRONLY, "w"), ("stderr", os.O_WRONLY, "w"))
 CLONE_NEWNS = 0x20000  # linux/sched.h
 SERVER = multiprocessing.get_context("forkserver")
 SERVER.set_forkserver_preload([__name__, EDGECTL, HUB, *LATE])

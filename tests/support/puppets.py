@@ -209,9 +209,7 @@ class Stage:
         puppet.has_plan = self.has_plans
         certificate = puppet.enrol()
         self.puppets[name] = puppet
-        self._tasks[name] = asyncio.run_coroutine_threadsafe(
-            puppet.run(certificate), self._loop
-        )
+        self._tasks[name] = asyncio.run_coroutine_threadsafe(puppet.run(certificate), self._loop)
         return puppet
 
     def report(self, *names: str) -> None:

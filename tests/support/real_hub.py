@@ -86,9 +86,7 @@ class RealHub:
         _, word = self.ask("GET", "/v1/hub")
         hub = builders.hub_site(key=word["key"], url=word["url"], broker=word["broker"])
         self.trust = signed(
-            builders.trusted(
-                1 + len(before), issued_at=time.time(), hubs=(hub,), ca=word["ca"]
-            )
+            builders.trusted(1 + len(before), issued_at=time.time(), hubs=(hub,), ca=word["ca"])
         )
         return self.post(*before, self.trust, Tutti_Adoption=code)
 
@@ -134,9 +132,7 @@ class RealHub:
         """Kill its Mosquitto without mercy and delete what it had stored."""
         os.kill(self.broker_pid(), signal.SIGKILL)
         database = mosquitto_config.DATABASE_FILE
-        (self.state / "broker" / mosquitto_config.STATE_FOLDER / database).unlink(
-            missing_ok=True
-        )
+        (self.state / "broker" / mosquitto_config.STATE_FOLDER / database).unlink(missing_ok=True)
 
     def until(self, fact: str, is_so: Any) -> None:
         """Wait until something holds."""
@@ -232,9 +228,7 @@ class Probe:
 
 
 @asynccontextmanager
-async def probe(
-    hub: RealHub, device: Device, certificate: bytes
-) -> AsyncIterator[Probe]:
+async def probe(hub: RealHub, device: Device, certificate: bytes) -> AsyncIterator[Probe]:
     """Give a device that is connected and subscribed."""
     settings = hub.connection(device, certificate)
     async with MqttClient(settings, rng=Random(1)) as broker:

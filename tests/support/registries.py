@@ -86,9 +86,7 @@ class Registry:
                     "platform": described,
                 }
             )
-        body = json.dumps(
-            {"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}
-        ).encode()
+        body = json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}).encode()
         self._manifest(repository, tag, INDEX, body)
         return {**found, "": Pushed(digest=digest(body), image_id="")}
 
@@ -143,9 +141,7 @@ def registry(folder: Path) -> Iterator[Registry]:
 
 
 @contextmanager
-def guarded(
-    open_one: Registry, pem: Path, host: str = "127.0.0.1"
-) -> Iterator[Registry]:
+def guarded(open_one: Registry, pem: Path, host: str = "127.0.0.1") -> Iterator[Registry]:
     """Run another with the same images, for `LOGIN` alone and over TLS.
 
     ``pem`` holds its key and certificate. `change_password` lets it know one more user.
@@ -164,9 +160,7 @@ def change_password(folder: Path, hashed: str) -> None:
 
 
 @contextmanager
-def _running(
-    folder: Path, more: dict[str, Any], host: str = "127.0.0.1"
-) -> Iterator[Registry]:
+def _running(folder: Path, more: dict[str, Any], host: str = "127.0.0.1") -> Iterator[Registry]:
     with socket.create_server((host, 0)) as free:
         port = free.getsockname()[1]
     name = f"{host}:{port}"
@@ -179,9 +173,7 @@ def _running(
         "http": {"addr": name, **more.get("http", {})},
     }
     config.write_text(json.dumps(settings))
-    process = subprocess.Popen(
-        ["docker-registry", "serve", str(config)], stderr=subprocess.DEVNULL
-    )
+    process = subprocess.Popen(["docker-registry", "serve", str(config)], stderr=subprocess.DEVNULL)
     found = Registry(name=name, folder=folder, process=process)
     try:
         _wait(name)

@@ -45,9 +45,7 @@ class Front(BaseHTTPRequestHandler):
         body = answer.read()
         kept = {"Content-Type", "Content-Range", "Docker-Content-Digest"}
         headers = {k: v for k, v in answer.getheaders() if k in kept}
-        return self.answer(
-            answer.status, body, headers, fault if "blobs" in rest else ""
-        )
+        return self.answer(answer.status, body, headers, fault if "blobs" in rest else "")
 
     do_HEAD = do_GET  # noqa: N815 - the library's name
 

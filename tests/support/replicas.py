@@ -45,10 +45,7 @@ def image(number: int = 1) -> Image:
         architecture="amd64", manifest=f"sha256:{text}", image_id=image_id(number)
     )
     return Image(
-        reference="r.example/web",
-        digest=f"sha256:{text}",
-        platforms=(platform,),
-        tag=str(number),
+        reference="r.example/web", digest=f"sha256:{text}", platforms=(platform,), tag=str(number)
     )
 
 
@@ -67,10 +64,7 @@ def a_replica(slot: str = "web/web.1", version: int = 1, **changes: Any) -> Repl
     deployment = slot.partition("/")[0]
     wanted: dict[str, Any] = {"workload": a_workload(), **changes}
     return Replica(
-        slot=Slot(slot),
-        deployment=DeploymentName(deployment),
-        version=version,
-        **wanted,
+        slot=Slot(slot), deployment=DeploymentName(deployment), version=version, **wanted
     )
 
 
@@ -99,9 +93,7 @@ def a_container(wanted: Replica, number: int = 1, **changes: Any) -> Container:
 
 def exited(container: Container, code: int = 1, **changes: Any) -> Container:
     """Return the container after its process ended."""
-    return replace(
-        container, state="exited", pid=0, is_alive=False, exit_code=code, **changes
-    )
+    return replace(container, state="exited", pid=0, is_alive=False, exit_code=code, **changes)
 
 
 class PodmanModel:

@@ -26,9 +26,7 @@ def release(
     """Hand in the next version of a deployment, and which one to go back to."""
     changes = json.dumps({"rollout": rollout, "workload": workload, "back": back})
     words = [sys.executable, "-m", "tests.support.revisions", name, changes]
-    done = subprocess.run(
-        words, env=lab.environment, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(words, env=lab.environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

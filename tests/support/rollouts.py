@@ -49,9 +49,7 @@ def tried(lab: Lab, nodes: Iterable[str], version: int) -> list[str]:
 
 
 @contextmanager
-def deploying(
-    lab: Lab, path: str
-) -> Iterator["Future[subprocess.CompletedProcess[str]]"]:
+def deploying(lab: Lab, path: str) -> Iterator["Future[subprocess.CompletedProcess[str]]"]:
     """Run ``edgectl deploy`` while something else happens; whatever its end is.
 
     Where the test fails meanwhile, it tells what deploy said.

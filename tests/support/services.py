@@ -23,8 +23,7 @@ def fleet(**deployments: dict[str, dict[str, Any]]) -> dict[str, Deployment]:
         name: builders.deployment(
             name,
             workloads=tuple(
-                a_workload(name=each, replicas=1, **said)
-                for each, said in workloads.items()
+                a_workload(name=each, replicas=1, **said) for each, said in workloads.items()
             ),
         )
         for name, workloads in deployments.items()

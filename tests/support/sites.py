@@ -39,8 +39,7 @@ def see_each_other(lab: Lab, nodes: Iterable[str]) -> bool:
     names = set(nodes)
     here = {"alive", "suspect"}
     return all(
-        names - {node}
-        <= {name for name, state in peers(lab, node).items() if state in here}
+        names - {node} <= {name for name, state in peers(lab, node).items() if state in here}
         for node in names
     )
 

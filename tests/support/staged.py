@@ -52,9 +52,7 @@ class Hub:
     def report(self, device: Device, *replicas: ReplicaStatus, **changes: Any) -> None:
         """Hear a device say how it is doing."""
         self._seq[device] += 1
-        report = builders.report(
-            device, self._seq[device], replicas=replicas, **changes
-        )
+        report = builders.report(device, self._seq[device], replicas=replicas, **changes)
         self._take(signed(report))
         self.state.add_report(report, self.now, None)
 
@@ -64,8 +62,7 @@ class Hub:
             assigned = self.state.assignments.get(device.id)
             places = assigned.replicas if assigned else ()
             statuses = (
-                builders.status(each.slot, number, term=each.term, **changes)
-                for each in places
+                builders.status(each.slot, number, term=each.term, **changes) for each in places
             )
             self.report(device, *statuses)
 
@@ -115,19 +112,13 @@ class Hub:
     def assigned(self) -> dict[str, dict[str, int]]:
         """What each device is assigned: replica and version."""
         return {
-            each.node: {
-                place.slot.partition("/")[2]: place.version for place in each.replicas
-            }
-            for each in sorted(
-                self.state.assignments.values(), key=lambda each: each.node
-            )
+            each.node: {place.slot.partition("/")[2]: place.version for place in each.replicas}
+            for each in sorted(self.state.assignments.values(), key=lambda each: each.node)
         }
 
     def versions(self) -> list[int]:
         """The version assigned to each device, of one replica each."""
-        return [
-            version for each in self.assigned().values() for version in each.values()
-        ]
+        return [version for each in self.assigned().values() for version in each.values()]
 
     def _take(self, data: bytes) -> None:
         verdict = judge(data, self.state.ledger, self.now)

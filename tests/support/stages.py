@@ -28,11 +28,7 @@ def proved(number: int = 1, **changes: Any) -> UnitView:
 
 def bad(number: int = 1, **changes: Any) -> UnitView:
     """Return a replica where version 2 failed; it runs version 1 again."""
-    parts = {
-        "bad": True,
-        "reason": "exit code 1",
-        "last_lines": ("boot", "no such table"),
-    }
+    parts = {"bad": True, "reason": "exit code 1", "last_lines": ("boot", "no such table")}
     return unit(number, **{**parts, **changes})
 
 

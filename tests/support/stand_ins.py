@@ -84,8 +84,7 @@ HABITS: Mapping[str, Habit] = {
         number=999,
         folders=("/var/run/postgresql",),
         secret=PASSWORD,
-        program="dd if=/dev/zero of=/dev/shm/x bs=1M count=100 2>&1; rm /dev/shm/x\n"
-        + SERVES,
+        program="dd if=/dev/zero of=/dev/shm/x bs=1M count=100 2>&1; rm /dev/shm/x\n" + SERVES,
     ),
     "mariadb": Habit(
         script=BECOMES,
@@ -115,12 +114,7 @@ HABITS: Mapping[str, Habit] = {
     "assistant": Habit(script=FIRST, port=8123, data="/config", start=":"),
     "zigbee2mqtt": Habit(script=PLAIN, port=8080, data="/app/data"),
     "node-red": Habit(
-        script=PLAIN,
-        port=1880,
-        data="/data",
-        user="node-red",
-        number=1000,
-        runs_as="node-red",
+        script=PLAIN, port=1880, data="/data", user="node-red", number=1000, runs_as="node-red"
     ),
     "frigate": Habit(
         script=FIRST,

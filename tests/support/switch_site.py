@@ -97,10 +97,7 @@ class SwitchSite:
         names = [f"n{number + 1}" for number in range(weather.devices)]
         self.group = dict.fromkeys(names, 0)
         self.devices = {name: self._made(name) for name in names}
-        entries = {
-            name: RosterEntry(device=name, name=name, mesh="", sign="")
-            for name in names
-        }
+        entries = {name: RosterEntry(device=name, name=name, mesh="", sign="") for name in names}
         self.roster = Roster(site="s", members=entries)
         for name in names:
             self.boot(name)
@@ -178,10 +175,7 @@ class SwitchSite:
                 self._notice(one, other)
 
     def _made(self, name: str) -> Device:
-        slots = [
-            Slot(f"{NAME}/w{each}.{int(name[1:])}")
-            for each in range(self.weather.copies)
-        ]
+        slots = [Slot(f"{NAME}/w{each}.{int(name[1:])}") for each in range(self.weather.copies)]
         return Device(
             name=name,
             done=dict.fromkeys(slots, 0),
@@ -212,9 +206,7 @@ class SwitchSite:
             if known is None and state == "dead":
                 return
             if known is None or known.state != state:
-                device.peers[other] = Peer(
-                    device=other, name=other, state=state, since=self.now
-                )
+                device.peers[other] = Peer(device=other, name=other, state=state, since=self.now)
                 self._turn(one)
 
         if one != other:
@@ -352,8 +344,7 @@ class SwitchSite:
             for slot in (each.copies if weather.can_move else ())
         }
         peers = {
-            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER))
-            for name in said
+            name: device.peers.get(name, Peer(device=name, name=name, since=NEVER)) for name in said
         }
         return PermitInput(
             replicas=dict(device.copies),

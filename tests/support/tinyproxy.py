@@ -49,8 +49,7 @@ def office(box: PodmanBox, *names: str) -> Iterator[Office]:
     config.write_text(CONFIG.format(port=PORT, log=log, login=login))
     inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "unshare", "--mount")
     process = subprocess.Popen(
-        [*inside, "sh", "-c", START, "sh", str(hosts), str(config)],
-        stdout=subprocess.DEVNULL,
+        [*inside, "sh", "-c", START, "sh", str(hosts), str(config)], stdout=subprocess.DEVNULL
     )
     try:
         while not box.listens(PORT):

@@ -17,9 +17,7 @@ def judged(
     return trust.judge(a.signed(document, *keys), ledger, now)
 
 
-def reason(
-    document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW
-) -> str:
+def reason(document: Document, ledger: Ledger, *keys: SigningKey, now: float | None = a.NOW) -> str:
     """Return the name a document is refused by, "accepted" or "known"."""
     verdict = judged(document, ledger, *keys, now=now)
     if isinstance(verdict, Refused):
@@ -37,9 +35,7 @@ def took(
     return ledger
 
 
-def settled(
-    ledger: Ledger, envelopes: Iterable[bytes], rng: random.Random | None = None
-) -> Ledger:
+def settled(ledger: Ledger, envelopes: Iterable[bytes], rng: random.Random | None = None) -> Ledger:
     """Send everything in any order, again and again, until nothing changes."""
     everything, heads = list(envelopes), None
     while heads != ledger.heads:

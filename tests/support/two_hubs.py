@@ -24,10 +24,7 @@ def pair(folder: Path, database: str) -> Iterator[tuple[RealHub, RealHub]]:
         first.adopt()
         first.site.stop()
         second = replace(first, site=site)
-        own = (
-            f"--listen=127.0.0.1:{site.port}",
-            f"--broker-listen=127.0.0.1:{site.broker_port}",
-        )
+        own = (f"--listen=127.0.0.1:{site.port}", f"--broker-listen=127.0.0.1:{site.broker_port}")
         for hub, *words in (
             (first, "move-database", database),
             (first, "backup", backup),
@@ -41,9 +38,7 @@ def pair(folder: Path, database: str) -> Iterator[tuple[RealHub, RealHub]]:
         yield first, second
 
 
-def deaths(
-    both: tuple[RealHub, RealHub], count: int, rng: Random
-) -> Iterator[tuple[int, int]]:
+def deaths(both: tuple[RealHub, RealHub], count: int, rng: Random) -> Iterator[tuple[int, int]]:
     """Kill the leader while it takes documents; yield how many it took, and lost."""
     (leader, follower), versions = both, dict.fromkeys(NAMES, 0)
     for _ in range(count):

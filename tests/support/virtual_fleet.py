@@ -148,9 +148,7 @@ class World:
     def say(self, action: str, wave: int = 0) -> None:
         """Let the operator speak."""
         version = self.control.version + 1 if self.control else 1
-        self.control = builders.control(
-            NAME, version, target=NEW, action=action, wave=wave
-        )
+        self.control = builders.control(NAME, version, target=NEW, action=action, wave=wave)
         self.is_aborted = self.is_aborted or action == "abort"
 
     def step(self) -> RolloutStep:
@@ -202,9 +200,7 @@ class World:
         if self.rollout.group_by == "site" and len(set(sites)) < len(sites):
             self.problems.append(f"two of one site hurt at {self.now}")
 
-    def _check(
-        self, before: RolloutMemory | None, stage: RolloutStep, fleet: RolloutScope
-    ) -> None:
+    def _check(self, before: RolloutMemory | None, stage: RolloutStep, fleet: RolloutScope) -> None:
         memory, excused = stage.memory, stage.memory.ignored_slots
         is_promoted = self.control is not None and self.control.action == "promote"
         if before and memory.wave > before.wave and not is_promoted:
@@ -300,8 +296,7 @@ def small(seed: int) -> World:
 
 def _any_rollout(rng: Random, names: list[str]) -> Rollout:
     named = [
-        Wave(nodes=tuple(sorted(rng.sample(names, min(len(names), count)))))
-        for count in (1, 3)
+        Wave(nodes=tuple(sorted(rng.sample(names, min(len(names), count))))) for count in (1, 3)
     ]
     choices = ((), named[:1], named, [Wave(share=3_000)], [*named[:1], Wave(share=500)])
     limits = (Limit(count=1), Limit(count=3), Limit(share=5_000), Limit())

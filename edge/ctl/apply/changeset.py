@@ -72,34 +72,23 @@ def compute_changes(
     fleet_file.check_fleet(folder.fleet, fleet, file=folder.path)
     if is_pruned and not folder.fleet.set:
         problem = "cannot tell which deployments belong to this folder"
-        advice = (
-            f'write set = "shops" into its {fleet_file.FILE_NAME}, and apply it once'
-        )
+        advice = f'write set = "shops" into its {fleet_file.FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
     lookups = [images.ManifestImages(opened, each) for each in folder.manifests]
     opened.sync_trust()
     rows = planner.fetch_fleet_state_for_all(
-        opened,
-        {e.name: [draft.template for draft in e.workloads] for e in folder.manifests},
+        opened, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     nodes = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
-    elections = tuple(
-        voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes)
-    )
+    elections = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
     resolved = [each.resolve_workloads(rows.nodes) for each in lookups]
     set_name = folder.fleet.set
     drafts = []
-    for written, workloads, lookup in zip(
-        folder.manifests, resolved, lookups, strict=True
-    ):
-        content = manifests.build_request(
-            written, workloads, lookup.declared_volumes, set_name
-        )
+    for written, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
+        content = manifests.build_request(written, workloads, lookup.declared_volumes, set_name)
         drafts.append(
-            manifests.draft_from_request(
-                opened, content, rows, is_dry=is_dry, is_yes=is_yes
-            )
+            manifests.draft_from_request(opened, content, rows, is_dry=is_dry, is_yes=is_yes)
         )
     return ChangeSet(
         drafts=tuple(drafts),
@@ -137,10 +126,7 @@ def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
 
 def setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
     """Return the changes caused by ``fleet.toml`` as (object, setting, value) rows."""
-    rows = [
-        (f"node/{e.name}", "label", tables.format_labels(e.labels))
-        for e in change.nodes
-    ]
+    rows = [(f"node/{e.name}", "label", tables.format_labels(e.labels)) for e in change.nodes]
     for election in change.voter_changes:
         before, after = ", ".join(election.before) or "none", ", ".join(election.after)
         rows.append((f"site/{election.site}", "voters", f"{before} → {after}"))
@@ -153,9 +139,7 @@ def format_changes(change: ChangeSet) -> str:
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
     rows = setting_changes(change)
     rows += [(e.plan.name, _verb(e), _details(e)) for e in change.changed_drafts]
-    rows += [
-        (each.name, "delete", "no longer in the folder") for each in change.deletions
-    ]
+    rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
 
 
@@ -167,10 +151,7 @@ def _details(draft: DeployDraft) -> str:
     secrets = join_some(f"secret {name}" for name in draft.changed_secrets)
     if not draft.plan.is_new_version:
         return secrets or f"revision {draft.plan.version}"
-    problems = (
-        *draft.plan.unplaced,
-        *(f"security: {e}" for e in draft.plan.new_weakenings),
-    )
+    problems = (*draft.plan.unplaced, *(f"security: {e}" for e in draft.plan.new_weakenings))
     changed = join_some(each.name for each in draft.plan.parts)
     return "; ".join(filter(None, (changed, secrets, *problems)))
 
@@ -183,9 +164,7 @@ def confirm(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
         question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
         click.confirm(question, abort=True, err=True)
     elif change.deletions:
-        problem = (
-            f"cannot delete {join_some(e.name for e in change.deletions)} unconfirmed"
-        )
+        problem = f"cannot delete {join_some(e.name for e in change.deletions)} unconfirmed"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
 
 
@@ -200,9 +179,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     for election in change.voter_changes:
         voter_changes.wait_for_majority(opened, election.site, time_limit)
         documents.append(
-            initial_voters.next_voters_document(
-                opened, election.site, election.steps[0]
-            )
+            initial_voters.next_voters_document(opened, election.site, election.steps[0])
         )
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
@@ -217,11 +194,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
 
 
 def watch_deployments(
-    opened: Fleet,
-    drafts: Sequence[DeployDraft],
-    timeout: float | None,
-    *,
-    allow_unplaced: bool,
+    opened: Fleet, drafts: Sequence[DeployDraft], timeout: float | None, *, allow_unplaced: bool
 ) -> None:
     """Watch each deployment to its end; then raise if any of them failed."""
     failed: list[CommandExit] = []

@@ -38,11 +38,7 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     for workload in deployment.workloads:
         names = _file_names(deployment.name, workload)
         files |= {names[target]: text for target, text in workload.files.items()}
-        lines += [
-            "",
-            f"[workload.{workload.name}]",
-            *toml.table_lines(_workload(workload, names)),
-        ]
+        lines += ["", f"[workload.{workload.name}]", *toml.table_lines(_workload(workload, names))]
     if deployment.rollout is not None:
         lines += ["", "[rollout]", *toml.table_lines(_rollout(deployment.rollout))]
     return ExportedManifest(text="\n".join([*lines, ""]), files=files)
@@ -60,18 +56,14 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 
 
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
-    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(
-        workload
-    )
+    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
     for name in ("name", "values"):
         table.pop(name, None)
     table["image"] = _image(workload.image)
     if workload.disk:
         table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")
         table.pop("security", None)
-        table["stop_after"] = (
-            workload.stop_after
-        )  # a VM's default differs from a container's
+        table["stop_after"] = workload.stop_after  # a VM's default differs from a container's
         if workload.health:
             table["health"]["start_period"] = workload.health.start_period
     if workload.run:
@@ -135,9 +127,7 @@ def _rollout(rollout: Rollout) -> dict[str, Any]:
             table.pop(name, None)
         return table
     if "max_unavailable" in table:
-        table["max_unavailable"] = (
-            revision_diff.format_limit(limit) if limit.share else limit.count
-        )
+        table["max_unavailable"] = revision_diff.format_limit(limit) if limit.share else limit.count
     return table | {"waves": [*_waves(rollout.waves)]}
 
 

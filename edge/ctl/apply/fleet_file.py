@@ -13,10 +13,7 @@ from edge.names import FACT_PREFIX
 FILE_NAME = "fleet.toml"
 NODES_MAX = 10_000
 TOP_LEVEL_KEYS = {"fleet": "", "set": "", "images_from": "", "node": "", "site": ""}
-NODE_KEYS = {
-    "labels": "",
-    "site": "a device's site is set by its join token; remove it",
-}
+NODE_KEYS = {"labels": "", "site": "a device's site is set by its join token; remove it"}
 
 
 class FleetFile(Struct, frozen=True, kw_only=True):
@@ -40,9 +37,7 @@ def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
     root = TomlTable(content=parser.load_toml(place), place=place)
     root.check_keys(TOP_LEVEL_KEYS)
     labels = {
-        convert_at(name, converters.parse_name, at): _labels(
-            expect_table(value, at), at
-        )
+        convert_at(name, converters.parse_name, at): _labels(expect_table(value, at), at)
         for name, value, at in root.read_entries("node", NODES_MAX)
     }
     return FleetFile(
@@ -50,9 +45,7 @@ def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
         set=root.read("set", converters.parse_name, ""),
         labels=labels,
         voters={
-            convert_at(name, converters.parse_name, at): _voters(
-                expect_table(value, at), at
-            )
+            convert_at(name, converters.parse_name, at): _voters(expect_table(value, at), at)
             for name, value, at in root.read_entries("site", NODES_MAX)
         },
         images_from=root.read("images_from", scalars.parse_text, ""),

@@ -37,14 +37,10 @@ def read_folder(path: Path) -> ManifestFolder:
     if not folder.fleet.images_from:
         return folder
     text = (
-        contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
-        if file.exists()
-        else ""
+        contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError) if file.exists() else ""
     )
     digests = pins.parse_lock_file(text, file=str(file))
-    return replace(
-        folder, manifests=tuple(pins.apply_pins(e, digests) for e in folder.manifests)
-    )
+    return replace(folder, manifests=tuple(pins.apply_pins(e, digests) for e in folder.manifests))
 
 
 def check_single_deploy(file: Path, fleet: str) -> None:
@@ -59,8 +55,7 @@ def check_single_deploy(file: Path, fleet: str) -> None:
     if settings.images_from:
         problem = "cannot deploy it alone: the images of its folder are pinned"
         raise ManifestError(
-            f"{problem}; run `edgectl apply {shlex.quote(str(file.parent))}`",
-            file=str(file),
+            f"{problem}; run `edgectl apply {shlex.quote(str(file.parent))}`", file=str(file)
         )
 
 
@@ -68,9 +63,7 @@ def read_unpinned(path: Path) -> ManifestFolder:
     """Read a folder without applying pins; raise one `ManifestError` for all errors."""
     files = sorted(file for file in path.glob("[!.]*") if file.is_file())
     paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FILE_NAME]
-    composed, others = _split_yaml(
-        [e for e in files if e.suffix in manifests.YAML_SUFFIXES]
-    )
+    composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML_SUFFIXES])
     paths = sorted([*paths, *composed])
     if len(paths) > MANIFESTS_MAX:
         problem = f"cannot read {len(paths)} manifests: at most {MANIFESTS_MAX}"
@@ -78,8 +71,7 @@ def read_unpinned(path: Path) -> ManifestFolder:
     if not paths:
         problem = "cannot use this folder: there is no manifest in it"
         raise ManifestError(
-            f"{problem} (*.toml or Compose files; subfolders are not read)",
-            file=str(path),
+            f"{problem} (*.toml or Compose files; subfolders are not read)", file=str(path)
         )
     parsed: list[Manifest] = []
     failed: dict[Path, str] = {}
@@ -95,9 +87,7 @@ def read_unpinned(path: Path) -> ManifestFolder:
     errors += _duplicate_names(parsed)
     if errors:
         more = (
-            [f"and {len(errors) - MAX_ERRORS_SHOWN} more"]
-            if len(errors) > MAX_ERRORS_SHOWN
-            else []
+            [f"and {len(errors) - MAX_ERRORS_SHOWN} more"] if len(errors) > MAX_ERRORS_SHOWN else []
         )
         raise ManifestError("\n".join([*errors[:MAX_ERRORS_SHOWN], *more]))
     return ManifestFolder(
@@ -117,13 +107,9 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
     texts = {
         each: contexts.read_text(each, manifests.MAX_FILE_BYTES, ManifestError)
         for each in files
-        if not each.stem.endswith(
-            ".override"
-        )  # Compose override files are not deployments
+        if not each.stem.endswith(".override")  # Compose override files are not deployments
     }
-    compose = {
-        e.name: e for e, text in texts.items() if detection.is_compose(text, e.name)
-    }
+    compose = {e.name: e for e, text in texts.items() if detection.is_compose(text, e.name)}
     composed = []
     for name, each in compose.items():
         parts, has_more = detection.included_files(texts[each], name)
@@ -131,9 +117,7 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
         if not repeated:
             composed.append(each)
         elif has_more or repeated != parts:  # else it just lists deployments
-            problem = (
-                f"cannot include {min(repeated)}, which is a deployment of its own"
-            )
+            problem = f"cannot include {min(repeated)}, which is a deployment of its own"
             raise ManifestError(f"{problem}: move it into a subfolder", file=str(each))
     return composed, [each for each in texts if each.name not in compose]
 

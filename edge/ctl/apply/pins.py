@@ -34,15 +34,12 @@ def parse_lock_file(text: str, *, file: str = FILE_NAME) -> ImagePins:
 
 def format_lock_file(pins: ImagePins) -> str:
     lines = (
-        f"{toml.format_value(name)} = {toml.format_value(pins[name])}"
-        for name in sorted(pins)
+        f"{toml.format_value(name)} = {toml.format_value(pins[name])}" for name in sorted(pins)
     )
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
-def pins_from_deployments(
-    wanted: Iterable[Manifest], staged: Iterable[Deployment]
-) -> ImagePins:
+def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
     """Return the digests that ``staged`` deployments run for the manifests' tags."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
@@ -67,9 +64,7 @@ def apply_pins(written: Manifest, pins: ImagePins) -> Manifest:
         if not name or not (tag := _tag(name)):
             return name
         if tag not in pins:
-            problem = (
-                f"cannot use {tag}: it is not in {FILE_NAME}; run `edgectl pin` first"
-            )
+            problem = f"cannot use {tag}: it is not in {FILE_NAME}; run `edgectl pin` first"
             raise manifest.image_error(written, name, problem)
         return f"{tag}@{pins[tag]}"
 

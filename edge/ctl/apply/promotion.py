@@ -28,11 +28,7 @@ def pin_images(opened: Fleet, path: Path) -> ImagePins:
     opened.print_warnings()
     staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
     digests = pins.pins_from_deployments(target.manifests, staged)
-    files.write(
-        path / pins.FILE_NAME,
-        pins.format_lock_file(digests).encode(),
-        mode=LOCK_FILE_MODE,
-    )
+    files.write(path / pins.FILE_NAME, pins.format_lock_file(digests).encode(), mode=LOCK_FILE_MODE)
     return digests
 
 
@@ -45,26 +41,16 @@ def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deploy
         raise not_found(f"{problem}: {source.path} was not applied to {where}")
     if not _is_healthy(opened, deployment):
         why = f"revision {deployment.version} is not healthy everywhere"
-        raise CommandExit(
-            ExitCode.ROLLOUT_FAILED, f"{problem}: {why}; see `edgectl ps {name}`"
-        )
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: {why}; see `edgectl ps {name}`")
     return deployment
 
 
 def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
-    now, _ = watch.all_at_once_poller(
-        opened.hub, deployment.name, deployment.workloads
-    )("", 0.0)
-    waves = (
-        opened.hub.rollout(deployment.name)[0]
-        if watch.has_staged_rollout(deployment)
-        else now
-    )
+    now, _ = watch.all_at_once_poller(opened.hub, deployment.name, deployment.workloads)("", 0.0)
+    waves = opened.hub.rollout(deployment.name)[0] if watch.has_staged_rollout(deployment) else now
     if now is None or waves is None:
         return False
     ran = {names.workload_of(each.slot) for each in now.units if each.proved}
-    is_done = all(
-        (e.version, e.phase) == (deployment.version, "done") for e in (now, waves)
-    )
+    is_done = all((e.version, e.phase) == (deployment.version, "done") for e in (now, waves))
     return is_done and all(each.name in ran for each in deployment.workloads)

@@ -44,25 +44,17 @@ def plan_voter_changes(
     opened.fetch(*DEVICE_STREAMS, "voters/")
     opened.print_warnings()
     ledger, new = opened.ledger, {each.device for each in approvals}
-    approved = [
-        e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)
-    ]
+    approved = [e for e in approval.devices(ledger) if e.id in new or ledger.may_run(e.id)]
     reporting = {each.id for each in rows if each.reporting}
     for site, names in sorted(wanted.items()):
         at_site = [each for each in approved if each.site == site]
-        after = voters.resolve_voters(
-            None, VoterRequest(named=names), site, at_site, {}
-        )
+        after = voters.resolve_voters(None, VoterRequest(named=names), site, at_site, {})
         current = ledger.voters.get(site)
-        steps = voters.transition_steps(
-            current.voters if current else (), after, reporting
-        )
+        steps = voters.transition_steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
         if not authority.covers_device(opened.own_operator.scope, site, {}):
-            problem = (
-                f"cannot set the voters of site {site!r}: it is outside your scope"
-            )
+            problem = f"cannot set the voters of site {site!r}: it is outside your scope"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         before = voter_status.site_voter_status(ledger, site).voters
         yield VoterChange(site=site, before=before, after=names, steps=steps)
@@ -76,24 +68,18 @@ def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
     ):
         if time.monotonic() > deadline:
             problem = f"cannot change the voters of site {site!r} yet: {why}"
-            raise CommandExit(
-                ExitCode.TIMED_OUT, f"{problem}; run apply again to continue"
-            )
+            raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; run apply again to continue")
         if why != last_reason:
             terminal.print_message(f"  voters of {site}: {why}")
             last_reason = why
         time.sleep(POLL_INTERVAL)
 
 
-def submit_remaining_steps(
-    opened: Fleet, election: VoterChange, timeout: float
-) -> None:
+def submit_remaining_steps(opened: Fleet, election: VoterChange, timeout: float) -> None:
     """Submit the steps after the first, each once a majority holds the previous one."""
     for step in election.steps[1:]:
         wait_for_majority(opened, election.site, timeout)
         opened.submit(initial_voters.next_voters_document(opened, election.site, step))
     terminal.print_message(
-        voter_status.describe_quorum(
-            voter_status.site_voter_status(opened.ledger, election.site)
-        )
+        voter_status.describe_quorum(voter_status.site_voter_status(opened.ledger, election.site))
     )

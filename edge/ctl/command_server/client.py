@@ -10,9 +10,7 @@ import sys
 from collections.abc import Sequence
 
 SOCKET = "standby.sock"
-COMMANDS = frozenset(
-    {"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"}
-)
+COMMANDS = frozenset({"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"})
 """Commands that are used often and start no other programs."""
 STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
 """Variables that a process reads at startup; `agent.start` passes them on."""
@@ -37,9 +35,7 @@ def process_fingerprint() -> str:
         (
             sys.executable,
             sys.getfilesystemencoding(),
-            sorted(
-                (k, v) for k, v in variables if k.startswith(STARTUP_VARIABLE_PREFIXES)
-            ),
+            sorted((k, v) for k, v in variables if k.startswith(STARTUP_VARIABLE_PREFIXES)),
             # Importing pathlib would take as long as all of this.
             [os.readlink(f"/proc/self/ns/{each}") for each in NAMESPACES],  # noqa: PTH115
             os.stat("/").st_ino,  # noqa: PTH116

@@ -12,17 +12,7 @@ from edge.ctl.listing import Listing
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 
-FIELDS = (
-    "id",
-    "kind",
-    "text",
-    "advice",
-    "began_at",
-    "ended_at",
-    "subjects",
-    "count",
-    "sites",
-)
+FIELDS = ("id", "kind", "text", "advice", "began_at", "ended_at", "subjects", "count", "sites")
 
 
 @click.command()
@@ -57,9 +47,7 @@ def format_alerts(rows: Iterable[AlertRow], now: float) -> str:
         (
             row.kind,
             tables.format_age(row.began_at, now),
-            f"after {tables.format_age(row.began_at, row.ended_at)}"
-            if row.ended_at
-            else "",
+            f"after {tables.format_age(row.began_at, row.ended_at)}" if row.ended_at else "",
             row.text,
             row.advice,
         )

@@ -12,12 +12,7 @@ from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_with_1, exit_if
 from edge.ctl.deploy import data_warnings, evictions, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
@@ -30,9 +25,7 @@ from edge.errors import ConfigError
 @click.option("--timeout", type=DURATION, help="How long to watch each deployment.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
-    "--allow-unplaced",
-    is_flag=True,
-    help="Succeed even if some replicas cannot be scheduled.",
+    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
 @EXIT_CODE_OPTION
 @with_global_options
@@ -56,9 +49,7 @@ def apply(  # noqa: PLR0913 - its options
     manifest_folder = read_folder(folder)
     with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
         opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version))
-        change = changeset.compute_changes(
-            opened, manifest_folder, is_pruned=prune, is_yes=yes
-        )
+        change = changeset.compute_changes(opened, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))
         fleet = opened.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
@@ -67,9 +58,7 @@ def apply(  # noqa: PLR0913 - its options
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge"
             submission.confirm_data_location(draft, is_yes=yes, advice=advice)
-            if warning := data_warnings.replacement_warning(
-                draft.before, draft.deployment
-            ):
+            if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
@@ -97,9 +86,7 @@ def pin(chosen: GlobalOptions, folder: Path) -> None:
         digests = promotion.pin_images(opened, folder)
     listed = tables.format_table(("IMAGE", "DIGEST"), sorted(digests.items()))
     terminal.print_data(chosen.format_data(digests) if chosen.is_json else listed)
-    terminal.print_message(
-        f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`"
-    )
+    terminal.print_message(f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`")
 
 
 @click.command("show")
@@ -124,9 +111,7 @@ def show(chosen: GlobalOptions, name: str, into: Path | None) -> None:
     if into is None:
         terminal.print_data(exported.text.rstrip())
         for file_name in exported.files:
-            terminal.print_message(
-                f"note: use --into FOLDER to also get the file {file_name}"
-            )
+            terminal.print_message(f"note: use --into FOLDER to also get the file {file_name}")
         return
     into.mkdir(parents=True, exist_ok=True)
     for file, text in {f"{name}.toml": exported.text, **exported.files}.items():

@@ -60,18 +60,14 @@ def support(opts: GlobalOptions, path: Path | None, nodes: tuple[str, ...]) -> N
     Review it before sharing: it names your devices, sites and addresses.
     """
     with open_fleet(opts.context) as fleet:
-        contents = dict(
-            _render((*_local_files(fleet, opts), *_hub_files(fleet, nodes)))
-        )
+        contents = dict(_render((*_local_files(fleet, opts), *_hub_files(fleet, nodes))))
         now = fleet.now()
         stamp = tables.format_time(now).translate({45: None, 58: None, 32: "-"})
         name = f"tutti-support-{fleet.context.fleet}-{stamp}"
     path = path or Path(f"{name}.tar.gz")
     files.create(path, _pack(name, contents, int(now)))
     if opts.is_json:
-        terminal.print_data(
-            opts.format_data({"file": str(path), "contents": list(contents)})
-        )
+        terminal.print_data(opts.format_data({"file": str(path), "contents": list(contents)}))
     else:
         terminal.print_data(contents[CONTENTS_FILE])
         terminal.print_message(f"wrote {path}; review it before sharing")
@@ -87,9 +83,7 @@ def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
         "hub": fleet.context.hub,
         "trust": fleet.trust.version,
     }
-    yield BundleFile(
-        name="edgectl.json", description="this machine", collect=lambda: machine
-    )
+    yield BundleFile(name="edgectl.json", description="this machine", collect=lambda: machine)
     yield BundleFile(
         name="doctor.json",
         description="output of `edgectl doctor`",
@@ -102,9 +96,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
 
     def hub_info() -> object:
         info = msgspec.to_builtins(fleet.hub.info())
-        return {
-            key: each for key, each in info.items() if key not in OMITTED_HUB_FIELDS
-        }
+        return {key: each for key, each in info.items() if key not in OMITTED_HUB_FIELDS}
 
     def rollouts() -> object:
         rows, _ = fleet.hub.deployments_since("", 0.0)
@@ -122,11 +114,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("replicas.json", "replicas: placement, state, reasons", hub.replicas),
         (DEPLOYMENTS, "signed deployments, without env values", signed),
         ("rollouts.json", "rollout status of each deployment", rollouts),
-        (
-            "alerts.json",
-            "active and resolved alerts",
-            lambda: hub.alerts_since("", 0)[0],
-        ),
+        ("alerts.json", "active and resolved alerts", lambda: hub.alerts_since("", 0)[0]),
         ("events.json", "events of the hub and devices", lambda: hub.events().events),
         ("refusals.json", "the hub's rejection counts", hub.counters),
         (
@@ -160,9 +148,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
     for part in parts:
         answer = answers[part.name]
         if isinstance(answer, EdgeError):
-            lines.append(
-                f"{part.name:18} is missing: {scrub.redact(str(answer), quoted)}"
-            )
+            lines.append(f"{part.name:18} is missing: {scrub.redact(str(answer), quoted)}")
             continue
         lines.append(f"{part.name:18} {part.description}")
         if isinstance(answer, FanoutResult):
@@ -172,9 +158,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.select(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
-    lines.append(
-        f"\nFields that may hold a secret or container output read {scrub.REMOVED}."
-    )
+    lines.append(f"\nFields that may hold a secret or container output read {scrub.REMOVED}.")
     yield CONTENTS_FILE, "\n".join(lines)
 
 

@@ -30,12 +30,7 @@ def list_contexts(opts: GlobalOptions) -> None:
     """List contexts; * marks the current one."""
     stored = contexts.load()
     rows = [
-        {
-            "name": name,
-            "current": name == stored.current,
-            "fleet": each.fleet,
-            "hub": each.hub,
-        }
+        {"name": name, "current": name == stored.current, "fleet": each.fleet, "hub": each.hub}
         for name, each in sorted(stored.contexts.items())
     ]
     if opts.is_json:
@@ -93,9 +88,7 @@ def remove(name: str, *, yes: bool) -> None:
     """
     contexts.get(name)
     if not yes:
-        click.confirm(
-            f"Permanently delete context {name} and its keys?", abort=True, err=True
-        )
+        click.confirm(f"Permanently delete context {name} and its keys?", abort=True, err=True)
     contexts.remove(name)
     terminal.print_message(f"removed {name}")
 
@@ -153,6 +146,4 @@ def insecure_registry(opts: GlobalOptions, registry: str, *, is_removal: bool) -
     name, current = contexts.get(opts.context)
     others = set(current.insecure_registries) - {registry}
     registries = tuple(sorted(others if is_removal else others | {registry}))
-    contexts.update(
-        name, msgspec.structs.replace(current, insecure_registries=registries)
-    )
+    contexts.update(name, msgspec.structs.replace(current, insecure_registries=registries))

@@ -32,8 +32,6 @@ def convert(chosen: GlobalOptions, *, file: Path, picked: ComposeOptions) -> Non
         secret = f"{result.content['name']}/{entry.name}"
         source = shlex.quote(str(entry.file or "-"))
         command = f"edgectl secret set {secret} --from-file {source}"
-        terminal.print_message(
-            f"the manifest needs the secret {secret}; run: {command}"
-        )
+        terminal.print_message(f"the manifest needs the secret {secret}; run: {command}")
     for name in result.files:
         terminal.print_message(f"save the content of config {name} as the file {name}")

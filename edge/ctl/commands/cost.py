@@ -43,9 +43,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
 def _format_device(row: CostRow, costs: Costs, now: float) -> str:
     """Format one device's totals, its workloads, and its traffic by feature."""
     total = ("device total", *_cells(row, row.measured_for))
-    workloads = (
-        (each.workload, *_cells(each, row.measured_for)) for each in row.workloads
-    )
+    workloads = ((each.workload, *_cells(each, row.measured_for)) for each in row.workloads)
     lines = (total, *workloads)
     measured = units.format_duration(row.measured_for)
     parts = [f"measured over {measured}", tables.format_table(("", *TITLES), lines)]
@@ -56,11 +54,7 @@ def _format_device(row: CostRow, costs: Costs, now: float) -> str:
             for name, size in row.features.items()
         ]
         title = f"traffic between hub and device in the last {units.format_duration(counted_for)}"
-        parts += [
-            "",
-            title,
-            tables.format_table(("FEATURE", "BYTES", "PER MONTH"), features),
-        ]
+        parts += ["", title, tables.format_table(("FEATURE", "BYTES", "PER MONTH"), features)]
     return "\n".join(parts)
 
 

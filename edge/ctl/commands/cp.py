@@ -13,12 +13,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, targets, volumes
 from edge.ctl.remote.stream import CallStream
 from edge.remote import bodies
-from edge.remote.bodies import (
-    CopyInRequest,
-    CopyOutRequest,
-    CopyTarget,
-    CopyVolumeRequest,
-)
+from edge.remote.bodies import CopyInRequest, CopyOutRequest, CopyTarget, CopyVolumeRequest
 
 CONTENTS_SUFFIXES = ("/.", "/./")
 """After a folder, these mean its contents, as with `cp` and `docker cp`."""
@@ -40,9 +35,7 @@ def cp(opts: GlobalOptions, source: str, target: str) -> None:
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):
-        raise CommandExit(
-            ExitCode.USAGE, "cannot copy: write one side as WORKLOAD:/PATH"
-        )
+        raise CommandExit(ExitCode.USAGE, "cannot copy: write one side as WORKLOAD:/PATH")
     with open_fleet(opts.context) as fleet:
         if start is not None:
             _download(fleet, *start, Path(target))
@@ -67,19 +60,13 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStrea
         volume, node = volumes.parse_reference(name)
         node = (
             node
-            or volumes.find_volume(
-                volumes.list_volumes(fleet, (), has_sizes=False), volume
-            ).node
+            or volumes.find_volume(volumes.list_volumes(fleet, (), has_sizes=False), volume).node
         )
-        copy = CopyVolumeRequest(
-            deployment=volume.deployment, volume=volume.volume, path=path
-        )
+        copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.call(fleet, node, call, copy), f"{volume.title} on {node}"
     row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name)
-    call, body_type = (
-        ("copy-in", CopyInRequest) if is_in else ("copy-out", CopyOutRequest)
-    )
+    call, body_type = ("copy-in", CopyInRequest) if is_in else ("copy-out", CopyOutRequest)
     body = body_type(slot=row.slot, path=path)
     return call_client.call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
 

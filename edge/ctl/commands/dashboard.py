@@ -77,12 +77,9 @@ def list_links(opts: GlobalOptions) -> None:
         terminal.print_data(opts.format_data(links))
         return
     rows = (
-        (each.name, each.shows, each.operator, tables.format_time(each.ends_at))
-        for each in links
+        (each.name, each.shows, each.operator, tables.format_time(each.ends_at)) for each in links
     )
-    terminal.print_data(
-        tables.format_table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows)
-    )
+    terminal.print_data(tables.format_table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows))
 
 
 @dashboard.command()
@@ -95,9 +92,7 @@ def revoke(opts: GlobalOptions, name: str) -> None:
     terminal.print_message(f"revoked the link {name}")
 
 
-def _new_link(
-    opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float
-) -> None:
+def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a link on the hub and print it."""
     from edge.ctl.output import tables
 
@@ -111,9 +106,7 @@ def _new_link(
     terminal.print_message(f"{until}; to revoke it: edgectl dashboard revoke {name}")
 
 
-def _serve(
-    fleet: Fleet, port: int | None, link_file: Path | None, *, opens: bool
-) -> None:
+def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: bool) -> None:
     """Run the local proxy, and open a browser if possible."""
     from edge.ctl.dashboard import server
 

@@ -28,15 +28,11 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option(
-    "--timeout",
-    type=DURATION,
-    help="How long to watch (default: 120s, or the whole rollout).",
+    "--timeout", type=DURATION, help="How long to watch (default: 120s, or the whole rollout)."
 )
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
-    "--allow-unplaced",
-    is_flag=True,
-    help="Succeed even if some replicas cannot be scheduled.",
+    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
 @with_compose_options
 @with_global_options
@@ -69,15 +65,11 @@ def deploy(  # noqa: PLR0913 - its options
             from edge.ctl.apply import folder
 
             folder.check_single_deploy(file, opened.context.fleet)
-        draft = manifests.draft_from_file(
-            opened, file, picked, is_dry=False, is_yes=yes
-        )
+        draft = manifests.draft_from_file(opened, file, picked, is_dry=False, is_yes=yes)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
-        submission.confirm_data_location(
-            draft, is_yes=yes, advice="choose one with --on NODE"
-        )
+        submission.confirm_data_location(draft, is_yes=yes, advice="choose one with --on NODE")
         submission.confirm(draft, is_yes=yes)
         submission.submit_draft(opened, draft)
         deployment = draft.deployment
@@ -90,11 +82,7 @@ def deploy(  # noqa: PLR0913 - its options
         from edge.ctl.output import tables
 
         rows = [tables.replica_data(row) for row in status.replicas]
-        result = {
-            "name": deployment.name,
-            "version": deployment.version,
-            "replicas": rows,
-        }
+        result = {"name": deployment.name, "version": deployment.version, "replicas": rows}
         terminal.print_data(chosen.format_data(result))
 
 

@@ -17,13 +17,7 @@ from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import findings, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
-from edge.ctl.secrets import (
-    distribution,
-    eligibility,
-    recipients,
-    registry_logins,
-    sealed,
-)
+from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.errors import ConfigError, EdgeError
 from edge.placement import left_behind
@@ -34,28 +28,20 @@ MQTT_PORT = 8883
 
 
 @click.command()
-@click.option(
-    "--broker", is_flag=True, help="Also test the MQTT broker (takes a few seconds)."
-)
+@click.option("--broker", is_flag=True, help="Also test the MQTT broker (takes a few seconds).")
 @with_global_options
 def doctor(chosen: GlobalOptions, *, broker: bool) -> None:
     """Check the fleet for problems and suggest fixes. Exits with 1 on a problem."""
     results = diagnose(chosen, with_broker=broker)
     terminal.print_data(
-        chosen.format_data(results)
-        if chosen.is_json
-        else findings.format_findings(results)
+        chosen.format_data(results) if chosen.is_json else findings.format_findings(results)
     )
     count = findings.count_problems(results)
     if count:
-        raise CommandExit(
-            ExitCode.FAILURE, f"doctor found {pluralise(count, 'problem')}"
-        )
+        raise CommandExit(ExitCode.FAILURE, f"doctor found {pluralise(count, 'problem')}")
 
 
-def diagnose(
-    chosen: GlobalOptions, *, with_broker: bool = False
-) -> tuple[Finding, ...]:
+def diagnose(chosen: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding, ...]:
     """Run the checks, stopping early if the context or the hub is unusable."""
     try:
         name, context = contexts.get(chosen.context)
@@ -162,9 +148,7 @@ def _broker_problem(fleet: Fleet) -> str:
     if not url:
         return "the trust document lists no broker"
     try:
-        address = http_client.parse_address(
-            f"https://{url.partition('://')[2]}", port=MQTT_PORT
-        )
+        address = http_client.parse_address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
         context = tls.client_context(fleet.trust.ca.encode())
         with http_client.HubConnection(address, context) as connection:
             connection.open()
@@ -179,9 +163,7 @@ def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
         for deployment in ledger.deployments.values()
         for name in recipients.secret_names(deployment)
         if not sealed.newest_version(
-            sealed.copy_versions(
-                ledger, full := f"{deployment.name}/{name}", deployment.scope
-            )
+            sealed.copy_versions(ledger, full := f"{deployment.name}/{name}", deployment.scope)
         )
     )
 
@@ -194,12 +176,8 @@ def _unsealed_secrets(secret_holders: SecretEligibility) -> dict[str, tuple[str,
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             heads = sealed.copy_versions(ledger, full, deployment.scope)
-            devices = {
-                each.id: each for each in secret_holders.recipients_of(deployment, name)
-            }
-            lacking = sealed.recipients_without(
-                heads, sealed.newest_version(heads), devices
-            )
+            devices = {each.id: each for each in secret_holders.recipients_of(deployment, name)}
+            lacking = sealed.recipients_without(heads, sealed.newest_version(heads), devices)
             excluded = secret_holders.denied_devices(deployment, name, devices.values())
             if lacking or excluded:
                 unsealed[full] = (*(devices[key].name for key in lacking), *excluded)

@@ -27,18 +27,11 @@ Labels = Sequence[Mapping[str, str]]
 @LABEL_OPTION
 @with_global_options
 def events(
-    opts: GlobalOptions,
-    after: str,
-    since: float | None,
-    labels: Labels,
-    *,
-    follow: bool,
+    opts: GlobalOptions, after: str, since: float | None, labels: Labels, *, follow: bool
 ) -> None:
     """List events, oldest first; with -o json, one on each line."""
     with open_fleet(opts.context) as fleet:
-        query = EventFilter(
-            site=_site(labels), since=time.time() - since if since else 0.0
-        )
+        query = EventFilter(site=_site(labels), since=time.time() - since if since else 0.0)
         nodes = _nodes(fleet, labels)
         if since and not after:
             after = "0"  # start at the oldest, or only the newest thousand are returned

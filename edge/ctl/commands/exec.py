@@ -42,9 +42,7 @@ def execute(
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
         fleet.prefetch(*paths.remote_prefetch_paths(workload), calls=1)
-        row = targets.pick_replica(
-            call_client.candidate_replicas(fleet, workload), workload
-        )
+        row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         if not argv:
             _check_console(fleet, row)
             argv, has_input, has_terminal = (CONSOLE_PROGRAM,), True, sys.stdin.isatty()

@@ -33,10 +33,7 @@ def fleet() -> None:
 @click.option("--fingerprint", help="The hub's fingerprint, from its installation.")
 @click.option("--site", type=NAME, help="Also print a join command for this site.")
 @click.option(
-    "--uses",
-    type=click.IntRange(1),
-    default=1,
-    help="How many devices may join (default: 1).",
+    "--uses", type=click.IntRange(1), default=1, help="How many devices may join (default: 1)."
 )
 @with_global_options
 def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
@@ -117,9 +114,7 @@ def _adopt_and_invite(
             arguments = ("--site", site, "--uses", str(uses), "--print-join-command")
             create.main([*arguments, *at], standalone_mode=False)
     except EdgeError:
-        terminal.print_message(
-            f"the fleet was created; continue with `edgectl {next_command}`"
-        )
+        terminal.print_message(f"the fleet was created; continue with `edgectl {next_command}`")
         raise
 
 

@@ -59,9 +59,7 @@ def hub() -> None:
 @fingerprint_option
 @root_key
 @with_global_options
-def adopt(
-    opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
-) -> None:
+def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
     """Add the hub at URL to the fleet.
 
     The hub may then schedule the fleet's signed deployments. Devices connect to URL, so
@@ -76,9 +74,7 @@ def adopt(
         _check(info, addr, fleet.context.fleet)
         site = _site(info, addr)
         adoption = _Adoption(info=info, site=site, code=code, root_key=root_key)
-        with http_client.HubConnection(
-            addr, tls.client_context(info.ca.encode())
-        ) as connection:
+        with http_client.HubConnection(addr, tls.client_context(info.ca.encode())) as connection:
             if _is_certified(connection, info):
                 _adopt(fleet, HubClient(connection), adoption)
             else:
@@ -96,9 +92,7 @@ def adopt(
 @fingerprint_option
 @root_key
 @with_global_options
-def restore(
-    opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
-) -> None:
+def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
     """Restore a lost hub, without a backup, on the new hub at URL.
 
     The new hub gets the lost one's keys, which only the root key can decrypt, so
@@ -120,9 +114,7 @@ def restore(
                     fleet.record_locally(sealed)
         _await_start(fleet, addr)
         _save_hub_address(fleet, addr)
-    terminal.print_message(
-        f"restored the hub at {site.url}; devices upload the lost state"
-    )
+    terminal.print_message(f"restored the hub at {site.url}; devices upload the lost state")
     terminal.print_message("watch it with: edgectl events --follow")
     _show(opts, site, fleet.trust.version)
 
@@ -149,9 +141,7 @@ def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[byte
     if fleet.trust.hubs == (site,):
         return ()
     version = fleet.store.next_version("trust")
-    document = trust_chain.with_hub(
-        fleet.trust, site, fleet.trust.ca, version, fleet.now()
-    )
+    document = trust_chain.with_hub(fleet.trust, site, fleet.trust.ca, version, fleet.now())
     fleet.store.reserve(document)
     return (documents.sign(document, fleet.root_key(root_key)),)
 
@@ -194,12 +184,8 @@ def parse_fingerprint(text: str) -> tuple[str, str]:
     return match[1].replace(":", "").lower(), match[2] or ""
 
 
-def _pinned_connection(
-    addr: http_client.ServerAddress, expected: str
-) -> http_client.HubConnection:
-    certificate = tls.peer_certificate(
-        addr.host, addr.port, timeout=CERTIFICATE_TIMEOUT
-    )
+def _pinned_connection(addr: http_client.ServerAddress, expected: str) -> http_client.HubConnection:
+    certificate = tls.peer_certificate(addr.host, addr.port, timeout=CERTIFICATE_TIMEOUT)
     return http_client.HubConnection(addr, tls.pinned_context(certificate, expected))
 
 
@@ -247,9 +233,7 @@ def _site(info: HubWord, addr: http_client.ServerAddress) -> HubSite:
     """Return the hub's entry for the trust document."""
     should_probe = signed_address.has_hostname(info.url) and info.url != str(addr)
     is_reachable = should_probe and _answers_at_own_url(info)
-    url, broker = signed_address.choose_urls(
-        str(addr), info, is_advertised_ok=is_reachable
-    )
+    url, broker = signed_address.choose_urls(str(addr), info, is_advertised_ok=is_reachable)
     return HubSite(key=info.key, url=url, broker=broker)
 
 

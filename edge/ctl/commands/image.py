@@ -31,9 +31,7 @@ from edge.text_utils import pluralise
 
 CLONE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
 RECIPES = (
-    CLONE_RECIPES
-    if CLONE_RECIPES.is_dir()
-    else Path(edge.__file__).parent / "image" / "recipes"
+    CLONE_RECIPES if CLONE_RECIPES.is_dir() else Path(edge.__file__).parent / "image" / "recipes"
 )
 """Next to the packages in a git clone; inside a package in an installation."""
 KEY_MAX = 16 * 1024
@@ -77,9 +75,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
         )
         return
     lines = ((each.name, each.architecture, each.title) for each in available)
-    terminal.print_data(
-        tables.format_table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines)
-    )
+    terminal.print_data(tables.format_table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines))
 
 
 @image.command()
@@ -115,8 +111,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
             read_optional(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
         ),
         network=card.prepare_network_file(
-            read_optional(network, FILE_MAX) or card.NETWORK_TEMPLATE,
-            read_optional(wifi, FILE_MAX),
+            read_optional(network, FILE_MAX) or card.NETWORK_TEMPLATE, read_optional(wifi, FILE_MAX)
         ),
     )
     extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
@@ -126,9 +121,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
     terminal.print_message(
         f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_terms(settings)}"
     )
-    terminal.print_message(
-        f"also wrote: {', '.join(each.name for each in built.sidecar_files)}"
-    )
+    terminal.print_message(f"also wrote: {', '.join(each.name for each in built.sidecar_files)}")
 
 
 @image.command()
@@ -138,12 +131,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
 @WIFI_OPTION
 @HUB_OPTION
 def configure(
-    file: Path,
-    *,
-    join: Path | None,
-    network: Path | None,
-    wifi: Path | None,
-    hubs: tuple[str, ...],
+    file: Path, *, join: Path | None, network: Path | None, wifi: Path | None, hubs: tuple[str, ...]
 ) -> None:
     """Replace the join file or network settings of a built IMAGE.
 
@@ -179,9 +167,7 @@ def read_optional(path: Path | None, at_most: int) -> str:
 
 def normalise_hub_urls(hubs: tuple[str, ...]) -> tuple[str, ...]:
     """Return hub URLs in the form that join files use."""
-    return tuple(
-        str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs
-    )
+    return tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
 
 
 def read_ssh_key(path: Path | None) -> str:

@@ -37,9 +37,7 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
         flash.flash(raw, device, scale_progress(report, UNPACK_SHARE, 1.0))
-    terminal.print_message(
-        f"wrote and verified {file.name} on {drive.path}; you can remove it"
-    )
+    terminal.print_message(f"wrote and verified {file.name} on {drive.path}; you can remove it")
 
 
 def _check(drive: BlockDevice, size: int) -> None:

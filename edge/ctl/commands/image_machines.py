@@ -51,9 +51,7 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
             terminal.print_message(f"fetching Debian's packages for {architecture}")
             root = Path(folder, architecture)
             content.unpack_packages(architecture, root)
-            files = content.collect_files(
-                architecture, root
-            ) | content.collect_licences(root)
+            files = content.collect_files(architecture, root) | content.collect_licences(root)
             layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
         _show(opts, target, oci.push(registry, target, layers, content.ENTRYPOINT))
 
@@ -96,13 +94,9 @@ def _target(name: str) -> Reference:
 def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryClient]:
     """Open a registry, preferring the local login: the fleet's may be read-only."""
     with open_fleet(opts.context) as fleet:
-        login = images.image_resolver(fleet).local_access(
-            target.registry, target.repository
-        )
+        login = images.image_resolver(fleet).local_access(target.registry, target.repository)
         registry_logins.fetch_logins(fleet, [target.name])
-        fleets = access.select_access(
-            target.name, registry_logins.decrypt_logins(fleet).get
-        )
+        fleets = access.select_access(target.name, registry_logins.decrypt_logins(fleet).get)
     if fleets:
         ca = login.ca or fleets.ca
         is_plain = fleets.is_plain or (login.is_plain and not ca)

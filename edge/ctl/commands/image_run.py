@@ -37,10 +37,7 @@ PATH = click.Path(path_type=Path)
 @click.command("run")
 @click.argument("file", metavar="IMAGE", type=PATH)
 @click.option(
-    "--nodes",
-    type=click.IntRange(1, NODES_MAX),
-    default=1,
-    help="Number of devices (default: 1).",
+    "--nodes", type=click.IntRange(1, NODES_MAX), default=1, help="Number of devices (default: 1)."
 )
 @click.option("--lab", "lab_name", help="Attach them to this lab (needs root).")
 @click.option(
@@ -52,13 +49,7 @@ PATH = click.Path(path_type=Path)
 @click.option("--kvm", is_flag=True, help="Use KVM (same architecture only).")
 @click.option("--fresh", is_flag=True, help="Start with new, empty disks.")
 def run(  # noqa: PLR0913 - one parameter for each option
-    file: Path,
-    *,
-    nodes: int,
-    lab_name: str | None,
-    memory: int,
-    kvm: bool,
-    fresh: bool,
+    file: Path, *, nodes: int, lab_name: str | None, memory: int, kvm: bool, fresh: bool
 ) -> None:
     """Boot IMAGE in QEMU and show the consoles; Ctrl-C shuts down.
 
@@ -95,10 +86,7 @@ def _raw(file: Path, folder: Path) -> Path:
     if raw.exists() and raw.stat().st_mtime >= file.stat().st_mtime:
         return raw
     folder.mkdir(exist_ok=True)
-    with (
-        progress_bar.show_progress("unpacking") as report,
-        compression.atomic_output(raw) as part,
-    ):
+    with progress_bar.show_progress("unpacking") as report, compression.atomic_output(raw) as part:
         compression.decompress(file, part, report)
     return raw
 

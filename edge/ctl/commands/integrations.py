@@ -101,12 +101,7 @@ def list_integrations(opts: GlobalOptions) -> None:
         )
         return
     rows = [
-        (
-            each.name,
-            each.kind,
-            "on" if each.is_on else "off",
-            tables.format_time(each.issued_at),
-        )
+        (each.name, each.kind, "on" if each.is_on else "off", tables.format_time(each.issued_at))
         for each in entries
     ]
     terminal.print_data(tables.format_table(("NAME", "KIND", "STATE", "SINCE"), rows))
@@ -119,9 +114,7 @@ def _kind(fleet: Fleet, name: str) -> str | None:
     saw before a restore, or signed by a removed operator. It can still be disabled.
     """
     stream = f"integration/{name}"
-    known = fleet.ledger.integrations.get(name) or mqtt_certificates.hub_copy(
-        fleet, stream
-    )
+    known = fleet.ledger.integrations.get(name) or mqtt_certificates.hub_copy(fleet, stream)
     if isinstance(known, Integration):
         return known.kind
     if fleet.ledger.head(stream) is None:
@@ -146,14 +139,10 @@ def _document(
 
 def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     mqtt_certificates.write_ca(fleet, folder)
-    config = prometheus.render_config(
-        fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE
-    )
+    config = prometheus.render_config(fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE)
     files.write(folder / prometheus.TOKEN_FILE, token.encode())
     files.write(
-        folder / prometheus.CONFIG_FILE,
-        config.encode(),
-        mode=mqtt_certificates.PUBLIC_FILE_MODE,
+        folder / prometheus.CONFIG_FILE, config.encode(), mode=mqtt_certificates.PUBLIC_FILE_MODE
     )
     for name in (prometheus.RULES, prometheus.DASHBOARD):
         content = (ASSETS_FOLDER / name).read_bytes()
@@ -162,9 +151,7 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
         f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
     )
     terminal.print_message(f"import {folder / prometheus.DASHBOARD} into Grafana")
-    terminal.print_message(
-        f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access"
-    )
+    terminal.print_message(f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access")
 
 
 def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> None:
@@ -174,11 +161,7 @@ def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> 
     terminal.print_message("then add the MQTT integration with these advanced options:")
     terminal.print_message(f"  broker {broker.hostname}, port {broker.port or 8883}")
     authority = issued.certificate.with_name(mqtt_certificates.CA_FILE)
-    terminal.print_message(
-        f"  client certificate {issued.certificate}, private key {key}"
-    )
+    terminal.print_message(f"  client certificate {issued.certificate}, private key {key}")
     terminal.print_message(f"  broker certificate: custom, {authority}")
     expiry = tables.format_time(issued.expires_at)
-    terminal.print_message(
-        f"devices then appear there; the certificate expires {expiry}"
-    )
+    terminal.print_message(f"devices then appear there; the certificate expires {expiry}")

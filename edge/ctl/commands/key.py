@@ -38,9 +38,7 @@ def unlock(opts: GlobalOptions, hold_for: float) -> None:
     agent.add_key(operator_key.name, seeds, hold_for)
     server.start()
     hours = hold_for / 3600
-    terminal.print_message(
-        f"unlocked the key of {operator_key.name} for {hours:.3g} hours"
-    )
+    terminal.print_message(f"unlocked the key of {operator_key.name} for {hours:.3g} hours")
 
 
 @key.command()
@@ -58,9 +56,7 @@ def list_keys(opts: GlobalOptions) -> None:
     held = agent.list_keys()
     if opts.is_json:
         fields = ("name", "public", "left")
-        terminal.print_data(
-            opts.format_data([tables.pick_fields(each, fields) for each in held])
-        )
+        terminal.print_data(opts.format_data([tables.pick_fields(each, fields) for each in held]))
         return
     rows = ((each.name, each.public, f"{each.left / 3600:.1f}h") for each in held)
     terminal.print_data(tables.format_table(("NAME", "KEY", "EXPIRES IN"), rows))

@@ -258,19 +258,14 @@ def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
 @click.argument("folder", type=click.Path(path_type=Path, exists=True))
 @click.argument("image")
 @click.option(
-    "--command",
-    "words",
-    multiple=True,
-    help="The image's command; repeat for each argument.",
+    "--command", "words", multiple=True, help="The image's command; repeat for each argument."
 )
 def image(folder: Path, image: str, words: tuple[str, ...], name: str | None) -> None:
     """Build an image from FOLDER and push it to the lab registry.
 
     FOLDER is the image's root file system.
     """
-    settings = (
-        images.LabImageConfig(command=words) if words else images.LabImageConfig()
-    )
+    settings = images.LabImageConfig(command=words) if words else images.LabImageConfig()
     click.echo(images.build(_fleet(name).lab, folder, image, settings))
 
 
@@ -302,17 +297,13 @@ def _free_subnet() -> str:
     A lab that has been down since a reboot has no route, but will reuse its subnet.
     """
     others = state.used_subnets(_home())
-    return layout.free_subnet(
-        [*others, *(network for _, network in switch.host_routes())]
-    )
+    return layout.free_subnet([*others, *(network for _, network in switch.host_routes())])
 
 
 def _fleet(name: str | None) -> LabFleet:
     if name is None:
         opts = click.get_current_context().find_object(GlobalOptions) or GlobalOptions()
-        name = state.default_lab(
-            opts.context or contexts.selected_name(contexts.load()), _home()
-        )
+        name = state.default_lab(opts.context or contexts.selected_name(contexts.load()), _home())
     stored = state.load(name, _home())
     if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")

@@ -48,9 +48,7 @@ class LineCountParam(click.ParamType[int]):
     type=LineCountParam(),
     help=f"Lines for each container, or {ALL} (default without --since: {DEFAULT_TAIL}).",
 )
-@click.option(
-    "--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC."
-)
+@click.option("--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC.")
 @click.option("--raw", "is_raw", is_flag=True, help="Keep control characters.")
 @click.option(
     "-l",
@@ -105,12 +103,8 @@ def logs(
         def text(line: LogLine) -> bytes:
             if opts.is_json:
                 return f"{opts.format_line(formatting.line_data(line))}\n".encode()
-            return (
-                line.text + b"\n"
-                if flags["is_raw"]
-                else formatter.format_line(line).encode()
-            )
+            return line.text + b"\n" if flags["is_raw"] else formatter.format_line(line).encode()
 
-        return LogPrinter(
-            fleet=fleet, request=request, format_line=text, find_targets=find
-        ).run(targets)
+        return LogPrinter(fleet=fleet, request=request, format_line=text, find_targets=find).run(
+            targets
+        )

@@ -17,11 +17,7 @@ from edge.documents import Maintenance
 @click.option("--end", "is_ended", is_flag=True, help="End the maintenance now.")
 @with_global_options
 def maintenance(
-    opts: GlobalOptions,
-    site_name: str | None,
-    duration: float | None,
-    *,
-    is_ended: bool,
+    opts: GlobalOptions, site_name: str | None, duration: float | None, *, is_ended: bool
 ) -> None:
     """Silence new alerts at SITE for a while; without SITE, list silences.
 
@@ -42,9 +38,7 @@ def maintenance(
         rows = [{"site": site, "until": until} for site, until in windows.items()]
         terminal.print_data(opts.format_data(rows))
     else:
-        terminal.print_data(
-            "\n".join(describe_windows(windows)) or "no site is in maintenance"
-        )
+        terminal.print_data("\n".join(describe_windows(windows)) or "no site is in maintenance")
 
 
 def describe_windows(windows: Mapping[str, float]) -> tuple[str, ...]:

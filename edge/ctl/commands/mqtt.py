@@ -34,12 +34,8 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         issued = mqtt_certificates.issue_certificate(fleet, name, folder)
-    terminal.print_message(
-        f"{issued.certificate} expires {tables.format_time(issued.expires_at)}"
-    )
-    terminal.print_message(
-        f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt"
-    )
+    terminal.print_message(f"{issued.certificate} expires {tables.format_time(issued.expires_at)}")
+    terminal.print_message(f"connect to {issued.broker} with {name}.crt, {name}.key, ca.crt")
 
 
 @mqtt.command("list")
@@ -60,9 +56,7 @@ def list_certificates(opts: GlobalOptions) -> None:
         )
         for each in certificates
     )
-    terminal.print_data(
-        tables.format_table(("NAME", "STATE", "OPERATOR", "EXPIRES"), rows)
-    )
+    terminal.print_data(tables.format_table(("NAME", "STATE", "OPERATOR", "EXPIRES"), rows))
 
 
 @mqtt.command()

@@ -97,22 +97,14 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
     short name that CALLER uses.
     """
     with open_fleet(opts.context) as fleet:
-        ends = connectivity.resolve_endpoints(
-            _fetch_deployments(fleet), caller, service
-        )
-        callers = ping.pick_callers(
-            fleet.hub.replicas(ends[0].partition("/")[0]), ends[0]
-        )
+        ends = connectivity.resolve_endpoints(_fetch_deployments(fleet), caller, service)
+        callers = ping.pick_callers(fleet.hub.replicas(ends[0].partition("/")[0]), ends[0])
         if not callers:
             raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")
         results = ping.ping_service(fleet, callers, ends[1])
-    terminal.print_data(
-        opts.format_data(results) if opts.is_json else ping.format_results(results)
-    )
+    terminal.print_data(opts.format_data(results) if opts.is_json else ping.format_results(results))
     if any(each.seconds is None for each in results):
-        raise CommandExit(
-            ExitCode.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}"
-        )
+        raise CommandExit(ExitCode.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}")
 
 
 @net.command("links")
@@ -132,9 +124,7 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     elif rows:
         terminal.print_data(links.format_links(rows))
     elif result.responses:
-        terminal.print_message(
-            "no tunnels: devices create them once a workload has `serves`"
-        )
+        terminal.print_message("no tunnels: devices create them once a workload has `serves`")
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:

@@ -11,12 +11,7 @@ from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import MemberDevice
 from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
-from edge.ctl.options import (
-    COMPLETE_NODES,
-    DURATION,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_NODES, DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status
@@ -60,12 +55,7 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @with_global_options
 def label(
-    opts: GlobalOptions,
-    name: str,
-    labels: tuple[str, ...],
-    site: str | None,
-    *,
-    yes: bool,
+    opts: GlobalOptions, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
 ) -> None:
     """Set (role=sensor) or remove (role-) a device's labels.
 
@@ -79,9 +69,7 @@ def label(
         devices = _approved_at_site(fleet, site) if site else _find(fleet, (name,))
         changed = []
         for device in devices:
-            document = approval.with_label_changes(
-                _next_document(fleet, device), labels
-            )
+            document = approval.with_label_changes(_next_document(fleet, device), labels)
             if document.labels == device.labels:
                 terminal.print_message(f"{device.name} already has these labels")
             else:
@@ -91,9 +79,7 @@ def label(
             terminal.print_message(f"  warning: {warning}")
         if warnings and not yes and sys.stdin.isatty():
             click.confirm("Change the labels anyway?", abort=True, err=True)
-        _submit(
-            fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels"
-        )
+        _submit(fleet, changed, lambda doc: tables.format_labels(doc.labels) or "no labels")
 
 
 @node.command()
@@ -117,9 +103,7 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @node.command()
 @names
 @click.option("--wait", is_flag=True, help="Wait until the devices are empty.")
-@click.option(
-    "--timeout", type=DURATION, default=DRAIN_TIMEOUT, help="How long to wait."
-)
+@click.option("--timeout", type=DURATION, default=DRAIN_TIMEOUT, help="How long to wait.")
 @click.option(
     "--leave-data",
     is_flag=True,
@@ -127,12 +111,7 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 )
 @with_global_options
 def drain(
-    opts: GlobalOptions,
-    names: tuple[str, ...],
-    *,
-    wait: bool,
-    timeout: float,
-    leave_data: bool,
+    opts: GlobalOptions, names: tuple[str, ...], *, wait: bool, timeout: float, leave_data: bool
 ) -> None:
     """Move replicas off devices, and mark the devices unschedulable.
 
@@ -148,9 +127,7 @@ def drain(
         deployments = fleet.ledger.deployments
         current = device_rows.current_assignments(rows, deployments.values())
         views = drain_status.as_drained(
-            device_rows.node_views(node_rows, fleet.ledger),
-            drained,
-            leave_data=leave_data,
+            device_rows.node_views(node_rows, fleet.ledger), drained, leave_data=leave_data
         )
         staying = drain_status.slots_staying(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
@@ -160,20 +137,14 @@ def drain(
             )
         _set_scheduling(fleet, names, "drained", leave_data=leave_data)
         data = drain_status.volumes_by_slot(views, current)
-        for line in drain_status.describe_drain(
-            rows, drained, deployments, data, staying
-        ):
+        for line in drain_status.describe_drain(rows, drained, deployments, data, staying):
             terminal.print_message(f"  {line}")
         if wait:
             watch.wait_until_drained(fleet.hub, drained, timeout, staying)
     if staying:
-        problem = (
-            f"{', '.join(names)} still runs {join_some(staying)}; {LEAVE_DATA_HINT}"
-        )
+        problem = f"{', '.join(names)} still runs {join_some(staying)}; {LEAVE_DATA_HINT}"
         if wait:
-            raise CommandExit(
-                ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}"
-            )
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
         terminal.print_message(problem)
     elif wait:
         terminal.print_message(f"{', '.join(names)}: drained")
@@ -204,17 +175,11 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         terminal.print_message(f"it held {', '.join(held)}: rotate these secrets")
     for each in logins:
         command = error_responses.login_command(each)
-        terminal.print_message(
-            f"it held the login for {each}: change it there, then {command}"
-        )
+        terminal.print_message(f"it held the login for {each}: change it there, then {command}")
 
 
 def _set_scheduling(
-    fleet: Fleet,
-    names: tuple[str, ...],
-    scheduling: Scheduling,
-    *,
-    leave_data: bool = False,
+    fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling, *, leave_data: bool = False
 ) -> None:
     documents = []
     for device in _find(fleet, names):
@@ -257,9 +222,7 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[MemberDevice, ...]:
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.print_message(
-                f"{device.name}: not approved yet; label it by its name"
-            )
+            terminal.print_message(f"{device.name}: not approved yet; label it by its name")
     return tuple(device for device in at_site if device.node is not None)
 
 
@@ -317,6 +280,4 @@ def _submit(fleet: Fleet, documents: list[Node], result: Callable[[Node], str]) 
 
 
 def _secrets_held_by(fleet: Fleet, devices: set[str]) -> list[str]:
-    return sorted(
-        name for name, held in fleet.ledger.secrets.items() if devices & held.keys()
-    )
+    return sorted(name for name, held in fleet.ledger.secrets.items() if devices & held.keys())

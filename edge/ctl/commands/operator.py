@@ -21,9 +21,7 @@ from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
 
-root_key = click.option(
-    "--root-key", type=click.Path(path_type=Path), help="Path of the root key."
-)
+root_key = click.option("--root-key", type=click.Path(path_type=Path), help="Path of the root key.")
 
 
 CLEANUP_IMPOSSIBLE = (
@@ -42,12 +40,8 @@ def operator() -> None:
 @click.option("--key", required=True, help="Signing key from `edgectl key make`.")
 @click.option("--seal", required=True, help="Encryption key from `edgectl key make`.")
 @click.option("--scope", "scope_name", default="", help="Name of the operator's scope.")
-@click.option(
-    "--site", "sites", type=NAME, multiple=True, help="Limit to this site; repeatable."
-)
-@click.option(
-    "--label", "labels", multiple=True, help="Limit to key=value; repeatable."
-)
+@click.option("--site", "sites", type=NAME, multiple=True, help="Limit to this site; repeatable.")
+@click.option("--label", "labels", multiple=True, help="Limit to key=value; repeatable.")
 @click.option("--host", is_flag=True, help="Allow workloads with host access.")
 @click.option(
     "--expires",
@@ -91,21 +85,15 @@ def add(  # noqa: PLR0913 - one parameter for each option
         problem = "cannot add --host to an operator without a scope"
         raise ConfigError(f"{problem}: it has host access anyway; omit --host")
     now = time.time()
-    entry = Operator(
-        name=name, key=key, seal=seal, expires_at=now + expires, scope=limits
-    )
+    entry = Operator(name=name, key=key, seal=seal, expires_at=now + expires, scope=limits)
     with open_fleet(opts.context) as fleet:
         if host:
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
         version = fleet.store.next_version("trust")
-        _publish(
-            fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
-        )
+        _publish(fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer)
     until = tables.format_time(entry.expires_at)
-    terminal.print_message(
-        f"{name} may sign until {until} {tables.format_scope(limits)}".rstrip()
-    )
+    terminal.print_message(f"{name} may sign until {until} {tables.format_scope(limits)}".rstrip())
 
 
 @operator.command()
@@ -123,9 +111,7 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
         until = now + trust_chain.OPERATOR_LIFETIME
         entry = msgspec.structs.replace(matches[0], expires_at=until)
         version = fleet.store.next_version("trust")
-        _publish(
-            fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer
-        )
+        _publish(fleet, trust_chain.with_operator(fleet.trust, entry, version, now), signer)
     terminal.print_message(f"{name} may sign until {tables.format_time(until)}")
 
 
@@ -200,16 +186,13 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     except EdgeError as error:
         return [f"warning: its MQTT certificates may still be valid: {error}"]
     lines = [
-        f"revoked its MQTT certificate {name}; to replace it: "
-        f"edgectl mqtt certificate {name}"
+        f"revoked its MQTT certificate {name}; to replace it: edgectl mqtt certificate {name}"
         for name in names
     ]
     return [*lines, mqtt_certificates.EXTERNAL_BROKER_HINT] if lines else []
 
 
-def _undo(
-    fleet: Fleet, signed: OperatorLeftovers, *, tokens: bool, deployments: bool
-) -> None:
+def _undo(fleet: Fleet, signed: OperatorLeftovers, *, tokens: bool, deployments: bool) -> None:
     """Revoke and delete as the options ask; prompt on a terminal for the rest."""
     devices = pluralise(sum(map(len, signed.tokens.values())), "device")
     question = f"Revoke these tokens, and {devices} that joined with them?"
@@ -239,12 +222,7 @@ def list_operators(opts: GlobalOptions) -> None:
         )
         return
     rows = (
-        (
-            each.name,
-            tables.format_time(each.expires_at),
-            tables.format_scope(each.scope),
-            each.key,
-        )
+        (each.name, tables.format_time(each.expires_at), tables.format_scope(each.scope), each.key)
         for each in operators
     )
     terminal.print_data(tables.format_table(("NAME", "EXPIRES", "SCOPE", "KEY"), rows))
@@ -257,12 +235,8 @@ def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
         trust_chain.check_host_scope_supported(fleet.hub.info().schema, _devices(fleet))
     needed = "the hub and every device must run this version of Tutti, or a later one"
     terminal.print_message(f"warning: --host: {needed};")
-    terminal.print_message(
-        "  older ones reject all trust updates while an operator has --host;"
-    )
-    terminal.print_message(
-        "  this includes devices that have never reported, or join later"
-    )
+    terminal.print_message("  older ones reject all trust updates while an operator has --host;")
+    terminal.print_message("  this includes devices that have never reported, or join later")
     if is_yes:
         return
     if not sys.stdin.isatty():

@@ -35,9 +35,7 @@ EXIT_CODE_OPTION = click.option(
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def plan(
-    chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool
-) -> None:
+def plan(chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
     """Show what deploying FILE would change, and any problems.
 
     If FILE is a folder, show the plan for each manifest that `edgectl apply` would
@@ -61,9 +59,7 @@ def plan(
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def diff(
-    chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool
-) -> None:
+def diff(chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
     """Show the fields in which FILE, or a folder, differs from what is deployed."""
     with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
         from edge.ctl.deploy import plan_text
@@ -101,19 +97,13 @@ def _secret_changes(drafts: "Sequence[DeployDraft]") -> list[str]:
 
 
 def _finish(
-    chosen: GlobalOptions,
-    plans: "Sequence[DeployPlan]",
-    settings: Sequence[str],
-    *,
-    is_test: bool,
+    chosen: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, is_test: bool
 ) -> None:
     """Print the changes outside deployments, then apply ``--exit-code``."""
     emit = terminal.print_message if chosen.is_json else terminal.print_data
     for line in settings:
         emit(line)
-    exit_if_changed(
-        is_test=is_test, is_changed=bool(settings) or any(map(_is_changed, plans))
-    )
+    exit_if_changed(is_test=is_test, is_changed=bool(settings) or any(map(_is_changed, plans)))
 
 
 def _is_changed(plan: "DeployPlan") -> bool:
@@ -123,9 +113,7 @@ def _is_changed(plan: "DeployPlan") -> bool:
 def _show(chosen: GlobalOptions, file: Path, results: Sequence[object]) -> None:
     """Print the result for one manifest, or the results for a folder."""
     if chosen.is_json:
-        terminal.print_data(
-            chosen.format_data(results if file.is_dir() else results[0])
-        )
+        terminal.print_data(chosen.format_data(results if file.is_dir() else results[0]))
     else:
         terminal.print_data("\n".join(map(str, results)))
 

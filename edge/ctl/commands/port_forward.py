@@ -34,15 +34,11 @@ def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     """
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:
-        row = targets.pick_replica(
-            call_client.candidate_replicas(fleet, workload), workload
-        )
+        row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         call_client.verified_member(fleet, row.node)
         fleet.operator  # noqa: B018 - asks for its passphrase now, not in a thread
         url = f"http://{LOOPBACK}:{listener.getsockname()[1]}"
-        terminal.print_message(
-            f"forwarding {url} to port {remote} of {row.slot} on {row.node}"
-        )
+        terminal.print_message(f"forwarding {url} to port {remote} of {row.slot} on {row.node}")
         while True:
             connection = listener.accept()[0]
             body = PortForwardRequest(slot=row.slot, port=remote)
@@ -68,16 +64,12 @@ def _listen(port: int) -> socket.socket:
         raise ConfigError(f"{problem}; choose another, as 8080:80") from error
 
 
-def _serve(
-    fleet: Fleet, node: str, body: PortForwardRequest, connection: socket.socket
-) -> None:
+def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket.socket) -> None:
     """Proxy one connection until it closes."""
     try:
         with call_client.call(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            threading.Thread(
-                target=_send, args=(connection, stream), daemon=True
-            ).start()
+            threading.Thread(target=_send, args=(connection, stream), daemon=True).start()
             with suppress(OSError):
                 while (piece := stream.take()) is not None:
                     connection.sendall(piece)

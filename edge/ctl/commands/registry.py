@@ -24,12 +24,7 @@ from edge.ctl.secrets.registry_logins import STREAM_PREFIX
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
 from edge.registry import access as accesses
 from edge.registry import mirrors
-from edge.registry.access import (
-    DOCKER_HUB,
-    SECRET_OWNER,
-    RegistryAccess,
-    login_prefixes,
-)
+from edge.registry.access import DOCKER_HUB, SECRET_OWNER, RegistryAccess, login_prefixes
 from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
 from edge.text_utils import decode_text
@@ -82,9 +77,7 @@ def registry() -> None:
 @registry.command()
 @click.argument("host", type=RegistryPathParam())
 @click.option("--username", metavar="NAME", help="Registry user name.")
-@click.option(
-    "--password-stdin", is_flag=True, help="Read the password or token from stdin."
-)
+@click.option("--password-stdin", is_flag=True, help="Read the password or token from stdin.")
 @click.option(
     "--ca",
     "ca_file",
@@ -131,9 +124,7 @@ def login(  # noqa: PLR0913 - one parameter for each option
         count = _distribute(fleet, maker, access)
         holders = registry_logins.login_holders(fleet, host)
     if count and not holders:
-        terminal.print_message(
-            f"no deployment uses {host} yet; devices get the login on deploy"
-        )
+        terminal.print_message(f"no deployment uses {host} yet; devices get the login on deploy")
 
 
 @registry.command()
@@ -155,17 +146,13 @@ def mirror(
         raise click.UsageError("name the mirror, or --remove")
     with open_fleet(opts.context) as fleet:
         maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
-        before = registry_logins.decrypt_logins(fleet).get(
-            host, RegistryAccess(registry=host)
-        )
+        before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
             access = mirrors.with_mirror(access, place, _mirror_login(fleet, place))
         _distribute(fleet, maker, access)
         _save_mirror(fleet, access)
-    terminal.print_message(
-        f"{host}: {f'{place} is tried first' if place else 'no mirror'}"
-    )
+    terminal.print_message(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
 
 
 @registry.command("list")
@@ -216,9 +203,7 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
-        before = registry_logins.decrypt_logins(fleet).get(
-            host, RegistryAccess(registry=host)
-        )
+        before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
             problem = f"cannot log out of {host}: this fleet has no login there"
@@ -233,9 +218,7 @@ def _distribute(fleet: Fleet, maker: SecretDistributor, access: RegistryAccess) 
     Returns the number of documents submitted.
     """
     known = registry_logins.decrypt_logins(fleet).values()
-    mirrored = [
-        new for old in known if (new := mirrors.with_mirror_login(old, access)) != old
-    ]
+    mirrored = [new for old in known if (new := mirrors.with_mirror_login(old, access)) != old]
     for entry in mirrored:
         _save_mirror(fleet, entry)
     deployments = fleet.own_deployments()
@@ -261,9 +244,7 @@ def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:
         known[access.registry] = RegistryAccess(
-            registry=access.mirror.registry,
-            ca=access.mirror.ca,
-            is_plain=access.mirror.is_plain,
+            registry=access.mirror.registry, ca=access.mirror.ca, is_plain=access.mirror.is_plain
         )
     contexts.update(fleet.name, msgspec.structs.replace(context, mirrors=known))
 
@@ -272,8 +253,7 @@ def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
     """Return the stored access for a host; a path inherits its registry's TLS setup."""
     known = registry_logins.decrypt_logins(fleet)
     inherited = next(
-        (known[each] for each in login_prefixes(host) if each in known),
-        RegistryAccess(),
+        (known[each] for each in login_prefixes(host) if each in known), RegistryAccess()
     )
     if inherited.registry == host:
         return inherited

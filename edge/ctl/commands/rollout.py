@@ -12,12 +12,7 @@ from edge.ctl.deploy import planner, submission, undo, watch
 from edge.ctl.deploy.planner import DeployDraft, DeployRequest
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
@@ -44,10 +39,7 @@ def status(opts: GlobalOptions, name: str) -> None:
     if opts.is_json:
         terminal.print_data(opts.format_data(stage))
         return
-    lines = (
-        *rollout_text.screen_lines(stage, time.time()),
-        *rollout_text.format_failures(stage),
-    )
+    lines = (*rollout_text.screen_lines(stage, time.time()), *rollout_text.format_failures(stage))
     terminal.print_data("\n".join(lines))
 
 
@@ -144,9 +136,7 @@ def roll_back(
         deployed = draft.deployment
         watch.wait_until_deployed(fleet, deployed, timeout, allow_unplaced=False)
     if opts.is_json:
-        terminal.print_data(
-            opts.format_data({"name": name, "version": deployed.version})
-        )
+        terminal.print_data(opts.format_data({"name": name, "version": deployed.version}))
 
 
 @rollout.command()
@@ -162,9 +152,7 @@ def history(opts: GlobalOptions, name: str) -> None:
         terminal.print_data(rollout_text.format_history(rows))
 
 
-def _sign_action(
-    opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool
-) -> None:
+def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
     """Sign a control action for the newest rollout, unless it would change nothing."""
     with open_fleet(opts.context) as fleet:
         newest = _newest(fleet, name)
@@ -178,32 +166,24 @@ def _sign_action(
         )
         if refused:
             raise CommandExit(ExitCode.FAILURE, refused)
-        terminal.print_message(
-            control.describe_intent(stage, action, is_unproved=is_unproved)
-        )
+        terminal.print_message(control.describe_intent(stage, action, is_unproved=is_unproved))
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
         document = _control(fleet, stage, action, is_unproved=is_unproved)
         fleet.submit(document)
-    terminal.print_message(
-        control.describe_result(stage, action, is_unproved=is_unproved)
-    )
+    terminal.print_message(control.describe_result(stage, action, is_unproved=is_unproved))
     if opts.is_json:
         fields = ("name", "version", "target", "action", "wave")
         terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
 
 
-def _draft_rollback(
-    fleet: Fleet, name: str, to: int | None, *, is_yes: bool
-) -> DeployDraft:
+def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> DeployDraft:
     """Draft the next revision with the content of an earlier one."""
     newest = _newest(fleet, name)
     rows = fleet.hub.revisions(name)
     number = undo.undo_target(newest, rows, to)
     old = old_revisions.fetch_revision(fleet, newest, number, rows)
-    terminal.print_message(
-        f"{name}: rolling back from revision {newest.version} to {number}"
-    )
+    terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(
         name=name,
         workloads=tuple(map(locality.without_moves, old.workloads)),

@@ -42,9 +42,7 @@ from edge.runs.history import RunRow
     help="Retry a function's failed run, given as JOB, with the same message.",
 )  # fmt: skip
 @with_global_options
-def run(
-    opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool
-) -> None:
+def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool) -> None:
     """Run JOB now and print its output; exit with 6 if it fails.
 
     JOB is a deployment, a workload or a replica with `run` in its manifest: night,
@@ -63,9 +61,7 @@ def run(
         if candidates and not on_node:
             raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
         row = targets.pick_replica(on_node, job)
-        body = RunJobRequest(
-            slot=row.slot, has_message=payload is not None, again=failed_run
-        )
+        body = RunJobRequest(slot=row.slot, has_message=payload is not None, again=failed_run)
         with call_client.call(fleet, row.node, "run", body) as stream:
             if payload is not None:
                 stream.send(payload)
@@ -73,9 +69,7 @@ def run(
             code = console.print_output(stream, is_raw=False)
     if code:
         problem = f"{row.slot} on {row.node} exited with {code}"
-        raise CommandExit(
-            ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`"
-        )
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
 
 
 @click.command()

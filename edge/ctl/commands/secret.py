@@ -27,9 +27,7 @@ from edge.errors import StoreError
 from edge.registry import access
 from edge.text_utils import join_some
 
-yes_option = click.option(
-    "--yes", is_flag=True, help="Approve new devices without asking."
-)
+yes_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
 
 
 @click.group()
@@ -63,30 +61,20 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
             maker.holders.prompt_for_recipients(deployment, (short,))
             devices = maker.holders.recipients_of(deployment, short)
         scope = deployment.scope if deployment else fleet.own_operator.scope.name
-        streams = (
-            f"secret/{name}/{one}" for one in maker.recipient_keys(devices, scope)
-        )
+        streams = (f"secret/{name}/{one}" for one in maker.recipient_keys(devices, scope))
         version = max(fleet.store.next_version(stream) for stream in streams)
         value = PlainSecret(
-            fleet=fleet.context.fleet,
-            name=name,
-            version=version,
-            content=content,
-            scope=scope,
+            fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
         result = maker.seal_new_value(value, deployment, short)
         submit_secrets(fleet, result)
         uses = recipients.secret_names(deployment) if deployment else ()
     if deployment is None:
-        terminal.print_message(
-            f"no deployment {owner!r} yet; devices get the secret on deploy"
-        )
+        terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
     elif short not in uses:
         terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
     if content.endswith(b"\n"):
-        terminal.print_message(
-            "warning: the value ends with a newline, which is part of it"
-        )
+        terminal.print_message("warning: the value ends with a newline, which is part of it")
     _require_delivered(result)
 
 
@@ -144,9 +132,7 @@ def list_secrets(opts: GlobalOptions) -> None:
         )
         for row in rows
     )
-    terminal.print_data(
-        tables.format_table(("NAME", "VERSION", "NODES", "USED"), lines)
-    )
+    terminal.print_data(tables.format_table(("NAME", "VERSION", "NODES", "USED"), lines))
 
 
 def _content(source: str) -> bytes:
@@ -182,9 +168,7 @@ def _require_delivered(*parts: SecretChanges) -> None:
         details = join_some(sorted(failures), separator="; ")
         if any(part.awaits_approval for part in parts):
             details += f"; {approval_prompt.APPROVAL_ADVICE}"
-        raise CommandExit(
-            ExitCode.FAILURE, f"cannot deliver to every device: {details}"
-        )
+        raise CommandExit(ExitCode.FAILURE, f"cannot deliver to every device: {details}")
 
 
 def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:

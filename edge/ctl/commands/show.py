@@ -13,12 +13,7 @@ from edge.ctl.commands import maintenance
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import DEVICE_STREAMS, Fleet, open_fleet
 from edge.ctl.listing import Listing
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    SELECTOR,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
@@ -64,9 +59,7 @@ def nodes(opts: GlobalOptions, *, labels: Selectors, is_watched: bool) -> None:
         view = Listing(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, tables.NODE_FIELDS),
-            table=lambda rows: tables.format_nodes(
-                rows, time.time(), is_wide=opts.is_wide
-            ),
+            table=lambda rows: tables.format_nodes(rows, time.time(), is_wide=opts.is_wide),
             key=("name",),
         )
         listing.show(opts, view, is_watched=is_watched)
@@ -79,9 +72,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
     """List deployments and their healthy replica counts."""
     with open_fleet(opts.context) as fleet:
 
-        def fetch(
-            since: str, wait: float
-        ) -> tuple[Sequence[dict[str, Any]] | None, str]:
+        def fetch(since: str, wait: float) -> tuple[Sequence[dict[str, Any]] | None, str]:
             rows, etag = fleet.hub.deployments_since(since, wait)
             return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
@@ -99,9 +90,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @with_global_options
-def ps(
-    opts: GlobalOptions, deployment: str, *, labels: Selectors, is_watched: bool
-) -> None:
+def ps(opts: GlobalOptions, deployment: str, *, labels: Selectors, is_watched: bool) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
 
@@ -110,18 +99,14 @@ def ps(
             if deployment and not rows and not since:
                 _warn_unknown(fleet, deployment)
             if rows and labels:
-                nodes = {
-                    row.name for row in filter_by_labels(fleet.hub.nodes(), labels)
-                }
+                nodes = {row.name for row in filter_by_labels(fleet.hub.nodes(), labels)}
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
         view = Listing(
             fetch=fetch,
             data=tables.replica_data,
-            table=lambda rows: tables.format_replicas(
-                rows, time.time(), is_wide=opts.is_wide
-            ),
+            table=lambda rows: tables.format_replicas(rows, time.time(), is_wide=opts.is_wide),
             key=("deployment", "replica", "node", "revision"),
         )
         listing.show(opts, view, is_watched=is_watched)
@@ -147,19 +132,13 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
         fleet.fetch("revocation")
     to_verify = device_verification.devices_to_verify(rows, fleet.ledger)
     fleet.fetch(
-        *(
-            DEVICE_STREAMS
-            if to_verify is None
-            else device_verification.device_streams(to_verify)
-        )
+        *(DEVICE_STREAMS if to_verify is None else device_verification.device_streams(to_verify))
     )
     fleet.print_warnings()
     for row in (each for each in rows if to_verify is None or each.id in to_verify):
         if row.state != "revoked" and row.id not in fleet.ledger.members:
             device = f"{row.name} ({row.id})"
-            terminal.print_message(
-                f"warning: no trusted token of this fleet admitted {device}"
-            )
+            terminal.print_message(f"warning: no trusted token of this fleet admitted {device}")
 
 
 def _print_maintenance(fleet: Fleet) -> None:
@@ -177,9 +156,7 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
         terminal.print_message(str(error))
 
 
-def _deployment_rows(
-    fleet: Fleet, rows: Iterable[DeploymentRow]
-) -> Sequence[dict[str, Any]]:
+def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
     """Return the verified deployments, with the hub's health counts."""
     fleet.sync_trust()
     fleet.fetch("deployment/")

@@ -26,9 +26,7 @@ from edge.sim.scenario import fault_options, faults
 from edge.sim.scenario.scenario import Scenario
 
 DEFAULT_DURATION = 120.0
-ROLLOUT_WARNING = (
-    "warning: rollouts are not simulated; the manifest starts fully deployed"
-)
+ROLLOUT_WARNING = "warning: rollouts are not simulated; the manifest starts fully deployed"
 DEVICES_MAX = 100
 FAULTS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
@@ -45,9 +43,7 @@ FAULTS = (
 
 def _with_faults(command: click.Command) -> click.Command:
     for name, metavar, text in reversed(FAULTS):
-        option = click.Option(
-            [f"--{name}", name], multiple=True, metavar=metavar, help=text
-        )
+        option = click.Option([f"--{name}", name], multiple=True, metavar=metavar, help=text)
         command.params.insert(2, option)
     return command
 
@@ -56,20 +52,12 @@ def _with_faults(command: click.Command) -> click.Command:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path), metavar="MANIFEST")
 @click.option(
-    "--site",
-    "sites",
-    multiple=True,
-    metavar="NAME:COUNT",
-    help="Add a site; repeatable.",
+    "--site", "sites", multiple=True, metavar="NAME:COUNT", help="Add a site; repeatable."
 )
-@click.option(
-    "--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Label a device."
-)
+@click.option("--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Label a device.")
 @click.option("--loss", default="0%", metavar="SHARE", help="Packet loss: 20%.")
 @click.option("--delay", default="", metavar="TIME[-TIME]", help="Latency: 50ms-250ms.")
-@click.option(
-    "--for", "lasts", type=DURATION, default=DEFAULT_DURATION, help="Simulated time."
-)
+@click.option("--for", "lasts", type=DURATION, default=DEFAULT_DURATION, help="Simulated time.")
 @click.option("--seed", type=int, default=1, help="Random seed.")
 @with_global_options
 def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
@@ -82,9 +70,7 @@ def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     if parsed.rollout is not None:
         terminal.print_message(ROLLOUT_WARNING)
     result = _run_with_progress(build_scenario(parsed, settings))
-    output = (
-        opts.format_data(result) if opts.is_json else playback.format_result(result)
-    )
+    output = opts.format_data(result) if opts.is_json else playback.format_result(result)
     terminal.print_data(output)
 
 
@@ -126,13 +112,9 @@ def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
         together=frozenset([parsed.name] if parsed.together else []),
         duration=WARMUP_SECONDS + settings.lasts,
         link_quality=_network_conditions(settings),
-        faults=fault_options.parse_faults(
-            settings.fault_options, names, WARMUP_SECONDS
-        ),
+        faults=fault_options.parse_faults(settings.fault_options, names, WARMUP_SECONDS),
         labels=_labels(settings.labels, names),
-        voters={
-            s: tuple(sorted(found)[:MAX_INITIAL_VOTERS]) for s, found in by_site.items()
-        },
+        voters={s: tuple(sorted(found)[:MAX_INITIAL_VOTERS]) for s, found in by_site.items()},
     )
 
 
@@ -181,6 +163,4 @@ def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN.jitter
     if jitter < 0:
         raise ConfigError(f"cannot delay {settings.delay}: the range is reversed")
-    return LinkQuality(
-        loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter
-    )
+    return LinkQuality(loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter)

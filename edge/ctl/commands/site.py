@@ -12,9 +12,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
 
-TOO_EARLY_HINT = (
-    "wait, or use --force once no lease of the previous version can be held"
-)
+TOO_EARLY_HINT = "wait, or use --force once no lease of the previous version can be held"
 
 
 @click.group()
@@ -90,9 +88,7 @@ def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
     if given and not any((named, given.get("add"), given.get("remove"))):
         raise click.UsageError("no device is named; see `edgectl get nodes`")
     return (
-        VoterRequest(
-            named=named, added=given.get("add", ""), removed=given.get("remove", "")
-        )
+        VoterRequest(named=named, added=given.get("add", ""), removed=given.get("remove", ""))
         if given
         else None
     )
@@ -146,9 +142,7 @@ def _format_voters(status: VoterStatus) -> str:
         return voter_status.describe_quorum(status)
     rows = [(name, _state(name, status)) for name in status.voters]
     listed = tables.format_table(("VOTER", f"VERSION {status.version}"), rows)
-    return "\n".join(
-        (listed, voter_status.describe_quorum(status), *_even_count_warning(status))
-    )
+    return "\n".join((listed, voter_status.describe_quorum(status), *_even_count_warning(status)))
 
 
 def _even_count_warning(status: VoterStatus) -> tuple[str, ...]:

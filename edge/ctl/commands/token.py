@@ -94,9 +94,7 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
     With --replaces, the token admits one device. It takes the name of the broken one,
     and its site and labels unless others are given.
     """
-    addresses = tuple(
-        str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs
-    )
+    addresses = tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
         fleet.fetch(*DEVICE_STREAMS)
@@ -105,9 +103,7 @@ def create(  # noqa: PLR0913 - one parameter for each term of a voucher
             site, uses = site or replaced.site, 1
         if site is None:
             raise click.UsageError("Missing option '--site'.")
-        new_labels = approval.parse_labels(labels) or (
-            replaced.labels if replaced else {}
-        )
+        new_labels = approval.parse_labels(labels) or (replaced.labels if replaced else {})
         seed = secrets.token_bytes(sealing.SEED_BYTES)
         now = fleet.now()
         voucher = Voucher(
@@ -150,9 +146,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
             question = f"Revoke {name}? It loses access, and its replicas move away."
             click.confirm(question, abort=True, err=True)
         fleet.submit(next_revocation(fleet, devices=(device,)))
-        terminal.print_message(
-            f"{name}: revoked; approve the new one when it has joined"
-        )
+        terminal.print_message(f"{name}: revoked; approve the new one when it has joined")
     return document
 
 
@@ -178,9 +172,7 @@ def list_tokens(opts: GlobalOptions) -> None:
         )
         for row in rows
     )
-    terminal.print_data(
-        tables.format_table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines)
-    )
+    terminal.print_data(tables.format_table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines))
 
 
 @token.command()
@@ -211,9 +203,7 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
     path = (folder or INSTALLED_PACKAGES) / SUMS
     sums = files.read(path, at_most=SUMS_MAX)
     if sums is None and folder is None:  # installed by pip, as devices may be
-        terminal.print_message(
-            "this command requires edge-node to be installed on the device"
-        )
+        terminal.print_message("this command requires edge-node to be installed on the device")
         return {}
     if sums is None:
         raise ConfigError(f"cannot make the command: there is no {path}")
@@ -249,9 +239,7 @@ def _union(before: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(sorted({*before, *new}))
 
 
-def _join_file(
-    fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]
-) -> JoinFile:
+def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]) -> JoinFile:
     floors = {"trust": fleet.trust.version}
     if fleet.ledger.revocation is not None:
         floors["revocation"] = fleet.ledger.revocation.version

@@ -24,22 +24,12 @@ SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 
 @click.command()
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
-@click.option(
-    "--sort",
-    "order",
-    type=click.Choice(SORT_CHOICES),
-    help="Sort by this, worst first.",
-)
+@click.option("--sort", "order", type=click.Choice(SORT_CHOICES), help="Sort by this, worst first.")
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @with_global_options
 def top(
-    opts: GlobalOptions,
-    name: str,
-    order: str | None,
-    *,
-    labels: Selectors,
-    is_watched: bool,
+    opts: GlobalOptions, name: str, order: str | None, *, labels: Selectors, is_watched: bool
 ) -> None:
     """Show the resource usage of devices, or of the replicas of NAME.
 
@@ -66,9 +56,7 @@ def top(
             workload_view = Listing(
                 fetch=poller(lambda: _workloads(fleet, name)),
                 data=usage.row_data,
-                table=lambda rows: usage.workloads_table(
-                    rows, fleet.now(), is_wide=opts.is_wide
-                ),
+                table=lambda rows: usage.workloads_table(rows, fleet.now(), is_wide=opts.is_wide),
                 key=("deployment", "workload", "node"),
             )
             listing.show(opts, workload_view, is_watched=is_watched)
@@ -76,9 +64,7 @@ def top(
             device_view = Listing(
                 fetch=poller(lambda: _devices(fleet)),
                 data=usage.row_data,
-                table=lambda rows: usage.devices_table(
-                    rows, fleet.now(), is_wide=opts.is_wide
-                ),
+                table=lambda rows: usage.devices_table(rows, fleet.now(), is_wide=opts.is_wide),
                 key=("node",),
             )
             listing.show(opts, device_view, is_watched=is_watched)
@@ -90,17 +76,13 @@ def _devices(fleet: Fleet) -> Iterable[DeviceUsage]:
 
 def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUsage]:
     rows = _replicas(fleet, name)
-    return usage.workload_usage(
-        rows, fleet.hub.metrics(usage.workload_metric_keys(rows))
-    )
+    return usage.workload_usage(rows, fleet.hub.metrics(usage.workload_metric_keys(rows)))
 
 
 def _replicas(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
     """Return the replicas that match a name, or else those on the device so named."""
     try:
-        return targets.matching_replicas(
-            call_client.candidate_replicas(fleet, name), name
-        )
+        return targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
     except CommandExit:
         on_node = tuple(row for row in fleet.hub.replicas() if row.node == name)
         if on_node or any(row.name == name for row in fleet.hub.nodes()):

@@ -46,9 +46,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=not yes)
         row = volumes.find_volume(listing, wanted)
         if row.used_by:
-            problem = (
-                f"cannot remove {row.name}: it is in use by {join_some(row.used_by)}"
-            )
+            problem = f"cannot remove {row.name}: it is in use by {join_some(row.used_by)}"
             advice = f"take it out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         if not yes:
@@ -63,9 +61,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @click.option("--timeout", type=DURATION, help="How long to wait for the replica.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @with_global_options
-def reattach(
-    opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
-) -> None:
+def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
     """Move a replica back to a volume that it left behind.
 
     What the replica wrote in the meantime stays on its current device; nothing is
@@ -94,9 +90,7 @@ def reattach(
         if not yes and sys.stdin.isatty():
             click.confirm("Move it?", abort=True, err=True)
         submission.submit_draft(fleet, draft)
-        watch.wait_until_deployed(
-            fleet, draft.deployment, timeout, allow_unplaced=False
-        )
+        watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=False)
 
 
 def _confirm(what: str) -> None:

@@ -71,20 +71,14 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
         yield explanations.explain_device(rows[0], replicas, refused, events)
 
 
-def _refusals(
-    fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]
-) -> dict[str, str]:
+def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
     """Return why each signed workload is not on a device."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
     fleet.print_warnings()
     views = device_rows.node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
-    return (
-        explanations.placement_rejections(views[0], deployments, replicas)
-        if views
-        else {}
-    )
+    return explanations.placement_rejections(views[0], deployments, replicas) if views else {}
 
 
 def _text(explanation: Explanation) -> str:

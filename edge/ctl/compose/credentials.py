@@ -13,9 +13,7 @@ MIN_SECRET_CHARS = 6
 DISTINCTIVE_CHARS = 16
 """A value of this length is unlikely to be an ordinary word."""
 WORKING_DIR_VARIABLES = frozenset({"PWD", "OLDPWD"})
-_KEYWORD = re.compile(
-    r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)"
-)
+_KEYWORD = re.compile(r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)")
 _LAST_KEYWORD = re.compile(
     r"(?:PASS(?:WORD|WD|PHRASE)?|PWD?|TOKEN|SECRET|KEY|PSK|SALT|MASTERAUTH)\d*$"
 )
@@ -31,15 +29,11 @@ _SMALL_NUMBER = re.compile(r"\d{1,3}")
 _PATH = re.compile(r"/(?:run|etc|var)/[\w./-]*|\.{0,2}/[\w./-]*\.[a-z]{2,8}")
 _PLACEHOLDER = re.compile(r"\$[{(]|\$[A-Z0-9_]+$|\{\{|%\(|!secret|!env|[{\[]$")
 _PRIVATE_KEY = re.compile(r"PRIVATE KEY|OpenVPN Static key|AGE-SECRET-KEY-")
-_LOGIN = re.compile(
-    r"://[^/@:\s]*:(?!\$[{A-Z])[^/@\s]+@|://\w{16,}@|:[^\s:@]+@(?:tcp|unix)\("
-)
+_LOGIN = re.compile(r"://[^/@:\s]*:(?!\$[{A-Z])[^/@\s]+@|://\w{16,}@|:[^\s:@]+@(?:tcp|unix)\(")
 _NAME = r"(?<![\w.-])(?P<name>[\w.-]{2,100})"
 _VALUE = r"""(?=["']?(?P<value>[^\s"',;&]{1,200}))"""
 _ASSIGNMENT = re.compile(rf"""{_NAME}["']?[ \t]*(?:=>?|:)[ \t]*{_VALUE}""")
-_DIRECTIVE = re.compile(
-    rf"^[ \t]*{_NAME}[ \t]+(?![ \t=:]|\S+[ \t]+\S){_VALUE}", re.MULTILINE
-)
+_DIRECTIVE = re.compile(rf"^[ \t]*{_NAME}[ \t]+(?![ \t=:]|\S+[ \t]+\S){_VALUE}", re.MULTILINE)
 _OPTION = re.compile(rf"(?<!\S)(?P<name>--[\w-]{{2,100}})[ \t]+(?!-){_VALUE}")
 _CALL = re.compile(rf"""\([ \t]*["']{_NAME}["'][ \t]*,[ \t]*{_VALUE}""")
 _ELEMENT = re.compile(r"<(?P<name>[\w.-]{2,100})>(?P<value>[^\s<]{1,200})</")
@@ -71,11 +65,7 @@ def may_be_credential(name: str, value: str) -> bool:
     An example is ``AWS_ACCESS_KEY_ID``. Paths and small numbers never count.
     """
     words = _normalized(name)
-    if (
-        name in WORKING_DIR_VARIABLES
-        or _is_harmless(value)
-        or _SMALL_NUMBER.fullmatch(value)
-    ):
+    if name in WORKING_DIR_VARIABLES or _is_harmless(value) or _SMALL_NUMBER.fullmatch(value):
         return False
     if _LOCATION.search(words) and value.startswith(("/", "./")):
         return False

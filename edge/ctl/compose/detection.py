@@ -20,9 +20,9 @@ _CONTENT = re.compile(r"^[ \t]*(?!---|#)\S", re.MULTILINE)
 
 def is_compose(text: str, file: str) -> bool:
     """Return whether a file is a Compose file, possibly a damaged one."""
-    if posixpath.basename(file).partition(".")[
-        0
-    ] in STANDARD_FILE_STEMS or not _CONTENT.search(text):
+    if posixpath.basename(file).partition(".")[0] in STANDARD_FILE_STEMS or not _CONTENT.search(
+        text
+    ):
         return True
     try:
         root = yaml_parser.parse_yaml(text, file)
@@ -52,9 +52,7 @@ def included_files(text: str, file: str) -> tuple[frozenset[str], bool]:
     names = (
         path.text
         for each in _items(entries.get("include"))
-        for path in _items(
-            each.entries.get("path") if isinstance(each, MapNode) else each
-        )
+        for path in _items(each.entries.get("path") if isinstance(each, MapNode) else each)
         if isinstance(path, ScalarNode)
     )
     has_more = bool(entries.keys() - {"include", "name", "version"})

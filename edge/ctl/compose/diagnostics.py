@@ -4,12 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge import text_utils
 from edge.ctl.compose.document.nodes import ScalarNode, UnsetVariable, YamlCursor
-from edge.ctl.compose.models import (
-    ComposeNotice,
-    IgnoredKey,
-    TranslationOutcome,
-    VolumeMapping,
-)
+from edge.ctl.compose.models import ComposeNotice, IgnoredKey, TranslationOutcome, VolumeMapping
 from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
 
@@ -28,9 +23,7 @@ IGNORED_VARIABLES = {
 """Variables that configure Compose itself, each with its replacement here."""
 
 
-def unset_variable_errors(
-    services: Mapping[str, YamlCursor],
-) -> Iterator[ManifestError]:
+def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[ManifestError]:
     """Yield an error for each unset variable, located at its first use."""
     seen: set[str] = set()
     for at in services.values():
@@ -38,11 +31,7 @@ def unset_variable_errors(
             if key in keys.IGNORED_KEYS or key in keys.PREPROCESSED_KEYS:
                 continue
             for node in field.walk(MAX_SCANNED_NODES):
-                unset = (
-                    node.node.unset_variables
-                    if isinstance(node.node, ScalarNode)
-                    else ()
-                )
+                unset = node.node.unset_variables if isinstance(node.node, ScalarNode) else ()
                 yield from (_unset_error(node, e) for e in unset if e.name not in seen)
                 seen |= {lack.name for lack in unset}
 
@@ -67,17 +56,11 @@ def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
     if len(errors) == 1:
         return errors[0]
     lines = list(dict.fromkeys(str(each) for each in errors))
-    more = (
-        [f"and {len(lines) - MAX_ERRORS_SHOWN} more"]
-        if len(lines) > MAX_ERRORS_SHOWN
-        else []
-    )
+    more = [f"and {len(lines) - MAX_ERRORS_SHOWN} more"] if len(lines) > MAX_ERRORS_SHOWN else []
     return ManifestError("\n".join([*lines[:MAX_ERRORS_SHOWN], *more]))
 
 
-def format_notices(
-    outcomes: Iterable[tuple[str, TranslationOutcome]],
-) -> tuple[str, ...]:
+def format_notices(outcomes: Iterable[tuple[str, TranslationOutcome]]) -> tuple[str, ...]:
     """Return the distinct notices in file order, followed by the ignored keys."""
     notices: set[tuple[str, int, str]] = set()
     ignored: dict[tuple[str, str], list[str]] = {}
@@ -90,9 +73,7 @@ def format_notices(
     unexplained = sorted(key for key, why in ignored if not why)
     lines += [f"ignored: {', '.join(unexplained)}"] if unexplained else []
     for (key, why), names in ignored.items():
-        lines += (
-            [f"ignored: {key} ({text_utils.join_some(names)}): {why}"] if why else []
-        )
+        lines += [f"ignored: {key} ({text_utils.join_some(names)}): {why}"] if why else []
     return tuple(lines)
 
 

@@ -25,35 +25,23 @@ SERVICES_KEY = "services"
 T = TypeVar("T")
 
 
-def convert(
-    text: str, file: str, files: ProjectFiles, options: ComposeOptions
-) -> ConversionResult:
+def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> ConversionResult:
     """Convert a Compose file and validate the result; raise `ManifestError`."""
     stem = Path(file).name.partition(".")[0]
-    name = (
-        Path(file).resolve().parent.name
-        if stem.startswith(GENERIC_FILE_STEMS)
-        else stem
-    )
-    request = ConversionRequest(
-        file=file, name=name, environment=dict(os.environ), options=options
-    )
+    name = Path(file).resolve().parent.name if stem.startswith(GENERIC_FILE_STEMS) else stem
+    request = ConversionRequest(file=file, name=name, environment=dict(os.environ), options=options)
     result = project.convert(text, request, files)
     manifest_text = toml.format_manifest(result.content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
-        raise ManifestError(
-            f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file
-        )
+        raise ManifestError(f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file)
     _with_compose_errors(result, lambda: manifest.parse(manifest_text, file=file))
     remarks = (*result.notices, *_override_notices(file))
     return msgspec.structs.replace(result, notices=remarks)
 
 
-def load_compose(
-    text: str, file: str, files: ProjectFiles, options: ComposeOptions
-) -> Manifest:
+def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files, and print the notices."""
     result = convert(text, file, files, options)
     for item in result.notices:
@@ -73,11 +61,7 @@ def load_compose(
     given = {item.name: _secret_value(item, files) for item in result.secrets}
     optional = frozenset(item.name for item in result.secrets if item.is_optional)
     return replace(
-        written,
-        workloads=drafts,
-        section=SERVICES_KEY,
-        given=given,
-        optional_secrets=optional,
+        written, workloads=drafts, section=SERVICES_KEY, given=given, optional_secrets=optional
     )
 
 
@@ -115,11 +99,7 @@ def _with_compose_errors(result: ConversionResult, make: Callable[[], T]) -> T:
 
 def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:
     """Return a workload with the line numbers of the Compose file."""
-    image, ports = (
-        result.origins.get(("workload", draft.name, key)) for key in ("image", "ports")
-    )
+    image, ports = (result.origins.get(("workload", draft.name, key)) for key in ("image", "ports"))
     return replace(
-        draft,
-        line=image.node.line if image else 0,
-        ports_line=ports.node.line if ports else 0,
+        draft, line=image.node.line if image else 0, ports_line=ports.node.line if ports else 0
     )

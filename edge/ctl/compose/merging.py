@@ -8,22 +8,14 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.document.nodes import (
-    ListNode,
-    MapNode,
-    ScalarNode,
-    YamlCursor,
-    YamlNode,
-)
+from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor, YamlNode
 from edge.ctl.compose.service.environment import key_values, resolve_path
 
 ComposeLoader = Callable[[str, YamlCursor], MapNode]
 """Loads another Compose file by name; the cursor locates the reference to it."""
 REPLACED_KEYS = frozenset({"command", "entrypoint", "test"})
 """Lists that a merge replaces as a whole instead of appending to them."""
-KEY_VALUE_KEYS = frozenset(
-    {"environment", "labels", "annotations", "sysctls", "extra_hosts"}
-)
+KEY_VALUE_KEYS = frozenset({"environment", "labels", "annotations", "sysctls", "extra_hosts"})
 """Mappings that may also be written as lists of ``name=value``."""
 MOUNT_KEYS = frozenset({"volumes", "devices"})
 """Lists whose entries are identified by their path in the container."""
@@ -39,10 +31,7 @@ def resolve_extends(
 
 
 def _resolve_extends(
-    services: Mapping[str, YamlCursor],
-    name: str,
-    load: ComposeLoader,
-    trail: tuple[str, ...],
+    services: Mapping[str, YamlCursor], name: str, load: ComposeLoader, trail: tuple[str, ...]
 ) -> YamlCursor:
     at = services[name]
     extends = at.get("extends")
@@ -68,9 +57,7 @@ def _resolve_extends(
 def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
     """Return ``override`` merged onto ``base``, by the rules for ``key``."""
     if override.tag == "!reset":
-        empty = ScalarNode(
-            text="", is_plain=True, file=override.file, line=override.line
-        )
+        empty = ScalarNode(text="", is_plain=True, file=override.file, line=override.line)
         return replace(empty, tag=override.tag)
     if override.tag == "!override" or key in REPLACED_KEYS:
         return override
@@ -80,9 +67,7 @@ def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
         entries = dict(base.entries)
         for name, node in override.entries.items():
             existing = entries.get(name)
-            entries[name] = (
-                node if existing is None else merge_nodes(existing, node, name)
-            )
+            entries[name] = node if existing is None else merge_nodes(existing, node, name)
         return replace(override, entries=entries)
     if isinstance(base, ListNode) and isinstance(override, ListNode):
         return replace(override, items=_merge_lists(base.items, override.items, key))
@@ -92,9 +77,7 @@ def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
 def _as_mapping(node: YamlNode) -> YamlNode:
     if not isinstance(node, ListNode):
         return node
-    entries = {
-        key: each.node for key, each in key_values(YamlCursor(node=node)).items()
-    }
+    entries = {key: each.node for key, each in key_values(YamlCursor(node=node)).items()}
     return MapNode(entries=entries, file=node.file, line=node.line)
 
 
@@ -138,9 +121,7 @@ def _resolve_includes(root: MapNode, load: ComposeLoader, trail: list[str]) -> M
                 raise path.error(f"cannot include {posixpath.basename(name)} twice")
             trail.append(name)
             included_root = _resolve_includes(load(name, path), load, trail)
-            other = (
-                included_root if other is None else merge_nodes(other, included_root)
-            )
+            other = included_root if other is None else merge_nodes(other, included_root)
         if isinstance(other, MapNode):
             entries = _merge_sections(entries, other, entry)
     return replace(root, entries=entries)

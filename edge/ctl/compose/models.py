@@ -82,12 +82,7 @@ class VolumeMapping(msgspec.Struct, frozen=True):
 
 
 TranslationOutcome = (
-    ManifestField
-    | IgnoredKey
-    | ComposeNotice
-    | SecretSource
-    | InlineConfig
-    | VolumeMapping
+    ManifestField | IgnoredKey | ComposeNotice | SecretSource | InlineConfig | VolumeMapping
 )
 
 
@@ -166,9 +161,7 @@ def build_table(
     return table, origins
 
 
-def _subtable(
-    table: dict[str, object], steps: Iterable[str | int]
-) -> dict[str, object]:
+def _subtable(table: dict[str, object], steps: Iterable[str | int]) -> dict[str, object]:
     for step in steps:
         child = table.get(str(step))
         if not isinstance(child, dict):  # `replicas` is a number, or a range

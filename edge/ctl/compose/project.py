@@ -100,9 +100,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
         return error
 
 
-def convert(
-    text: str, request: ConversionRequest, files: ProjectFiles
-) -> ConversionResult:
+def convert(text: str, request: ConversionRequest, files: ProjectFiles) -> ConversionResult:
     """Convert a Compose file; raise one `ManifestError` that lists all errors."""
     folder = posixpath.dirname(request.file)
     values = {**_read_env_file(folder, request, files), **request.environment}
@@ -146,9 +144,7 @@ def _root(text: str, file: str, values: Mapping[str, str]) -> MapNode:
     return interpolated
 
 
-def _read_env_file(
-    folder: str, request: ConversionRequest, files: ProjectFiles
-) -> dict[str, str]:
+def _read_env_file(folder: str, request: ConversionRequest, files: ProjectFiles) -> dict[str, str]:
     """Return the variables of the ``.env`` file, if there is one."""
     name = posixpath.join(folder, ENV_FILE)
     try:
@@ -244,9 +240,7 @@ def _referenced_ports(services: Mapping[str, YamlCursor]) -> dict[str, frozenset
     return {name: frozenset(ports) for name, ports in referenced.items()}
 
 
-def _link_aliases(
-    services: Mapping[str, YamlCursor],
-) -> dict[str, dict[str, YamlCursor]]:
+def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, YamlCursor]]:
     aliases: dict[str, dict[str, YamlCursor]] = {}
     for at in services.values():
         links = at.get("links")
@@ -278,15 +272,10 @@ def _convert_services(
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
         problems += errors
-    outcomes = sealing.seal_credentials(
-        passwords.disambiguate_secrets(outcomes), project
-    )
+    outcomes = sealing.seal_credentials(passwords.disambiguate_secrets(outcomes), project)
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
-    tagged += (
-        (project.workloads[name], e)
-        for name, e in storage.nested_mount_notices(services)
-    )
+    tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
     problems += diagnostics.volume_name_errors(
         item for _, item in tagged if isinstance(item, VolumeMapping)
     )
@@ -295,12 +284,8 @@ def _convert_services(
     tables: dict[str, dict[str, object]] = {}
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
-        table, origins = build_table(
-            item for item in own if isinstance(item, ManifestField)
-        )
-        tables[workload] = {
-            key: table[key] for key in (*LEADING_KEYS, *table) if key in table
-        }
+        table, origins = build_table(item for item in own if isinstance(item, ManifestField))
+        tables[workload] = {key: table[key] for key in (*LEADING_KEYS, *table) if key in table}
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     head: dict[str, object] = {"name": project.name}
@@ -330,11 +315,7 @@ def _convert_services(
 
 def _inline_files(outcomes: Sequence[TranslationOutcome]) -> dict[str, str]:
     """Return the texts of the inline configs that were not turned into secrets."""
-    used = [
-        e.value
-        for e in outcomes
-        if isinstance(e, ManifestField) and e.path[0] == "files"
-    ]
+    used = [e.value for e in outcomes if isinstance(e, ManifestField) and e.path[0] == "files"]
     inline = (each for each in outcomes if isinstance(each, InlineConfig))
     return {each.name: each.text for each in inline if each.name in used}
 

@@ -86,9 +86,7 @@ def seal_credentials(
         elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
             advice = "if it is secret, pass it as a file under `secrets`"
             own.append(
-                ComposeNotice(
-                    f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}", entry.field.at
-                )
+                ComposeNotice(f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}", entry.field.at)
             )
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
@@ -163,9 +161,7 @@ def _contains_secret(
 ) -> bool:
     """Return whether a text holds a credential, by its form or a source variable."""
     nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
-    for name in (
-        name for spot in nodes for name in environment.interpolated_names(spot)
-    ):
+    for name in (name for spot in nodes for name in environment.interpolated_names(spot)):
         value = project.variables.get(name, "")
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
@@ -188,10 +184,7 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
 
 
 def _seal_or_warn(
-    outcomes: list[TranslationOutcome],
-    entry: PlaintextEntry,
-    name: str,
-    project: ComposeProject,
+    outcomes: list[TranslationOutcome], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[TranslationOutcome]:
     """Return a workload's outcomes with the entry as a secret, or with a warning."""
     at, target = entry.field.at, entry.key if entry.is_file else f"${entry.key}"
@@ -207,9 +200,7 @@ def _seal_or_warn(
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
-    warning = (
-        f"warning: {entry.key} looks secret but stays {PLAINTEXT_EXPOSURE}: {obstacle}"
-    )
+    warning = f"warning: {entry.key} looks secret but stays {PLAINTEXT_EXPOSURE}: {obstacle}"
     return [*outcomes, ComposeNotice(warning, at)]
 
 
@@ -238,18 +229,14 @@ def _rejection(
     table, _ = build_table(each for each in outcomes if isinstance(each, ManifestField))
     place = Place(source=Source(text=""))
     try:
-        workloads.read_workload(
-            workload, TomlTable(content=table, place=place), project.name
-        )
+        workloads.read_workload(workload, TomlTable(content=table, place=place), project.name)
     except ManifestError as error:
         return error.problem
     return ""
 
 
 def _command_warnings(
-    outcomes: Sequence[TranslationOutcome],
-    known: Mapping[str, str],
-    project: ComposeProject,
+    outcomes: Sequence[TranslationOutcome], known: Mapping[str, str], project: ComposeProject
 ) -> Iterator[ComposeNotice]:
     """Yield a warning for each command line with a credential: none can be sealed."""
     commands: dict[str, list[ManifestField]] = {}

@@ -151,9 +151,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def _log_in(self, request: BrowserRequest) -> None:
         cookie = self.server.log_in(request)
         if not cookie:
-            self._refuse(
-                HTTPStatus.FORBIDDEN, "This link was already used", LINK_NEEDED
-            )
+            self._refuse(HTTPStatus.FORBIDDEN, "This link was already used", LINK_NEEDED)
             return
         headers = (("Set-Cookie", access_control.set_cookie(cookie)),)
         self._respond(HTTPStatus.OK, HTML, pages.redirect_page("/"), headers)
@@ -167,9 +165,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
                 return
             reply = self._hub.page(self.path, request.headers.get("if-none-match", ""))
         except RequestError as error:
-            status = (
-                HTTPStatus.NOT_FOUND if error.status == HTTPStatus.NOT_FOUND else 502
-            )
+            status = HTTPStatus.NOT_FOUND if error.status == HTTPStatus.NOT_FOUND else 502
             self._refuse(status, "Cannot show this page", html.escape(str(error)))
             return
         except EdgeError as error:
@@ -177,19 +173,13 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             return
         kind = reply.headers.get("content-type", HTML)
         cached = {"etag": "ETag", "cache-control": "Cache-Control"}
-        headers = [
-            (cached[name], each)
-            for name, each in reply.headers.items()
-            if name in cached
-        ]
+        headers = [(cached[name], each) for name, each in reply.headers.items() if name in cached]
         self._respond(reply.status, kind, reply.body, headers)
 
     def _stream_events(self, chunks: Iterable[bytes]) -> None:
         """Forward the hub's event stream until either side closes it."""
         self.close_connection = True
-        self._send_headers(
-            HTTPStatus.OK, "text/event-stream", (("Connection", "close"),)
-        )
+        self._send_headers(HTTPStatus.OK, "text/event-stream", (("Connection", "close"),))
         for part in chunks:
             self.wfile.write(part)
 
@@ -198,19 +188,13 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         if is_live:
             self.close_connection = True
             return
-        advice = (
-            f"{html.escape(str(error))}. Devices keep running; this page will retry."
-        )
+        advice = f"{html.escape(str(error))}. Devices keep running; this page will retry."
         refresh = (("Refresh", str(REFRESH_AFTER)),)
         body = pages.error_page("The hub is not responding", advice)
         self._respond(HTTPStatus.BAD_GATEWAY, HTML, body, refresh)
 
     def _refuse_unknown(self) -> None:
-        self._refuse(
-            HTTPStatus.NOT_FOUND,
-            "Page not found",
-            '<a href="/">To the fleet</a>',
-        )
+        self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
         self._respond(status, HTML, pages.error_page(title, advice))
@@ -222,9 +206,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         self._send_headers(status, kind, (*more, *length))
         self.wfile.write(body)
 
-    def _send_headers(
-        self, status: int, kind: str, more: Iterable[tuple[str, str]]
-    ) -> None:
+    def _send_headers(self, status: int, kind: str, more: Iterable[tuple[str, str]]) -> None:
         headers = {
             **pages.SECURITY_HEADERS,
             **pages.NO_CACHE_HEADERS,
@@ -253,16 +235,11 @@ def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     return None
 
 
-def find_uid(
-    table: str, client: tuple[str, int], server: tuple[str, int]
-) -> int | None:
+def find_uid(table: str, client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid that owns the client's socket in /proc/net/tcp; see proc(5)."""
     ends = [_proc_address(*client), _proc_address(*server)]
     for fields in map(str.split, table.splitlines()[1:]):
-        if (
-            len(fields) > UID_COLUMN
-            and fields[LOCAL_COLUMN : REMOTE_COLUMN + 1] == ends
-        ):
+        if len(fields) > UID_COLUMN and fields[LOCAL_COLUMN : REMOTE_COLUMN + 1] == ends:
             return int(fields[UID_COLUMN])
     return None
 

@@ -35,10 +35,7 @@ def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
-        data = (
-            *volumes.writable_sources(workload),
-            *inputs.image_volumes.get(workload.name, ()),
-        )
+        data = (*volumes.writable_sources(workload), *inputs.image_volumes.get(workload.name, ()))
         if data and not volumes.followed_services(workloads, workload):
             yield (
                 f"{workload.name} writes to {join_some(data)} and does not set `failover`: if"
@@ -77,9 +74,7 @@ def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str
 def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
     """Warn of the image volumes of workloads that are renamed or removed."""
     remaining = {each.name for each in inputs.after.workloads}
-    mounted = {
-        name for each in inputs.after.workloads for name in volumes.named_volumes(each)
-    }
+    mounted = {name for each in inputs.after.workloads for name in volumes.named_volumes(each)}
     gone = {
         change.slot: change.before
         for change in changes
@@ -90,9 +85,7 @@ def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[s
         for volume in node.volumes or ():
             is_own = volume.from_image and volume.deployment == inputs.after.name
             is_lost = workload_of(volume.slot) not in remaining
-            is_recent = volume.slot in gone or (
-                has_new and volume.slot in node.former_slots
-            )
+            is_recent = volume.slot in gone or (has_new and volume.slot in node.former_slots)
             if is_own and is_lost and is_recent and volume.volume not in mounted:
                 yield (
                     f"{replica_of(volume.slot)} no longer exists, and its data stays"
@@ -112,9 +105,7 @@ def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[s
 
 def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
-    mounted = {
-        name for each in inputs.after.workloads for name in volumes.named_volumes(each)
-    }
+    mounted = {name for each in inputs.after.workloads for name in volumes.named_volumes(each)}
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
     for workload in inputs.before.workloads if inputs.before else ():
         dropped = volumes.named_volumes(workload) - mounted
@@ -180,13 +171,9 @@ def replacement_warning(before: Deployment | None, after: Deployment) -> str:
     removed = {workload.name for workload in before.workloads}
     if not removed or any(workload.name in removed for workload in after.workloads):
         return ""
-    effect = (
-        f"this removes every workload of {before.name} ({join_some(sorted(removed))})"
-    )
+    effect = f"this removes every workload of {before.name} ({join_some(sorted(removed))})"
     if reused := _named_volumes(before.workloads) & _named_volumes(after.workloads):
-        effect += (
-            f", and the new ones take over its volumes ({join_some(sorted(reused))})"
-        )
+        effect += f", and the new ones take over its volumes ({join_some(sorted(reused))})"
     advice = "If this is a different project, set another `name` at the top of its file"
     return f"warning: {effect}. {advice}."
 

@@ -16,6 +16,4 @@ def label_eviction_warnings(opened: Fleet, changed: Sequence[Node]) -> tuple[str
     known = opened.ledger.deployments
     current = device_rows.current_assignments(opened.hub.replicas(), known.values())
     views = device_rows.node_views(opened.hub.nodes(), opened.ledger)
-    return drain_status.eviction_warnings(
-        device_rows.with_labels(views, changed), current, known
-    )
+    return drain_status.eviction_warnings(device_rows.with_labels(views, changed), current, known)

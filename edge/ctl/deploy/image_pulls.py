@@ -27,9 +27,7 @@ LayersByManifest = Mapping[str, LayerSizes | None]
 PlatformImages = list[tuple[Image, PlatformImage]]
 
 
-def images_to_measure(
-    plan: DeployPlan, inputs: ImpactInput
-) -> tuple[tuple[str, str], ...]:
+def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str, str], ...]:
     """Return reference and manifest digest of each image whose layers matter."""
     pairs = {
         (image.reference, platform.manifest)
@@ -40,9 +38,7 @@ def images_to_measure(
     return tuple(sorted(pairs))
 
 
-def add_pull_sizes(
-    plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifest
-) -> DeployPlan:
+def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifest) -> DeployPlan:
     """Return the plan with each device's download size, and any disk shortages.
 
     If the old image's layers are unknown, all layers of the new image count.
@@ -52,15 +48,11 @@ def add_pull_sizes(
     priced = msgspec.structs.replace(plan, changes=changes)
     short = first_few(_disk_shortages(priced, inputs))
     return msgspec.structs.replace(
-        priced,
-        pulls=tuple(_describe_pulls(priced, inputs)),
-        shortages=(*plan.shortages, *short),
+        priced, pulls=tuple(_describe_pulls(priced, inputs)), shortages=(*plan.shortages, *short)
     )
 
 
-def _new_and_old(
-    inputs: ImpactInput, change: SlotChange
-) -> tuple[PlatformImages, PlatformImages]:
+def _new_and_old(inputs: ImpactInput, change: SlotChange) -> tuple[PlatformImages, PlatformImages]:
     """Return a slot's new images, and the old images that they replace."""
     if change.kind in KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
         return [], []
@@ -83,9 +75,7 @@ def _has_same_images(inputs: ImpactInput, change: SlotChange) -> bool:
     return current.images == inputs.new_workloads[change.workload].images
 
 
-def _platform(
-    inputs: ImpactInput, change: SlotChange, image: Image
-) -> PlatformImage | None:
+def _platform(inputs: ImpactInput, change: SlotChange, image: Image) -> PlatformImage | None:
     """Return the platform image that the slot's device would pull, None if unknown."""
     node = inputs.nodes.get(NodeName(change.node))
     if len(image.platforms) == 1:
@@ -94,18 +84,14 @@ def _platform(
 
 
 def _with_size(
-    inputs: ImpactInput,
-    change: SlotChange,
-    sizes: LayersByManifest,
-    present: dict[str, set[str]],
+    inputs: ImpactInput, change: SlotChange, sizes: LayersByManifest, present: dict[str, set[str]]
 ) -> SlotChange:
     if change.kind in KINDS_WITHOUT_PULL:
         return change
     if _has_same_images(inputs, change):
         return msgspec.structs.replace(change, pull=0)
     new, old = (
-        [sizes.get(each.manifest) for _, each in side]
-        for side in _new_and_old(inputs, change)
+        [sizes.get(each.manifest) for _, each in side] for side in _new_and_old(inputs, change)
     )
     if not new or None in new:
         return change

@@ -30,9 +30,7 @@ def image_resolver(opened: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
     context = opened.context
     return ImageResolver(
-        contexts.home_folder() / CACHE_FOLDER,
-        context.insecure_registries,
-        mirrored=context.mirrors,
+        contexts.home_folder() / CACHE_FOLDER, context.insecure_registries, mirrored=context.mirrors
     )
 
 
@@ -75,9 +73,7 @@ class ManifestImages:
         Raises `ManifestError` at the line of an image that cannot be used.
         """
         probed = [each for each in nodes if each.facts]
-        old = _architectures(
-            e for e in probed if e.schema < platforms.UNRESOLVED_ID_SCHEMA
-        )
+        old = _architectures(e for e in probed if e.schema < platforms.UNRESOLVED_ID_SCHEMA)
         # If one device runs an old release, devices that join later may too.
         wanted = _architectures(probed) | (
             DEFAULT_ARCHITECTURES if old or not probed else frozenset()
@@ -86,16 +82,12 @@ class ManifestImages:
         resolved = self._lookup_task.result()
         logins = self._logins(resolved)
         if logins:  # earlier responses are cached
-            resolved = self._resolver.resolve_images(
-                self._names, lambda: wanted, logins
-            ).result()
+            resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
         known = self._signed()
         images: dict[str, Image] = {}
         for name, image in resolved.items():
             if isinstance(image, ManifestError):
-                raise manifest.image_error(
-                    self._manifest, name, image.problem
-                ) from image
+                raise manifest.image_error(self._manifest, name, image.problem) from image
             images[name] = indexes.merge_with_signed(image, known, old)
         self._check_disks(images, logins)
         workloads = manifest.resolve(self._manifest, images)
@@ -126,9 +118,7 @@ class ManifestImages:
         newest = self._opened.ledger.deployments.get(self._manifest.name)
         seen = [each.disk for each in newest.workloads] if newest else []
         for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
-            if images[name] not in seen and self._resolver.lacks_disk(
-                images[name], logins
-            ):
+            if images[name] not in seen and self._resolver.lacks_disk(images[name], logins):
                 problem = (
                     f"cannot boot {name}: it has no file under /disk; push one with "
                     "`edgectl image disk`, or write `image` for a container"
@@ -149,17 +139,10 @@ class ManifestImages:
             for each in workloads
             if each.name in wanted
         }
-        pairs = {
-            ((e.disk or e.image).reference, ids[e.name])
-            for e in workloads
-            if e.name in ids
-        }
+        pairs = {((e.disk or e.image).reference, ids[e.name]) for e in workloads if e.name in ids}
         exposed = self._resolver.exposed_ports(pairs, logins) if pairs else {}
         return tuple(
-            replace(
-                each,
-                serves=indexes.with_exposed_ports(each.serves, exposed[ids[each.name]]),
-            )
+            replace(each, serves=indexes.with_exposed_ports(each.serves, exposed[ids[each.name]]))
             if each.name in ids
             else each
             for each in workloads
@@ -171,9 +154,7 @@ class ManifestImages:
         The logins of all non-public images are fetched, because devices may need them.
         """
         refused = {
-            each.image
-            for each in resolved.values()
-            if isinstance(each, RegistryAccessError)
+            each.image for each in resolved.values() if isinstance(each, RegistryAccessError)
         }
         if special := refused | self._resolver.non_public:
             registry_logins.fetch_logins(self._opened, sorted(special))

@@ -108,9 +108,7 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
 
     def current_workload(self, change: SlotChange) -> Workload | None:
         """Return the workload that a slot currently runs."""
-        return self.older_workloads.get(
-            change.slot, self.old_workloads.get(change.workload)
-        )
+        return self.older_workloads.get(change.slot, self.old_workloads.get(change.workload))
 
     @cached_property
     def new_workloads(self) -> Mapping[str, Workload]:
@@ -142,9 +140,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
         old = inputs.old_image_volumes.get(name, ())
-        if paths := [
-            each for each in inputs.image_volumes.get(name, ()) if each in old
-        ]:
+        if paths := [each for each in inputs.image_volumes.get(name, ()) if each in old]:
             yield (
                 f"{name}: the new replica starts beside the old one, so it gets a "
                 f"fresh volume for {join_some(paths)} (a VOLUME of its image). The old "
@@ -159,9 +155,7 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
         new = inputs.image_volumes.get(name, ())
-        if paths := [
-            each for each in inputs.old_image_volumes[name] if each not in new
-        ]:
+        if paths := [each for each in inputs.old_image_volumes[name] if each not in new]:
             yield (
                 f"{name}: the data in {join_some(paths)} (a VOLUME of its previous image) is "
                 "no longer mounted. It stays in `edgectl volumes`; to keep using it, "
@@ -192,9 +186,7 @@ def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         old = [
             each.name
             for each in views
-            if paths
-            and each.is_known
-            and secret_files.SECRET_FILES_FEATURE not in each.features
+            if paths and each.is_known and secret_files.SECRET_FILES_FEATURE not in each.features
         ]
         if old:
             yield (
@@ -209,11 +201,7 @@ def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     for name in sorted(each.name for each in inputs.after.workloads if each.disk):
         hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
         views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
-        slow = [
-            each.name
-            for each in views
-            if each.is_known and KVM_DEVICE not in each.devices
-        ]
+        slow = [each.name for each in views if each.is_known and KVM_DEVICE not in each.devices]
         if slow:
             yield f"{name}: no {KVM_DEVICE} on {join_some(slow)}: it is emulated, and much slower"
 
@@ -226,19 +214,14 @@ def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
     if limits is not None:
         wave = waves.wave_of(inputs.after.name, limits, change.node) + 1
     if change.kind == "changed":
-        order = update_order(
-            inputs.new_workloads[change.workload], inputs.after.rollout
-        ).order
+        order = update_order(inputs.new_workloads[change.workload], inputs.after.rollout).order
     return msgspec.structs.replace(change, wave=wave, order=order)
 
 
 def _health_check_changed(inputs: ImpactInput, change: SlotChange) -> bool:
     """Return whether a kept container must pass a changed health check."""
     current = inputs.current_workload(change)
-    return (
-        current is not None
-        and current.health != inputs.new_workloads[change.workload].health
-    )
+    return current is not None and current.health != inputs.new_workloads[change.workload].health
 
 
 def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
@@ -305,9 +288,7 @@ def _format_downtime(workload: Workload) -> str:
         units.format_duration(estimate_startup(workload)),
     )
     parts = f"up to {stop} to stop, {start} to start"
-    return (
-        f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
-    )
+    return f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
 
 
 def _extra_memory(inputs: ImpactInput, name: str) -> int:
@@ -316,9 +297,7 @@ def _extra_memory(inputs: ImpactInput, name: str) -> int:
     In a blue-green rollout this is the old replica's, as the new one is permanent.
     """
     limits, new = inputs.rollout, inputs.new_workloads[name]
-    is_blue_green = (
-        limits is not None and strategies.get_strategy(limits.strategy).has_two_sets
-    )
+    is_blue_green = limits is not None and strategies.get_strategy(limits.strategy).has_two_sets
     return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
 
 
@@ -370,7 +349,4 @@ def first_few(sentences: Iterable[str]) -> tuple[str, ...]:
     """Return the first few per-device lines, and a count of the remaining devices."""
     lines = list(sentences)
     more = len(lines) - MAX_SHORTAGES_SHOWN
-    return (
-        *lines[:MAX_SHORTAGES_SHOWN],
-        *([f"and {more} more devices"] if more > 0 else []),
-    )
+    return (*lines[:MAX_SHORTAGES_SHOWN], *([f"and {more} more devices"] if more > 0 else []))

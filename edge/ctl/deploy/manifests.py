@@ -95,9 +95,7 @@ class ProjectFolder:
         with self._resolve(name).open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
         if len(content) > MAX_FILE_BYTES:
-            raise OSError(
-                EFBIG, f"{TOO_LARGE_MESSAGE}; shorten it, or put it into an image"
-            )
+            raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
         return content
 
     def list_sizes(self, name: str) -> Mapping[str, int] | None:
@@ -116,10 +114,7 @@ class ProjectFolder:
     def _resolve(self, name: str) -> Path:
         try:
             path = (self._start / name).resolve()
-        except (
-            ValueError,
-            RuntimeError,
-        ) as error:  # a NUL character, or a symlink loop
+        except (ValueError, RuntimeError) as error:  # a NUL character, or a symlink loop
             raise OSError(EINVAL, "invalid path") from error
         if not path.is_relative_to(self._folder.resolve()):
             raise PermissionError(EACCES, "it is not in the folder of the manifest")
@@ -144,31 +139,20 @@ def draft_from_file(
         from edge.ctl.secrets import approval_prompt  # rarely needed
 
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
-        approvals = approval_prompt.label_documents(
-            opened, rows, is_yes=is_yes or is_dry
-        )
-    request = build_request(
-        parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes
-    )
+        approvals = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
+    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
     draft = draft_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
 
 
 def draft_from_request(
-    opened: Fleet,
-    request: DeployRequest,
-    rows: FleetStatus,
-    *,
-    is_dry: bool,
-    is_yes: bool,
+    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployDraft:
     """Draft a deploy, with the secrets that come from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.draft_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    return replace(
-        draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry)
-    )
+    return replace(draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry))
 
 
 def build_request(
@@ -182,8 +166,8 @@ def build_request(
         name=parsed.name,
         workloads=workloads,
         declared_volumes=declared_volumes,
-        apply_rollout=lambda deployment, devices, fallback: (
-            wave_resolution.apply_rollout(deployment, parsed, devices, fallback)
+        apply_rollout=lambda deployment, devices, fallback: wave_resolution.apply_rollout(
+            deployment, parsed, devices, fallback
         ),
         port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
         together=parsed.together,
@@ -198,12 +182,7 @@ def build_request(
 
 
 def _apply_fallback(
-    opened: Fleet,
-    request: DeployRequest,
-    rows: FleetStatus,
-    *,
-    is_dry: bool,
-    is_yes: bool,
+    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployRequest:
     """Return the request without the optional secrets that its devices cannot take.
 
@@ -213,10 +192,7 @@ def _apply_fallback(
         return request
     from edge.ctl.deploy import plaintext  # only for some Compose files
 
-    before, scope = (
-        opened.ledger.deployments.get(request.name),
-        opened.scope_of(request.name),
-    )
+    before, scope = (opened.ledger.deployments.get(request.name), opened.scope_of(request.name))
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
     devices = eligibility.load_eligibility(opened, rows, lambda _: False)
@@ -230,9 +206,7 @@ def _apply_fallback(
         nodes=devices.placement.nodes,
         current=devices.placement.current,
         outdated=frozenset(
-            row.name
-            for row in rows.nodes
-            if secret_files.SECRET_FILES_FEATURE not in row.features
+            row.name for row in rows.nodes if secret_files.SECRET_FILES_FEATURE not in row.features
         ),
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
@@ -249,19 +223,14 @@ def _apply_fallback(
     return replace(request, workloads=chosen.workloads)
 
 
-def _changed_secrets(
-    opened: Fleet, request: DeployRequest, *, is_dry: bool
-) -> tuple[str, ...]:
+def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> tuple[str, ...]:
     """Return the full names of the secrets that a Compose file gives a new value.
 
     A new value needs no new revision, so a plan does not show it. Comparing needs the
     operator's key, and a dry run does not ask for its passphrase.
     """
     used = {name for workload in request.workloads for name in workload.secrets}
-    given = {
-        f"{request.name}/{name}": request.given[name]
-        for name in used & {*request.given}
-    }
+    given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
     sealed = sorted(given.keys() & opened.boxes.keys())
     if not sealed:
         return ()

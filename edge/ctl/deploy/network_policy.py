@@ -51,9 +51,7 @@ def diff_calls(
     return tuple(
         CallChange(caller=caller, service=service, ports=ports, kind=kind)
         for caller, service in sorted(old.keys() | new.keys())
-        for kind, ports in _compared(
-            old.get((caller, service), ()), new.get((caller, service), ())
-        )
+        for kind, ports in _compared(old.get((caller, service), ()), new.get((caller, service), ()))
     )
 
 
@@ -131,18 +129,12 @@ def _compared(
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
     """Yield whether each HTTP-triggered function is reachable from the LAN."""
-    old = (
-        {e.name: published.function_ports(e) for e in before.workloads}
-        if before
-        else {}
-    )
+    old = {e.name: published.function_ports(e) for e in before.workloads} if before else {}
     for workload in after.workloads:
         if workload.run is None or not workload.run.http:
             continue
         if opened := published.function_ports(workload):
-            where = (
-                "a device of its site" if workload.publish == "site" else "its device"
-            )
+            where = "a device of its site" if workload.publish == "site" else "its device"
             at = join_some(map(revision_diff.format_host_port, opened))
             who = f"anyone who reaches port {at} of {where}"
             yield f"{workload.name} is open to the LAN: {who} can start it"
@@ -174,9 +166,7 @@ def _shadowed_names(deployments: DeploymentsByName, name: str) -> Iterator[str]:
         for target in policy.reachable_services(deployments, name, workload.name):
             meant = short[target.service.workload]
             if meant != target.service.name:
-                who = (
-                    f"{workload.name} must call {target.service.name} as {target.name}"
-                )
+                who = f"{workload.name} must call {target.service.name} as {target.name}"
                 yield f"{who}: {target.service.workload} resolves to {meant}"
 
 

@@ -73,14 +73,10 @@ def _not_yet_sealed(
 ) -> list[str]:
     sealed = set(earlier.secrets.values()) if earlier else set()
     secrets = workload.secrets.items()
-    return [
-        name for name, target in secrets if name in optional and target not in sealed
-    ]
+    return [name for name, target in secrets if name in optional and target not in sealed]
 
 
-def _unsealed(
-    workload: Workload, names: Collection[str], content: SealedContent
-) -> Workload:
+def _unsealed(workload: Workload, names: Collection[str], content: SealedContent) -> Workload:
     """Return a workload with these secrets as ordinary variables and files."""
     env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
     for name in names:
@@ -89,9 +85,7 @@ def _unsealed(
             env[target.removeprefix(VARIABLE_PREFIX)] = text.replace("@{", "@@{")
         else:
             files[target] = text
-    labels = tuple(
-        sorted({*workload.values, *substitution.referenced_labels(env.values())})
-    )
+    labels = tuple(sorted({*workload.values, *substitution.referenced_labels(env.values())}))
     return replace(workload, env=env, files=files, secrets=secrets, values=labels)
 
 
@@ -135,10 +129,7 @@ def _obstacle(hosts: set[str], targets: SealingTargets) -> str:
 
 
 def _risks(
-    workload: Workload,
-    optional: Collection[str],
-    earlier: Workload | None,
-    targets: SealingTargets,
+    workload: Workload, optional: Collection[str], earlier: Workload | None, targets: SealingTargets
 ) -> Iterator[str]:
     """Yield warnings about the optional secrets that a workload has sealed."""
     names = [name for name in workload.secrets if name in optional]
@@ -146,15 +137,11 @@ def _risks(
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
         yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"
-    signed = (
-        {*earlier.files, *(VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
-    )
+    signed = {*earlier.files, *(VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
     if exposed := [name for name in names if workload.secrets[name] in signed]:
         problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"
         yield f"{workload.name}: {problem}; change the credentials"
 
 
 def _listed(workload: Workload, names: Collection[str]) -> str:
-    return ", ".join(
-        workload.secrets[name].removeprefix(VARIABLE_PREFIX) for name in names
-    )
+    return ", ".join(workload.secrets[name].removeprefix(VARIABLE_PREFIX) for name in names)

@@ -126,9 +126,7 @@ def make_plan(
         ),
         hopeless=_unschedulable_workloads(after, placed),
         weakenings=security_warnings,
-        new_weakenings=_grouped_by_text(
-            after.workloads, lambda e: _new_weakenings(e, earlier)
-        ),
+        new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
         notes=_grouped_by_text(after.workloads, manifest.notes),
         parts=revision_diff.diff_revisions(before, after),
     )
@@ -136,14 +134,9 @@ def make_plan(
 
 def is_unchanged(before: Deployment | None, after: Deployment) -> bool:
     """Return whether a new revision would be equivalent to the previous one."""
-    if before is None or not wave_resolution.same_rollout_settings(
-        before.rollout, after.rollout
-    ):
+    if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
         return False
-    old, new = (
-        (each.workloads, each.together, each.scope, each.set)
-        for each in (before, after)
-    )
+    old, new = ((each.workloads, each.together, each.scope, each.set) for each in (before, after))
     return old == new
 
 
@@ -196,9 +189,7 @@ def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str,
     )
 
 
-def _new_weakenings(
-    workload: Workload, earlier: Mapping[str, set[str]]
-) -> tuple[str, ...]:
+def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tuple[str, ...]:
     """Return the security warnings that the workload did not have before."""
     known = earlier.get(workload.name, set())
     return tuple(each for each in manifest.weakenings(workload) if each not in known)

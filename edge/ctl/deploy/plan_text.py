@@ -10,13 +10,7 @@ from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
 
-CHANGE_MARKS = {
-    "new": "+",
-    "moved": ">",
-    "changed": "~",
-    "unchanged": "=",
-    "removed": "-",
-}
+CHANGE_MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
 CHANGE_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 CALL_FIELDS = ("caller", "service", "ports", "kind")
@@ -44,9 +38,7 @@ def format_plan(plan: DeployPlan) -> str:
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
     lines += [f"  warning: {each}" for each in plan.shortages]
-    lines += [
-        f"  {each}" for each in network_policy.format_calls(plan.calls, plan.name)
-    ]
+    lines += [f"  {each}" for each in network_policy.format_calls(plan.calls, plan.name)]
     lines += [f"  warning: {each}" for each in plan.weakenings]
     lines += [f"  note: {each}" for each in (*plan.notes, *plan.call_notes)]
     lines += [f"  warning: {each}" for each in plan.warnings]

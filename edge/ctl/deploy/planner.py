@@ -70,8 +70,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
-    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda clash: (
-        EdgeError(clash.problem)
+    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda clash: EdgeError(
+        clash.problem
     )
     """Builds the error for a host port conflict between blue and green replicas."""
 
@@ -91,9 +91,7 @@ class DeployDraft(msgspec.Struct, frozen=True, kw_only=True):
     """Full names of the secrets that its Compose file gives a new value."""
 
 
-def fetch_fleet_state(
-    opened: Fleet, name: str, workloads: Iterable[Workload]
-) -> FleetStatus:
+def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
     """Fetch what planning needs: trust, deployments, status, and secrets if used."""
     return fetch_fleet_state_for_all(opened, {name: workloads})
 
@@ -117,12 +115,7 @@ def fetch_fleet_state_for_all(
 
 
 def draft_deploy(
-    opened: Fleet,
-    content: DeployRequest,
-    rows: FleetStatus,
-    *,
-    is_dry: bool,
-    is_yes: bool = False,
+    opened: Fleet, content: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
 ) -> DeployDraft:
     """Return the next revision and its plan; a dry run never prompts or decrypts."""
     deployment = _next_revision(opened, content)
@@ -193,16 +186,13 @@ def _plan(
     ledger = opened.ledger
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
-    known = device_rows.add_labels(
-        device_rows.node_views(rows.nodes, ledger), rows.labels
-    )
+    known = device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels)
     views = distribution.views_after_submit(known, sealed)
     current = device_rows.current_assignments(
         rows.replicas, [*others, *([before] if before else [])]
     )
     sized = replica_counts.with_replica_counts(
-        deployment,
-        replica_counts.count_replicas(e.slot for e in rows.replicas if e.wanted),
+        deployment, replica_counts.count_replicas(e.slot for e in rows.replicas if e.wanted)
     )
     placed = placement.assign([sized], views, current)
     where = device_rows.deployment_assignments(rows.replicas, deployment.name)
@@ -225,9 +215,7 @@ def _plan(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     foreseen = initial_voters.plan_failover(opened, outlook, rows.voters)
-    older = (
-        old_revisions.running_fallback(opened, before, rows.replicas) if is_new else ()
-    )
+    older = old_revisions.running_fallback(opened, before, rows.replicas) if is_new else ()
     ground = ImpactInput(
         before=before,
         after=deployment,
@@ -243,12 +231,8 @@ def _plan(
     full_plan = network_policy.add_call_changes(
         impact.add_impact(plan, ground), ledger.deployments, deployment
     )
-    full_plan = data_warnings.add_data_warnings(
-        full_plan, ground, content.default_failover
-    )
-    full_plan = replace(
-        full_plan, voters=foreseen.voters, prospects=foreseen.predictions
-    )
+    full_plan = data_warnings.add_data_warnings(full_plan, ground, content.default_failover)
+    full_plan = replace(full_plan, voters=foreseen.voters, prospects=foreseen.predictions)
     full_plan = replace(full_plan, secrets=_secret_notes(sealed))
     return DeployDraft(
         deployment=deployment,
@@ -262,10 +246,7 @@ def _plan(
 
 
 def _secret_notes(changes: SecretChanges) -> tuple[str, ...]:
-    return (
-        *(f"secret {name} was never set" for name in changes.missing),
-        *changes.notes,
-    )
+    return (*(f"secret {name} was never set" for name in changes.missing), *changes.notes)
 
 
 def _image_volumes(
@@ -282,22 +263,16 @@ def _with_site_clashes(
     site_of = {view.name: view.site for view in outlook.nodes}
     nodes = {slot: held.node for slot, held in outlook.others.items()}
     nodes.update(outlook.places)
-    sites = {
-        str(slot): site_of[node] for slot, node in nodes.items() if node in site_of
-    }
+    sites = {str(slot): site_of[node] for slot, node in nodes.items() if node in site_of}
     known = opened.ledger.deployments.values()
-    contested = tuple(
-        port_conflicts.find_site_conflicts(known, outlook.deployment, sites)
-    )
+    contested = tuple(port_conflicts.find_site_conflicts(known, outlook.deployment, sites))
     if is_new:
         check_site_ports(outlook.deployment, opened.own_operator.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
 
-def _needs_new_revision(
-    opened: Fleet, before: Deployment | None, deployment: Deployment
-) -> bool:
+def _needs_new_revision(opened: Fleet, before: Deployment | None, deployment: Deployment) -> bool:
     """Return whether a new revision must be signed, instead of keeping the last one."""
     if before is None or not plans.is_unchanged(before, deployment):
         return True
@@ -319,9 +294,7 @@ def _check_scope(opened: Fleet, deployment: Deployment) -> None:
         raise TrustError("out-of-scope", f"{problem}; choose another name")
     for workload in deployment.workloads:
         if not authority.covers_workload(scope, workload):
-            problem = (
-                f"cannot sign {deployment.stream}: workload {workload.name!r} reaches"
-            )
+            problem = f"cannot sign {deployment.stream}: workload {workload.name!r} reaches"
             advice = f"beyond your scope; limit it with {_scope_selectors(scope)}"
             raise TrustError("out-of-scope", f"{problem} {advice}")
     refused = trust.overreach(deployment, [opened.own_operator.scope])
@@ -336,17 +309,12 @@ def _scope_selectors(scope: Scope) -> str:
     labels = tuple(f"{key}={value}" for key, value in sorted(scope.labels.items()))
     fields = {"sites": scope.sites, "require": labels}
     return " and ".join(
-        f"{key} = {msgspec.json.encode(value).decode()}"
-        for key, value in fields.items()
-        if value
+        f"{key} = {msgspec.json.encode(value).decode()}" for key, value in fields.items() if value
     )
 
 
 def _check_conflicts(
-    opened: Fleet,
-    content: DeployRequest,
-    before: Deployment | None,
-    deployment: Deployment,
+    opened: Fleet, content: DeployRequest, before: Deployment | None, deployment: Deployment
 ) -> None:
     """Raise for a service address conflict, or a blue-green host port conflict."""
     network_policy.check_address_conflicts(opened.ledger.deployments, deployment)
@@ -357,9 +325,7 @@ def _check_conflicts(
     old = before
     if deployment.fallback != before.version:
         revisions = opened.hub.revisions(deployment.name)
-        old = old_revisions.fetch_revision(
-            opened, before, deployment.fallback, revisions
-        )
+        old = old_revisions.fetch_revision(opened, before, deployment.fallback, revisions)
     conflict = port_conflicts.find_blue_green_conflict(old, deployment)
     if conflict is not None:
         raise content.port_conflict_error(conflict)

@@ -23,9 +23,7 @@ class BlueGreenPortConflict(NamedTuple):
     """The error message, with advice."""
 
 
-def find_blue_green_conflict(
-    old: Deployment, new: Deployment
-) -> BlueGreenPortConflict | None:
+def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenPortConflict | None:
     """Return the first host port that both revisions publish, if any."""
     before = {each.name: each for each in old.workloads}
     for workload in new.workloads:
@@ -33,9 +31,7 @@ def find_blue_green_conflict(
         if previous is not None and replacement.keeps_container(previous, workload):
             continue
         for mine, theirs, holder in _conflicting_ports(workload, old.workloads):
-            return BlueGreenPortConflict(
-                workload.name, _message(mine, theirs, holder, old.version)
-            )
+            return BlueGreenPortConflict(workload.name, _message(mine, theirs, holder, old.version))
     return None
 
 

@@ -23,9 +23,7 @@ def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
     opened.fetch(*DEVICE_STREAMS)  # listing volumes did not fetch their labels
     rows = planner.fetch_fleet_state(opened, name, current.workloads)
     problem = f"cannot reattach {volume.name}"
-    if any(
-        r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas
-    ):
+    if any(r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas):
         state = f"revision {current.version} does not run everywhere yet"
         advice = f"see `edgectl rollout status {name}`"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
@@ -41,9 +39,7 @@ def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
         workloads=workloads,
         together=current.together,
         # Without a revision to fall back to, it applies at once instead of in waves.
-        apply_rollout=lambda new, _devices, _fallback: replace(
-            new, rollout=current.rollout
-        ),
+        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
     )
     drafted = planner.draft_deploy(opened, content, rows, is_dry=False)
     places = {change.slot: change.node for change in drafted.plan.changes}

@@ -18,16 +18,12 @@ from edge.text_utils import join_some
 def check_schedulable(draft: DeployDraft, *, allow_unplaced: bool) -> None:
     """Raise if a workload would run nowhere, before a revision number is used up."""
     if draft.plan.hopeless and not allow_unplaced:
-        reasons = (
-            join_some(draft.plan.unplaced, separator="; ") or "no device is available"
-        )
+        reasons = join_some(draft.plan.unplaced, separator="; ") or "no device is available"
         names = ", ".join(draft.plan.hopeless)
         problem = f"cannot deploy {draft.plan.name}: {names} would run nowhere"
         message = f"{problem}: {reasons}; nothing was signed"
         if draft.secret_changes.awaits_approval:
-            message += (
-                f"; these devices are not approved: {approval_prompt.APPROVAL_ADVICE}"
-            )
+            message += f"; these devices are not approved: {approval_prompt.APPROVAL_ADVICE}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
 
 
@@ -46,9 +42,7 @@ def confirm_data_location(draft: DeployDraft, *, is_yes: bool, advice: str) -> N
         terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
         return
     problem = f"cannot deploy {name} unconfirmed: it would keep its data on {nodes}"
-    raise CommandExit(
-        ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes"
-    )
+    raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
 
 
 def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
@@ -60,8 +54,7 @@ def _auto_placed_data(draft: DeployDraft) -> list[SlotChange]:
     unconstrained = {
         each.name
         for each in draft.deployment.workloads
-        if not (each.require or each.every)
-        and any(not volume.read_only for volume in each.volumes)
+        if not (each.require or each.every) and any(not volume.read_only for volume in each.volumes)
     }
     known = {each.before for each in draft.plan.changes}
     return [

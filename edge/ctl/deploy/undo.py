@@ -16,9 +16,7 @@ from edge.documents import Deployment
 from edge.rollout.shapes import Rollout, Wave
 
 
-def undo_target(
-    newest: Deployment, rows: Iterable[Revision], requested: int | None
-) -> int:
+def undo_target(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
     """Return the revision to restore; raise if there is none.
 
     ``rows`` is the hub's unverified list, used only to check what can be requested.
@@ -33,9 +31,7 @@ def undo_target(
     if requested not in known:
         raise not_found(f"{subject}: there is no such revision; {see}")
     if known[requested].deleted:
-        raise CommandExit(
-            ExitCode.FAILURE, f"{subject}: that revision is a deletion; {see}"
-        )
+        raise CommandExit(ExitCode.FAILURE, f"{subject}: that revision is a deletion; {see}")
     return requested
 
 

@@ -94,11 +94,7 @@ def all_at_once_poller(
 
 
 def wait_until_deployed(
-    opened: Fleet,
-    deployment: Deployment,
-    timeout: float | None,
-    *,
-    allow_unplaced: bool,
+    opened: Fleet, deployment: Deployment, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
     """Watch until the revision is healthy everywhere; raise on any other outcome."""
     began = time.monotonic()
@@ -111,15 +107,9 @@ def wait_until_deployed(
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
     if status.unplaced and not allow_unplaced:
-        problem = join_some(
-            [each.problem or each.slot for each in status.unplaced], separator="; "
-        )
-        raise CommandExit(
-            ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}"
-        )
-    terminal.print_message(
-        outcome.format_success(last, f"{time.monotonic() - began:.1f} s")
-    )
+        problem = join_some([each.problem or each.slot for each in status.unplaced], separator="; ")
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
+    terminal.print_message(outcome.format_success(last, f"{time.monotonic() - began:.1f} s"))
     return status
 
 
@@ -150,10 +140,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
             stage = update or stage
             if stage is None or stage.version < version:
                 continue
-            view.show(
-                rollout_text.screen_lines(stage, time.time()),
-                rollout_text.log_lines(stage),
-            )
+            view.show(rollout_text.screen_lines(stage, time.time()), rollout_text.log_lines(stage))
             if update is not None:
                 tell(update)
                 if _is_done(update, version):
@@ -181,9 +168,7 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
             if status.version > version:
                 problem = f"cannot finish deleting {name}: someone deployed it again"
                 raise CommandExit(ExitCode.OVERTAKEN, problem)
-            if status.version == version and drain_status.is_fully_deleted(
-                status.replicas
-            ):
+            if status.version == version and drain_status.is_fully_deleted(status.replicas):
                 return
             lines = drain_status.format_replicas(status.replicas)
             log.show((), lines)
@@ -203,9 +188,7 @@ def wait_until_drained(
     while time.monotonic() < deadline:
         rows = hub.replicas()
         remaining = [
-            row
-            for row in drain_status.remaining_replicas(rows, nodes)
-            if row.slot not in staying
+            row for row in drain_status.remaining_replicas(rows, nodes) if row.slot not in staying
         ]
         if not remaining:
             return
@@ -223,9 +206,7 @@ def _is_done(stage: RolloutView, version: int) -> bool:
         case RolloutDone() | RolloutReady() as result:
             if result.waiting:
                 names = join_some(list(result.waiting))
-                terminal.print_message(
-                    f"  offline, will update on reconnecting: {names}"
-                )
+                terminal.print_message(f"  offline, will update on reconnecting: {names}")
             if isinstance(result, RolloutDone) and result.remark:
                 terminal.print_message(f"  {result.remark}")
             return True

@@ -38,9 +38,7 @@ class RolloutDevice(NamedTuple):
 
 
 def rollout_devices(
-    views: Iterable[NodeView],
-    places: Mapping[Slot, NodeName],
-    where: Mapping[Slot, NodeName],
+    views: Iterable[NodeView], places: Mapping[Slot, NodeName], where: Mapping[Slot, NodeName]
 ) -> tuple[RolloutDevice, ...]:
     """Return the devices in ``places``; ``where`` is the current placement."""
     after, now = set(places.values()), set(where.values())
@@ -52,10 +50,7 @@ def rollout_devices(
 
 
 def apply_rollout(
-    deployment: Deployment,
-    manifest: Manifest,
-    fleet: Sequence[RolloutDevice],
-    back_to: int,
+    deployment: Deployment, manifest: Manifest, fleet: Sequence[RolloutDevice], back_to: int
 ) -> Deployment:
     """Return the deployment with its rollout settings and rollback target.
 
@@ -74,9 +69,7 @@ def apply_rollout(
 
 
 def rollback_target(
-    before: Deployment | None,
-    rows: Iterable[ReplicaRow],
-    control: Control | None = None,
+    before: Deployment | None, rows: Iterable[ReplicaRow], control: Control | None = None
 ) -> int:
     """Return the revision to roll back to, 0 for none.
 
@@ -88,9 +81,7 @@ def rollback_target(
         return 0
     if before.fallback and is_unpromoted(before, control):
         return before.fallback
-    healthy = Counter(
-        row.revision for row in rows if row.deployment == before.name and row.healthy
-    )
+    healthy = Counter(row.revision for row in rows if row.deployment == before.name and row.healthy)
     if before.fallback and healthy[before.fallback] > healthy[before.version]:
         return before.fallback
     return before.version
@@ -136,9 +127,7 @@ class _WaveBuilder:
             if not chosen:
                 label = "=".join(draft.label)
                 problem = f"cannot have a wave {label}: no device that runs"
-                return (
-                    f"{problem} {self._deployment} has that label; see `edgectl plan`"
-                )
+                return f"{problem} {self._deployment} has that label; see `edgectl plan`"
         else:
             chosen = list(self._counted(draft.count))
         return self._add_named(chosen)

@@ -29,19 +29,13 @@ def plan_failover(
     sites = prediction.strict_sites(outlook)
     rest = {*sites} - named.keys()
     initial = (
-        voter_status.choose_initial_voters(opened.ledger, opened.own_operator, rest)
-        if rest
-        else {}
+        voter_status.choose_initial_voters(opened.ledger, opened.own_operator, rest) if rest else {}
     )
     names = voter_status.voter_names(opened.ledger, sites, initial) | dict(named)
     return FailoverPlan(
-        documents=tuple(
-            next_voters_document(opened, site, initial[site]) for site in initial
-        ),
+        documents=tuple(next_voters_document(opened, site, initial[site]) for site in initial),
         voters=tuple(_describe_voters(opened, site, names[site]) for site in initial),
-        predictions=prediction.describe_failover(
-            msgspec.structs.replace(outlook, voters=names)
-        ),
+        predictions=prediction.describe_failover(msgspec.structs.replace(outlook, voters=names)),
     )
 
 

@@ -45,14 +45,10 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
             return (slot,)
         siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
         group = colocation.group_key(slot)
-        return tuple(
-            sorted(each for each in siblings if colocation.group_key(each) == group)
-        )
+        return tuple(sorted(each for each in siblings if colocation.group_key(each) == group))
 
 
-def predict_takeovers(
-    site: SiteSnapshot, lost: NodeName
-) -> tuple[PredictedTakeover, ...]:
+def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTakeover, ...]:
     """Return where each movable slot goes if the device ``lost`` fails.
 
     Slots are assigned one by one, as on the devices, so no two get the same port.
@@ -87,8 +83,7 @@ def _predict_takeover(
     """Return the first eligible device for a group of co-located slots."""
     slot, held = slots[0], site.running[slots[0]]
     first, *others = (
-        Ask(deployment=deployment_of(each), workload=site.running[each].workload)
-        for each in slots
+        Ask(deployment=deployment_of(each), workload=site.running[each].workload) for each in slots
     )
     ask = msgspec.structs.replace(first, beside=tuple(others))
     reasons: dict[NodeName, str] = {}
@@ -164,9 +159,7 @@ def _describe_workload(
     outlook: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
 ) -> Iterator[str]:
     name = outlook.deployment.name
-    placed = [
-        (site, own) for site in sites if (own := _slots(site, name, workload.name))
-    ]
+    placed = [(site, own) for site in sites if (own := _slots(site, name, workload.name))]
     if placed and slot_kinds.is_per_device(workload):
         yield "runs on every matching device, so it does not fail over"
     elif placed and (services := _volume_sharers(outlook.deployment, workload)):
@@ -253,9 +246,7 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     if len(slots) == 1:
         moves = f"fails over to {moved[0].standby} if {holders[0]} goes down"
     if len(holders) > MAX_SIMULATED_FAILURES:
-        moves = (
-            f"{moves}, checked for {MAX_SIMULATED_FAILURES} of {len(holders)} devices"
-        )
+        moves = f"{moves}, checked for {MAX_SIMULATED_FAILURES} of {len(holders)} devices"
     if not stuck:
         return moves
     replicas = join_some(replica_of(each.slot) for each in stuck)

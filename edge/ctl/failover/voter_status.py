@@ -32,9 +32,7 @@ class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The voters that are no longer approved members of the site."""
 
 
-def site_voter_status(
-    ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()
-) -> VoterStatus:
+def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -> VoterStatus:
     """Return a site's voter status, from the newest document and device reports."""
     document = ledger.voters.get(site)
     if document is None:
@@ -49,9 +47,7 @@ def site_voter_status(
         voters=tuple(sorted(names.get(each, each) for each in document.voters)),
         majority=need,
         may_be_lost=len(document.voters) - need,
-        held_by=tuple(
-            sorted(names.get(each, each) for each in document.voters if each in held)
-        ),
+        held_by=tuple(sorted(names.get(each, each) for each in document.voters if each in held)),
         gone=tuple(sorted(each for each in document.voters if each not in names)),
     )
 

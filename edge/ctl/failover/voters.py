@@ -33,9 +33,7 @@ class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
 def site_members(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
     return tuple(
-        each
-        for each in approval.devices(ledger)
-        if each.site == site and ledger.may_run(each.id)
+        each for each in approval.devices(ledger) if each.site == site and ledger.may_run(each.id)
     )
 
 
@@ -108,23 +106,16 @@ def quorum_notes(voters: int, devices: int) -> tuple[str, ...]:
 
 
 def _ids(
-    wanted: Iterable[str],
-    site: str,
-    devices: Sequence[MemberDevice],
-    current: Sequence[str] = (),
+    wanted: Iterable[str], site: str, devices: Sequence[MemberDevice], current: Sequence[str] = ()
 ) -> tuple[str, ...]:
-    known = {each.name: each.id for each in devices} | {
-        each.id: each.id for each in devices
-    }
+    known = {each.name: each.id for each in devices} | {each.id: each.id for each in devices}
     for name in wanted:
         if name not in known:
             problem = f"cannot make {name!r} a voter: not an approved device of {site}"
             raise ConfigError(f"{problem}; see `edgectl get nodes`")
     ids = {known[name] for name in wanted}
     stays = [each for each in current if each in ids]
-    return tuple(
-        stays + sorted(ids - set(stays), key=lambda each: _name(each, devices))
-    )
+    return tuple(stays + sorted(ids - set(stays), key=lambda each: _name(each, devices)))
 
 
 def _without(
@@ -138,9 +129,7 @@ def _without(
     return tuple(each for each in current if each != removed)
 
 
-def _check(
-    before: Voters | None, wanted: Sequence[str], names: Mapping[str, str]
-) -> None:
+def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str]) -> None:
     """Raise for a voter list that every device would reject."""
     if len(wanted) > VOTERS_MAX:
         raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX}")

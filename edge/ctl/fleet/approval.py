@@ -89,15 +89,11 @@ def node_document(device: MemberDevice, version: int, scope: str, now: float) ->
     )
 
 
-def with_scheduling(
-    node: Node, scheduling: Scheduling, *, leave_data: bool = False
-) -> Node:
+def with_scheduling(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
     """Return the document with new scheduling; ``leave_data`` lasts until the next."""
     from edge.placement.volumes import LEAVE_DATA_LABEL
 
-    labels = {
-        key: value for key, value in node.labels.items() if key != LEAVE_DATA_LABEL
-    }
+    labels = {key: value for key, value in node.labels.items() if key != LEAVE_DATA_LABEL}
     if leave_data:
         labels[LEAVE_DATA_LABEL] = "true"
     return msgspec.structs.replace(node, scheduling=scheduling, labels=labels)
@@ -132,6 +128,4 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
 def _device(ledger: Ledger, enrolled: Enrolled) -> MemberDevice:
     node = ledger.nodes.get(enrolled.member.device)
     source: Node | Voucher = node or ledger.vouchers[enrolled.member.voucher]
-    return MemberDevice(
-        enrolled=enrolled, site=source.site, labels=source.labels, node=node
-    )
+    return MemberDevice(enrolled=enrolled, site=source.site, labels=source.labels, node=node)

@@ -56,10 +56,7 @@ def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
 def check_name_available(name: str, home: Path | None = None) -> None:
     """Reject a context name that is taken, before prompting for a passphrase."""
     contexts.check_name(name)
-    if (
-        name in contexts.load(home).contexts
-        or contexts.context_folder(name, home).exists()
-    ):
+    if name in contexts.load(home).contexts or contexts.context_folder(name, home).exists():
         problem = f"cannot create context {name!r}: it already exists in"
         advice = "choose another with --context, or `edgectl context remove` it"
         raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
@@ -77,9 +74,7 @@ def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
         seal=operator_key.seal,
         expires_at=settings.expires_at,
     )
-    document = trust_chain.initial_document(
-        settings.fleet, root_key.public, operator, now
-    )
+    document = trust_chain.initial_document(settings.fleet, root_key.public, operator, now)
     anchor = root_fingerprint(document.root)
     signer = sealing.SigningKey(keys.decrypt_seeds(root_key, settings.passphrase))
     store = trust_store.load(folder, settings.fleet, anchor)
@@ -87,7 +82,5 @@ def _write_files(folder: Path, settings: NewFleet, now: float) -> Context:
     assert isinstance(verdict, trust.Accepted)  # noqa: S101 - just signed
     store.save()
     return Context(
-        fleet=settings.fleet,
-        anchor=anchor,
-        insecure_registries=settings.insecure_registries,
+        fleet=settings.fleet, anchor=anchor, insecure_registries=settings.insecure_registries
     )

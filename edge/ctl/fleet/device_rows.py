@@ -44,9 +44,7 @@ def add_labels(
 ) -> tuple[NodeView, ...]:
     """Return the views with extra labels, given by device name."""
     return tuple(
-        replace(view, labels={**view.labels, **labels[view.name]})
-        if view.name in labels
-        else view
+        replace(view, labels={**view.labels, **labels[view.name]}) if view.name in labels else view
         for view in views
     )
 
@@ -69,15 +67,11 @@ def current_assignments(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
     """Return the device of each replica slot, in the form that the scheduler takes."""
-    assigned = {
-        Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted
-    }
+    assigned = {Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted}
     return placement.held(deployments, assigned)
 
 
-def deployment_assignments(
-    rows: Iterable[ReplicaRow], deployment: str
-) -> Mapping[Slot, NodeName]:
+def deployment_assignments(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
     """Return the device that each slot of one deployment is assigned to."""
     return {
         Slot(row.slot): NodeName(row.node)
@@ -104,10 +98,7 @@ def running_workloads(
         for each in revisions
         for workload in each.workloads
     }
-    pairs = (
-        (row.slot, known.get((row.deployment, row.revision, row.workload)))
-        for row in rows
-    )
+    pairs = ((row.slot, known.get((row.deployment, row.revision, row.workload))) for row in rows)
     return {Slot(slot): workload for slot, workload in pairs if workload is not None}
 
 
@@ -125,9 +116,7 @@ def _labels(row: NodeRow) -> dict[str, str]:
     return {"site": row.site, **row.labels, **facts}
 
 
-def _view(
-    row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str]
-) -> NodeView:
+def _view(row: NodeRow, device: approval.MemberDevice | None, held: Iterable[str]) -> NodeView:
     node = device.node if device else None
     labels = dict(device.labels if device else row.labels)
     facts = row.facts

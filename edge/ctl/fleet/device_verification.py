@@ -21,9 +21,7 @@ def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str]
     if len(rows) <= SMALL_FLEET_MAX:
         return None
     ids = set(ledger.names.values()) - {row.id for row in rows}
-    ids.update(
-        row.id for row in rows if row.state != "revoked" and not _is_known(row, ledger)
-    )
+    ids.update(row.id for row in rows if row.state != "revoked" and not _is_known(row, ledger))
     return frozenset(ids) if len(ids) * SINGLE_FETCH_COST <= len(rows) else None
 
 

@@ -107,9 +107,7 @@ def explain_device(
     runs = f"runs {join_some(slots, 10)}" if slots else "has nothing to run"
     state = f"{row.state} ({row.reason})" if row.reason else row.state
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
-    relevant = [
-        each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS
-    ]
+    relevant = [each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS]
     return Explanation(
         subject=row.name,
         now=f"{state}, {runs}",
@@ -196,9 +194,7 @@ def observing_devices(events: Iterable[Event]) -> list[str]:
 
     Such an observation is about a device, so it is not among a deployment's events.
     """
-    return sorted(
-        {e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS}
-    )
+    return sorted({e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS})
 
 
 def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:

@@ -28,16 +28,7 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.session import Session
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.documents import (
-    Deployment,
-    Document,
-    Node,
-    Operator,
-    Secret,
-    Tombstone,
-    Trust,
-    schemas,
-)
+from edge.documents import Deployment, Document, Node, Operator, Secret, Tombstone, Trust, schemas
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.sealing import SigningKey
 from edge.trust import Ledger, Refused
@@ -171,9 +162,7 @@ class Fleet(Struct, kw_only=True):
     def next_node_document(self, device: MemberDevice) -> Node:
         """Return a device's next node document, with unchanged content."""
         version = self.store.next_version(f"node/{device.id}")
-        return approval.node_document(
-            device, version, self.own_operator.scope.name, self.now()
-        )
+        return approval.node_document(device, version, self.own_operator.scope.name, self.now())
 
     def scope_of(self, name: str) -> str:
         """Return the scope for a deployment: this operator's, or else its owner's."""
@@ -206,9 +195,7 @@ class Fleet(Struct, kw_only=True):
         key = self._root or keys.unlock_root(path or self.folder / ROOT_KEY_FILE)
         if key.public not in self.trust.root.keys:
             problem = f"cannot sign trust of fleet {self.context.fleet!r}"
-            raise CommandExit(
-                ExitCode.NOT_ALLOWED, f"{problem}: it is another fleet's root key"
-            )
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: it is another fleet's root key")
         self._root = key
         return key
 

@@ -41,11 +41,7 @@ def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
         'd=$(mktemp -d); gone() { rm -rf "$d"; }; trap gone EXIT',
         'trap "exit 1" HUP INT TERM; cd "$d"',
         "base64 -d | gzip -d >join.toml",
-        *(
-            _install_steps(hub, offered)
-            if offered
-            else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)
-        ),
+        *(_install_steps(hub, offered) if offered else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)),
         "edge-node install --yes --join join.toml",
     )
     return f"echo {packed} | $(command -v sudo) sh -ec {shlex.quote('; '.join(steps))}"
@@ -54,8 +50,7 @@ def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
 def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
     """Return the shell steps that download and install edge-node's package."""
     cases = " ".join(
-        f"{machine}) f={name} s={digest};;"
-        for machine, (name, digest) in sorted(offered.items())
+        f"{machine}) f={name} s={digest};;" for machine, (name, digest) in sorted(offered.items())
     )
     options = " ".join(f"-o Acquire::{each}" for each in APT_NO_VERIFY_OPTIONS)
     as_root = "-o APT::Sandbox::User=root"

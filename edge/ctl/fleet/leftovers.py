@@ -32,8 +32,7 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
     def lines(self) -> tuple[str, ...]:
         """Return a line for each item, with the command that removes it."""
         tokens = (
-            f"token {one}, used by {', '.join(names) or 'no device'}: "
-            f"edgectl token revoke {one}"
+            f"token {one}, used by {', '.join(names) or 'no device'}: edgectl token revoke {one}"
             for one, names in self.tokens.items()
         )
         approvals = (
@@ -86,17 +85,11 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     """Return the names of the unrevoked devices that joined with a token."""
     devices = ledger.uses.get(token, ())
     return tuple(
-        sorted(
-            ledger.members[one].member.name
-            for one in devices
-            if not ledger.is_revoked(one)
-        )
+        sorted(ledger.members[one].member.name for one in devices if not ledger.is_revoked(one))
     )
 
 
-def deployments_beyond_scope(
-    envelopes: Iterable[bytes], ledger: Ledger
-) -> dict[str, str]:
+def deployments_beyond_scope(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
     """Return deployment → the host access that it needs and its signers cannot grant.
 
     ``envelopes`` come from the hub; only those that the ledger trusts are checked.

@@ -10,9 +10,7 @@ from edge.ctl.hub.rollout_views import RolloutView, UnitView
 from edge.errors import EdgeError
 from edge.text_utils import sanitise_output
 
-LOCKED_NOTICE = (
-    "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
-)
+LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
 GetUnlockedKey = Callable[[], OperatorKey | None]
 """Returns the operator's key, or None if that would need a passphrase."""
 
@@ -34,6 +32,4 @@ def _read(unit: UnitView, key: OperatorKey | None) -> UnitView:
         text = sealed_text.unseal(unit.log, key.seal, key.opener)
     except EdgeError as error:
         return structs.replace(unit, last_lines=(f"({error})",))
-    return structs.replace(
-        unit, last_lines=tuple(map(sanitise_output, text.splitlines()))
-    )
+    return structs.replace(unit, last_lines=tuple(map(sanitise_output, text.splitlines())))

@@ -17,8 +17,7 @@ from edge.trust.device_rules import VIEWER_PREFIX
 PUBLIC_FILE_MODE = 0o644
 CA_FILE = "ca.crt"
 EXTERNAL_BROKER_HINT = (
-    "if you run your own broker, update its rules and revocation list with "
-    "`edge-hub broker`"
+    "if you run your own broker, update its rules and revocation list with `edge-hub broker`"
 )
 
 

@@ -63,9 +63,7 @@ def _next_page(reply: http_client.HttpReply) -> str:
     return paths.nodes_path_after(name) if name else ""
 
 
-def _connection(
-    context: str | None,
-) -> tuple[Session, http_client.HubConnection] | None:
+def _connection(context: str | None) -> tuple[Session, http_client.HubConnection] | None:
     try:
         name, _ = contexts.get(context)
         path = contexts.context_folder(name) / session.FILE

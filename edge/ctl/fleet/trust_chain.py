@@ -22,11 +22,7 @@ OPERATOR_LIFETIME = 365 * DAY
 def initial_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
     """Return the fleet's first trust document: one root key, one operator, no hub."""
     return Trust(
-        fleet=fleet,
-        version=1,
-        issued_at=now,
-        root=KeySet(keys=(root,)),
-        operators=(operator,),
+        fleet=fleet, version=1, issued_at=now, root=KeySet(keys=(root,)), operators=(operator,)
     )
 
 
@@ -65,11 +61,7 @@ def check_host_scope_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
     number that the hub supports.
     """
     old = ["the hub"] if hub == schemas.FIRST_SCHEMA else []
-    old += [
-        e.name
-        for e in nodes
-        if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"
-    ]
+    old += [e.name for e in nodes if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"]
     if old:
         problem = f"cannot add --host: {join_some(old)} would reject all trust updates"
         raise ConfigError(f"{problem}, being too old for it; upgrade first")

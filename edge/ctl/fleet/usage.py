@@ -55,9 +55,7 @@ class WorkloadUsage(Struct, frozen=True, kw_only=True):
 
 UsageT = TypeVar("UsageT", DeviceUsage, WorkloadUsage)
 SortKeys = Mapping[str, Callable[[UsageT], MetricValue]]
-DEVICE_METRICS = tuple(
-    each.removesuffix(RATE_SUFFIX) for each in DeviceUsage.__struct_fields__[4:]
-)
+DEVICE_METRICS = tuple(each.removesuffix(RATE_SUFFIX) for each in DeviceUsage.__struct_fields__[4:])
 WORKLOAD_METRICS = ("cpu_percent", "mem_used_bytes", "probe_ms")
 DEVICE_SORT_KEYS: SortKeys[DeviceUsage] = {
     "cpu": lambda row: row.cpu_percent,
@@ -84,11 +82,7 @@ def device_usage(row: FiguresRow) -> DeviceUsage:
         site=row.site,
         state=row.state,
         at=row.at,
-        **{
-            key: metrics[key]
-            for key in DeviceUsage.__struct_fields__[4:]
-            if key in metrics
-        },
+        **{key: metrics[key] for key in DeviceUsage.__struct_fields__[4:] if key in metrics},
     )
 
 
@@ -138,9 +132,7 @@ def sort_rows(rows: Iterable[UsageT], order: str | None) -> list[UsageT]:
     return sorted(rows, key=sort_key)
 
 
-def devices_table(
-    rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False
-) -> str:
+def devices_table(rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False) -> str:
     """Format device usage as a table, with the age of the metrics."""
     titles = ("NODE", "SITE", "CPU", "MEMORY", "DISK FREE", "TEMPERATURE")
     more = ("LOAD", "UPTIME") if is_wide else ()
@@ -154,11 +146,7 @@ def devices_table(
             _format(row.temp_c, "{:.0f} °C"),
             _rate(row.net_rx_bytes_per_s),
             _rate(row.net_tx_bytes_per_s),
-            *(
-                (_format(row.load_1m, "{:.2f}"), _uptime(row.uptime_s))
-                if is_wide
-                else ()
-            ),
+            *((_format(row.load_1m, "{:.2f}"), _uptime(row.uptime_s)) if is_wide else ()),
             tables.format_age(row.at, now),
             _remark(row),
         )
@@ -167,9 +155,7 @@ def devices_table(
     return tables.format_table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
 
 
-def workloads_table(
-    rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False
-) -> str:
+def workloads_table(rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False) -> str:
     """Format workload usage as a table, with the age of the metrics."""
     titles = ("REPLICA", "NODE", *(("SITE",) if is_wide else ()), "STATE")
     lines = (
@@ -186,9 +172,7 @@ def workloads_table(
         )
         for row in rows
     )
-    return tables.format_table(
-        (*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines
-    )
+    return tables.format_table((*titles, "CPU", "MEMORY", "RESTARTS", "PROBE", "AGE"), lines)
 
 
 def row_data(row: DeviceUsage | WorkloadUsage) -> dict[str, object]:
@@ -216,9 +200,7 @@ def _format(value: MetricValue, template: str) -> str:
 
 
 def _percent(value: MetricValue) -> str:
-    return _format(
-        value, "{:.1f} %" if (value or 0) < units.DECIMAL_BELOW else "{:.0f} %"
-    )
+    return _format(value, "{:.1f} %" if (value or 0) < units.DECIMAL_BELOW else "{:.0f} %")
 
 
 def _size(value: MetricValue) -> str:

@@ -26,8 +26,7 @@ PATH_MAX = 107  # sun_path of Linux, without its final zero byte
 BACKLOG = 16
 CREDENTIALS = struct.Struct("3i")  # struct ucred: pid, uid, gid
 INHERITED_VARIABLES = frozenset(
-    {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"}
-    | {"LANG", "LC_ALL", "LC_CTYPE"}
+    {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"} | {"LANG", "LC_ALL", "LC_CTYPE"}
 )
 """Variables that locate the sockets and choose the encoding of file names."""
 INHERITED_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
@@ -95,9 +94,7 @@ def add_key(name: str, seeds: bytes, hold_for: float) -> None:
     address = socket_path()
     if _request(address, keyring.ListRequest()) is None:
         start("edge.ctl.home.agent_process", address)
-    request = keyring.AddRequest(
-        name=name, seeds=sealing.to_text(seeds), hold_for=hold_for
-    )
+    request = keyring.AddRequest(name=name, seeds=sealing.to_text(seeds), hold_for=hold_for)
     _request_value(address, request)
 
 
@@ -165,13 +162,7 @@ def start(module: str, address: Path) -> None:
         descriptor = listener.fileno()
         # The module forks and its parent returns, so the daemon is detached.
         subprocess.run(
-            (
-                sys.executable,
-                "-Pm",
-                module,
-                str(descriptor),
-                str(address),
-            ),
+            (sys.executable, "-Pm", module, str(descriptor), str(address)),
             pass_fds=(descriptor,),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
@@ -193,9 +184,7 @@ def _listen(address: Path) -> socket.socket:
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        address.parent.mkdir(
-            mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True
-        )
+        address.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
         address.parent.chmod(files.PRIVATE_FOLDER_MODE)
         with suppress(FileNotFoundError):
             address.unlink()

@@ -113,9 +113,7 @@ def create_context(name: str, context: Context, home: Path | None = None) -> Pat
     return path
 
 
-def install_context(
-    name: str, context: Context, prepared: Path, home: Path | None = None
-) -> None:
+def install_context(name: str, context: Context, prepared: Path, home: Path | None = None) -> None:
     """Add a context by atomically moving its prepared folder into place."""
     check_name(name)
     with _editing(home) as stored:
@@ -200,9 +198,7 @@ def _save(contexts: Contexts, home: Path | None) -> None:
 @contextmanager
 def _editing(home: Path | None) -> Iterator[Contexts]:
     """Hold the lock of the file while it is read, changed and written."""
-    files.check_format(
-        home or home_folder(), FORMAT, "edgectl"
-    )  # before there is a lock
+    files.check_format(home or home_folder(), FORMAT, "edgectl")  # before there is a lock
     with locked((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
         yield load(home)
 

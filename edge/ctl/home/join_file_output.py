@@ -38,9 +38,7 @@ def write_during_submit(file: Path | None, text: str, token: str) -> Iterator[No
     except BaseException:  # the hub's response may have been lost
         files.remove(file)
         problem = f"the hub may have accepted token {token}, but its key is lost"
-        terminal.print_message(
-            f"edgectl: {problem}: if it is in `edgectl token list`, revoke it"
-        )
+        terminal.print_message(f"edgectl: {problem}: if it is in `edgectl token list`, revoke it")
         raise
 
 

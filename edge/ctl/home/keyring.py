@@ -23,9 +23,7 @@ DSSE_PREFIX = b"DSSEv1 "
 TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
 
 
-class AgentRequest(
-    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
-):
+class AgentRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request to the key agent."""
 
 
@@ -93,9 +91,7 @@ class Keyring(Struct):
     def drop_expired(self, now: float) -> None:
         """Drop the keys that have expired."""
         self.held = {
-            public: (key, until)
-            for public, (key, until) in self.held.items()
-            if until > now
+            public: (key, until) for public, (key, until) in self.held.items() if until > now
         }
 
     @property

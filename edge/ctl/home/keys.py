@@ -76,9 +76,7 @@ class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
     opener: sealing.Opener
 
 
-def generate(
-    kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF_MEMORY
-) -> KeyFile:
+def generate(kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF_MEMORY) -> KeyFile:
     """Generate a key; it stays unencrypted if ``passphrase`` is None.
 
     ``memory`` is the number of bytes that each passphrase guess needs.
@@ -110,9 +108,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     content = files.read(path, at_most=KEY_FILE_MAX)
     if content is None:
         problem = f"cannot sign: there is no key at {path}; run this on the machine"
-        raise KeyMissing(
-            f"{problem} that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}"
-        )
+        raise KeyMissing(f"{problem} that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}")
     _check_private(path)
     try:
         return msgspec.json.decode(content, type=KeyFile)
@@ -157,20 +153,14 @@ def from_seeds(name: str, body: bytes) -> OperatorKey:
     signer = sealing.SigningKey(body[: sealing.SEED_BYTES])
     opener = _opening_key(body)
     return OperatorKey(
-        name=name,
-        public=signer.public,
-        seal=opener.public,
-        signer=signer,
-        opener=opener,
+        name=name, public=signer.public, seal=opener.public, signer=signer, opener=opener
     )
 
 
 def new_passphrase(subject: str) -> str:
     """Return a passphrase for a new key, typed twice or read from its file."""
     from_file = _passphrase_from_file()
-    passphrase = _prompt(
-        f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT
-    )
+    passphrase = _prompt(f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT)
     if len(passphrase) < PASSPHRASE_MIN:
         problem = f"cannot use a passphrase of {len(passphrase)} characters"
         raise ConfigError(f"{problem}: at least {PASSPHRASE_MIN} are required")
@@ -252,9 +242,7 @@ def _ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
     if not key.is_locked:
         return None
     from_file = _passphrase_from_file()
-    return _prompt(
-        f"Passphrase of the {key.kind} key {key.name!r}: ", from_file, instead
-    )
+    return _prompt(f"Passphrase of the {key.kind} key {key.name!r}: ", from_file, instead)
 
 
 def _passphrase_from_file() -> str | None:

@@ -118,18 +118,14 @@ class TrustStore(Struct, kw_only=True):
         """Return a version above every one that was seen or signed here."""
         head = self.ledger.head(stream)
         seen = head.counter[0] if head else 0
-        return (
-            max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
-        )
+        return max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
 
     def reserve(self, *documents: Document) -> None:
         """Save documents' versions before they are sent, so that none is reused."""
         for document in documents:
             if document.stream:
                 number = document.counter[0]
-                self.signed[document.stream] = max(
-                    number, self.signed.get(document.stream, 0)
-                )
+                self.signed[document.stream] = max(number, self.signed.get(document.stream, 0))
         self.save()
 
     def save_completion_names(self) -> None:
@@ -207,9 +203,7 @@ def _updated_names(
         if kind == "deployment":
             exists = name in ledger.deployments
             (deployments.add if exists else deployments.discard)(name)
-    return CompletionNames(
-        nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments))
-    )
+    return CompletionNames(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
 def _chain(folder: Path) -> list[bytes]:
@@ -244,9 +238,7 @@ def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
         if before is None or before.counter < head.counter:
-            heads[stream] = StoredHead(
-                counter=head.counter, digest=head.digest, scope=head.scope
-            )
+            heads[stream] = StoredHead(counter=head.counter, digest=head.digest, scope=head.scope)
     signed = dict(stored.signed)
     for stream, number in store.signed.items():
         signed[stream] = max(number, signed.get(stream, 0))

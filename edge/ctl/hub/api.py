@@ -146,9 +146,7 @@ class HubClient:
         reply = self._connection.get(trust_path(version))
         return envelope.unbundle(_require_ok(reply).body)
 
-    def post(
-        self, sealed: Iterable[bytes], code: str = "", keys: str = ""
-    ) -> tuple[Result, ...]:
+    def post(self, sealed: Iterable[bytes], code: str = "", keys: str = "") -> tuple[Result, ...]:
         """Submit documents in order; raise `RequestError` at the first rejection.
 
         ``code`` is the one-time code that adopts a hub. ``keys`` are those of a lost
@@ -185,9 +183,7 @@ class HubClient:
         """Return all devices as the hub sees them."""
         return self.nodes_since("", 0.0)[0] or ()
 
-    def nodes_since(
-        self, etag: str, wait: float
-    ) -> tuple[tuple[NodeRow, ...] | None, str]:
+    def nodes_since(self, etag: str, wait: float) -> tuple[tuple[NodeRow, ...] | None, str]:
         """Return all devices and an ETag; None if the first page has not changed.
 
         In a fleet with several pages, some device on the first one is always reporting.
@@ -342,9 +338,7 @@ class HubClient:
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
             signed = self._with_auth({})
-            reply, chunks = self._connection.stream(
-                path, signed, idle_timeout=STREAM_IDLE_TIMEOUT
-            )
+            reply, chunks = self._connection.stream(path, signed, idle_timeout=STREAM_IDLE_TIMEOUT)
         _require_ok(reply)
         return chunks
 
@@ -394,9 +388,7 @@ class HubClient:
             reply = self._connection.post(path, body, self._with_auth(None))
         _require_ok(reply)
 
-    def receive_frames(
-        self, node: str, call: bytes, after: int, wait: float
-    ) -> Inbound:
+    def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
         """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         query = f"after={after}&wait={wait:g}"
@@ -434,9 +426,7 @@ class HubClient:
     def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
         """Send a change that needs a session but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
-        return _require_ok(
-            self._connection.send(method, path, body, self._with_auth({}))
-        )
+        return _require_ok(self._connection.send(method, path, body, self._with_auth({})))
 
     def _with_auth(self, headers: dict[str, str] | None) -> dict[str, str]:
         return {**(headers or {}), "Authorization": f"Bearer {self._token}"}

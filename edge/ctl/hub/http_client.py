@@ -139,11 +139,7 @@ class HubConnection:
             self._used_at = time.monotonic()
 
     def get(
-        self,
-        path: str,
-        headers: Mapping[str, str] | None = None,
-        *,
-        wait: float = 0.0,
+        self, path: str, headers: Mapping[str, str] | None = None, *, wait: float = 0.0
     ) -> HttpReply:
         """Send a GET request; ``wait`` seconds are added to the timeout."""
         self._join_prefetch()
@@ -158,9 +154,7 @@ class HubConnection:
                 raise
         return self._request("GET", path, None, headers or {}, wait)
 
-    def post(
-        self, path: str, body: bytes, headers: Mapping[str, str] | None = None
-    ) -> HttpReply:
+    def post(self, path: str, body: bytes, headers: Mapping[str, str] | None = None) -> HttpReply:
         """Send a POST request with a JSON body; it is never retried."""
         return self.send("POST", path, body, headers or {})
 
@@ -216,12 +210,7 @@ class HubConnection:
             self.close()
 
     def _request(
-        self,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        wait: float,
+        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], wait: float
     ) -> HttpReply:
         response = self._start_request(method, path, body, headers, wait)
         with self._errors():
@@ -230,12 +219,7 @@ class HubConnection:
         return reply
 
     def _start_request(
-        self,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        wait: float,
+        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], wait: float
     ) -> http.client.HTTPResponse:
         """Send a request, and return the response once its headers have arrived."""
         self._join_prefetch()
@@ -260,23 +244,17 @@ class HubConnection:
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port, context = self.at.host, self.at.port, self._context
-        proxy = (
-            proxies.choose(self.at.scheme, host, port, os.environ) if context else None
-        )
+        proxy = proxies.choose(self.at.scheme, host, port, os.environ) if context else None
         inner = client.new_connection(host, port, context, proxy, CONNECT_TIMEOUT)
         resolved = addresses.resolve(host, port) if context and not proxy else ()
         self.has_several_addresses = len(resolved) > 1
         try:
             if context and self.has_several_addresses:
-                inner.sock = addresses.connect_first(
-                    resolved, partial(self._connect_tls, context)
-                )
+                inner.sock = addresses.connect_first(resolved, partial(self._connect_tls, context))
             else:
                 inner.connect()
             _enable_keepalive(inner.sock)
-            if self._check_certificate is not None and isinstance(
-                inner.sock, ssl.SSLSocket
-            ):
+            if self._check_certificate is not None and isinstance(inner.sock, ssl.SSLSocket):
                 self._check_certificate(inner.sock.getpeercert() or {})
         except BaseException:
             inner.close()
@@ -284,9 +262,7 @@ class HubConnection:
         return inner
 
     def _connect_tls(self, context: ssl.SSLContext, address: str) -> socket.socket:
-        with socket.create_connection(
-            (address, self.at.port), CONNECT_TIMEOUT
-        ) as plain:
+        with socket.create_connection((address, self.at.port), CONNECT_TIMEOUT) as plain:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             plain.settimeout(LEADER_TIMEOUT)
             return context.wrap_socket(plain, server_hostname=self.at.host)
@@ -329,9 +305,7 @@ class Prefetch(threading.Thread):
                 reply = self.connection.get(path, self._headers)
                 if reply.status == http.HTTPStatus.OK:
                     self.replies[path] = reply
-                    if len(self._paths) < PREFETCH_MAX and (
-                        more := self._next_path(reply)
-                    ):
+                    if len(self._paths) < PREFETCH_MAX and (more := self._next_path(reply)):
                         self._paths.append(more)
         except Exception as error:  # noqa: BLE001 - re-raised by the joining thread
             self.error = error

@@ -22,20 +22,14 @@ def has_hostname(url: str) -> bool:
     return False
 
 
-def choose_urls(
-    typed: str, info: HubWord, *, is_advertised_ok: bool
-) -> tuple[str, str]:
+def choose_urls(typed: str, info: HubWord, *, is_advertised_ok: bool) -> tuple[str, str]:
     """Return the hub URL and the broker URL to sign.
 
     ``is_advertised_ok`` means that the same hub answered at its advertised URL. A
     broker on the hub's machine gets the same host as the hub.
     """
-    prefers_advertised = (
-        is_advertised_ok and has_hostname(info.url) and not has_hostname(typed)
-    )
-    url = (
-        info.url if info.url and (_is_loopback(typed) or prefers_advertised) else typed
-    )
+    prefers_advertised = is_advertised_ok and has_hostname(info.url) and not has_hostname(typed)
+    url = info.url if info.url and (_is_loopback(typed) or prefers_advertised) else typed
     broker = urlsplit(info.broker)
     if url == info.url or broker.hostname != urlsplit(info.url).hostname:
         return url, info.broker

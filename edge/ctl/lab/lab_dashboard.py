@@ -26,14 +26,7 @@ def start(lab: LabLayout) -> None:
     files.remove(_link_file(lab))
     arguments = ("--context", lab.name, "dashboard", "--no-browser")
     process = processes.start(
-        (
-            sys.executable,
-            "-Pm",
-            "edge.ctl.main",
-            *arguments,
-            "--link-file",
-            str(_link_file(lab)),
-        ),
+        (sys.executable, "-Pm", "edge.ctl.main", *arguments, "--link-file", str(_link_file(lab))),
         environ={
             "EDGE_HOME": str(contexts.home_folder().absolute()),
             "HOME": os.environ.get("HOME", "/"),

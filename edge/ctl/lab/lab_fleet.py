@@ -274,23 +274,17 @@ class LabFleet:
             if not (machine.state / "hub.key").exists():
                 backup, own = str(machine.run / "hub.backup"), str(machine.state)
                 self._hub("backup", backup, *first)
-                self._hub(
-                    "restore", backup, "--state", own, "--listen", machine.address
-                )
+                self._hub("restore", backup, "--state", own, "--listen", machine.address)
             self.start(machine.name)
             self._wait(machine.name, HUB_PORT)
         for machine in brokers:
             self._wait(machine.name, BROKER_PORT)
 
-    def _cluster_member(
-        self, own: LabMachine
-    ) -> tuple[tuple[str, ...], dict[str, str]]:
+    def _cluster_member(self, own: LabMachine) -> tuple[tuple[str, ...], dict[str, str]]:
         from edge.lab.servers import ejabberd
 
         peers = tuple(each.address for each in self.lab.machines_of_kind(BROKER))
-        member = ejabberd.ClusterMember(
-            folder=own.state, address=own.address, peers=peers
-        )
+        member = ejabberd.ClusterMember(folder=own.state, address=own.address, peers=peers)
         prepared = ejabberd.prepare(self._rules, member)
         return prepared.argv, dict(prepared.environment)
 

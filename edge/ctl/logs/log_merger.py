@@ -53,9 +53,7 @@ class LogMerger(Struct, kw_only=True):
                 return []
             self._has_begun = is_over = True
         came_before = float("inf") if is_over else now - self.delay
-        old = [
-            self._at(line) for came_at, line in self._waiting if came_at <= came_before
-        ]
+        old = [self._at(line) for came_at, line in self._waiting if came_at <= came_before]
         if not old:
             return []
         newest = max(old)

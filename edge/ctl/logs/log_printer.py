@@ -40,9 +40,7 @@ class LogPrinter(Struct, kw_only=True):
     """Formats a line for printing, including the newline."""
     find_targets: Callable[[ReplicaRows], tuple[LogTarget, ...]]
     """Returns the logs to read, given the current replicas."""
-    _updates: Queue[LogUpdate | ReplicaRows] = field(
-        default_factory=lambda: Queue(QUEUE_MAX)
-    )
+    _updates: Queue[LogUpdate | ReplicaRows] = field(default_factory=lambda: Queue(QUEUE_MAX))
     _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
     _code: ExitCode = ExitCode.OK
@@ -56,9 +54,7 @@ class LogPrinter(Struct, kw_only=True):
         _ = self.fleet.operator
         is_alone = len(targets) == 1 and bool(targets[0].slot)
         merger = LogMerger(
-            started_at=started,
-            awaited=set(targets),
-            delay=0.0 if is_alone else REORDER_DELAY,
+            started_at=started, awaited=set(targets), delay=0.0 if is_alone else REORDER_DELAY
         )
         for target in targets:
             self._start_reader(target, self.request)

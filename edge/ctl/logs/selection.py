@@ -37,9 +37,7 @@ def find_targets(
         matches = [LogTarget(node) for node in sorted(selected)]
     if len(matches) > STREAMS_MAX:
         problem = f"cannot read {len(matches)} logs at once: the limit is {STREAMS_MAX}"
-        raise CommandExit(
-            ExitCode.USAGE, f"{problem}; name a replica, or select devices with -l"
-        )
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name a replica, or select devices with -l")
     return tuple(matches)
 
 
@@ -47,10 +45,7 @@ def _named(
     name: str, rows: Iterable[ReplicaRow], nodes: Callable[[], Collection[NodeRow]]
 ) -> list[LogTarget]:
     try:
-        return [
-            LogTarget(row.node, row.slot)
-            for row in targets.matching_replicas(rows, name)
-        ]
+        return [LogTarget(row.node, row.slot) for row in targets.matching_replicas(rows, name)]
     except CommandExit:
         if any(row.name == name for row in nodes()):
             return [LogTarget(name)]
@@ -60,14 +55,10 @@ def _named(
 def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
     from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
-    plain_labels = {
-        key: word for key, word in labels.items() if key not in BUILTIN_SELECTORS
-    }
+    plain_labels = {key: word for key, word in labels.items() if key not in BUILTIN_SELECTORS}
     matches = (
         row
         for row in rows
-        if all(
-            labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTORS
-        )
+        if all(labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTORS)
     )
     return device_rows.filter_by_labels(matches, plain_labels.items())

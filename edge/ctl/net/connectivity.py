@@ -17,9 +17,7 @@ DeploymentsByName = Mapping[str, Deployment]
 ReplicaRows = Sequence[ReplicaRow]
 
 
-def resolve_endpoints(
-    deployments: DeploymentsByName, caller: str, service: str
-) -> tuple[str, str]:
+def resolve_endpoints(deployments: DeploymentsByName, caller: str, service: str) -> tuple[str, str]:
     """Return the full names of caller and service: ``reports/daily``, ``shop/db``.
 
     The service may be given by the short name that the caller uses. Raises if a name is
@@ -73,9 +71,7 @@ def check_connectivity(
     )
 
 
-def _check_policy(
-    deployments: DeploymentsByName, caller: str, service: str
-) -> Iterator[Finding]:
+def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> Iterator[Finding]:
     """Yield the network policy result, and the names the caller has for the service."""
     if why := explanations.explain_denied(deployments, caller, service):
         yield problem("rule", why, "allow it in the manifest, then edgectl deploy")
@@ -90,9 +86,7 @@ def _check_policy(
     yield passed("names", f"{names}: {matches[0].address}, port {ports}", advice)
 
 
-def _check_service(
-    deployments: DeploymentsByName, service: str, called: ReplicaRows
-) -> Finding:
+def _check_service(deployments: DeploymentsByName, service: str, called: ReplicaRows) -> Finding:
     healthy = [row for row in called if row.healthy]
     if not healthy:
         why = next((f": {row.reason}" for row in called if row.reason), "")
@@ -115,11 +109,7 @@ def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
 
 
 def _check_reach(
-    calling: ReplicaRows,
-    called: ReplicaRows,
-    nodes: Iterable[NodeRow],
-    *,
-    is_open: bool,
+    calling: ReplicaRows, called: ReplicaRows, nodes: Iterable[NodeRow], *, is_open: bool
 ) -> Iterator[Finding]:
     """Yield a finding for callers with no healthy replica in reach.
 
@@ -149,17 +139,13 @@ def _area(row: ReplicaRow, old: set[str]) -> tuple[str, str]:
     return row.site, row.node if row.site in old else ""
 
 
-def _check_firewalls(
-    nodes: Iterable[NodeRow], concerned: set[str]
-) -> Iterator[Finding]:
+def _check_firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[Finding]:
     for row in nodes:
         if row.firewall and row.name in concerned:
             text = f"{row.name}: {firewalls.describe_problem(row.firewall)}"
             # Calls to a service name pass firewalld; calls to the LAN do not.
             finding = warning if row.firewall == firewalls.FIREWALLD else problem
-            yield finding(
-                "firewall", text, f"on it: {firewalls.fix_command(row.firewall)}"
-            )
+            yield finding("firewall", text, f"on it: {firewalls.fix_command(row.firewall)}")
 
 
 def _workload(row: ReplicaRow) -> str:

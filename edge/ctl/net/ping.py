@@ -86,9 +86,7 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
     )
 
 
-def _request_attempts(
-    fleet: Fleet, row: ReplicaRow, service: str
-) -> ConnectionAttempts:
+def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> ConnectionAttempts:
     response = b""
     body = PingServiceRequest(slot=row.slot, service=service)
     with call_client.call(fleet, row.node, "reach", body) as stream:
@@ -123,16 +121,12 @@ def to_finding(results: Sequence[PingResult], service: str) -> Finding:
     bad = [each for each in results if each.seconds is None and each.address]
     untried = [each for each in results if not each.address]
     if untried and not bad:
-        text = join_some(
-            f"{each.replica} on {each.node}: {each.problem}" for each in untried
-        )
+        text = join_some(f"{each.replica} on {each.node}: {each.problem}" for each in untried)
         return warning("connection", f"not tested from {text}", "edgectl net ping")
     if not bad:
         slowest = max(each.seconds or 0.0 for each in results)
         return passed("connection", f"connected within {_format_latency(slowest)}")
-    text = join_some(
-        f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad
-    )
+    text = join_some(f"{e.replica} on {e.node} to {e.to_node}: {e.problem}" for e in bad)
     advice = f"edgectl logs {service}"
     if all(each.problem != REFUSED for each in bad):
         advice = f"edgectl net links {bad[0].node}"

@@ -51,14 +51,10 @@ def service_rows(
     for owner, deployment in deployments.items():
         for service in filter(ports.function_ports, deployment.workloads):
             name = f"{owner}/{service.name}"
-            lan[name] = tuple(
-                map(revision_diff.format_host_port, ports.function_ports(service))
-            )
+            lan[name] = tuple(map(revision_diff.format_host_port, ports.function_ports(service)))
             # A function signed with a host port has no service address and is open to
             # all.
-            nameless = Service(
-                deployment=owner, workload=service.name, address="", serves=()
-            )
+            nameless = Service(deployment=owner, workload=service.name, address="", serves=())
             services.setdefault(name, nameless)
     return tuple(
         _row(
@@ -67,9 +63,7 @@ def service_rows(
             callers.get(service.name, ()),
             lan.get(service.name, ()),
         )
-        for service in sorted(
-            services.values(), key=lambda e: (e.deployment, e.workload)
-        )
+        for service in sorted(services.values(), key=lambda e: (e.deployment, e.workload))
     )
 
 
@@ -80,17 +74,12 @@ def _callers(deployments: DeploymentsByName) -> dict[str, set[str]]:
         for caller in deployment.workloads:
             for each in policy.reachable_services(deployments, owner, caller.name):
                 if each.service.deployment != owner:
-                    callers.setdefault(each.service.name, set()).add(
-                        f"{owner}/{caller.name}"
-                    )
+                    callers.setdefault(each.service.name, set()).add(f"{owner}/{caller.name}")
     return callers
 
 
 def _row(
-    service: Service,
-    copies: Collection[ReplicaRow],
-    callers: Iterable[str],
-    lan: tuple[str, ...],
+    service: Service, copies: Collection[ReplicaRow], callers: Iterable[str], lan: tuple[str, ...]
 ) -> ServiceRow:
     healthy = [row for row in copies if row.healthy]
     return ServiceRow(
@@ -100,9 +89,7 @@ def _row(
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=(service.deployment + ALL_WORKLOADS, *sorted(callers))
-        if service.serves
-        else (),
+        callers=(service.deployment + ALL_WORKLOADS, *sorted(callers)) if service.serves else (),
         lan=lan,
     )
 
@@ -136,9 +123,7 @@ def format_services(services: Iterable[ServiceRow], *, is_wide: bool = False) ->
             row.address,
             ", ".join(row.ports),
             f"{row.healthy}/{row.replicas}",
-            "; ".join(
-                _caller_texts(row, len(row.callers) if is_wide else LIST_ITEMS_SHOWN)
-            ),
+            "; ".join(_caller_texts(row, len(row.callers) if is_wide else LIST_ITEMS_SHOWN)),
             *((", ".join(row.nodes),) if is_wide else ()),
         )
         for row in services

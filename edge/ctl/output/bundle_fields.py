@@ -28,9 +28,7 @@ def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
 
 PORT = _fields("host container protocol address")
 JOB = _fields("next_at run outcome ended_at took done_at turn")
-IMAGE = _fields(
-    "reference digest tag", platforms=_fields("architecture manifest image_id")
-)
+IMAGE = _fields("reference digest tag", platforms=_fields("architecture manifest image_id"))
 WORKLOAD = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry
@@ -49,9 +47,7 @@ WORKLOAD = _fields(
     resources=_fields("memory cpus pids ephemeral_storage"),
     security=_fields("capabilities privileges seccomp read_only"),
     health=_fields(
-        "tcp every timeout start_period fail_after",
-        http=keep_origin,
-        command=keep_program,
+        "tcp every timeout start_period fail_after", http=keep_origin, command=keep_program
     ),
     tmpfs=_fields("target size mode exec"),
     ulimits=EntriesRule(_fields("soft hard")),
@@ -59,10 +55,7 @@ WORKLOAD = _fields(
     hosts=PLAIN_MAPPING,
     log=_fields("keep size"),
     serves=_fields("port protocol"),
-    run=_fields(
-        "at zone spread late called http retries timeout http_private",
-        topic=keep_origin,
-    ),
+    run=_fields("at zone spread late called http retries timeout http_private", topic=keep_origin),
     hours=_fields("opens lasts zone"),
     scale=_fields("max cpu"),
 )
@@ -111,9 +104,7 @@ ROLLOUT = _fields(
         log=keep_keys,
     ),
 )
-ALERT = _fields(
-    "id kind began_at ended_at subjects count sites", text=MESSAGE, advice=MESSAGE
-)
+ALERT = _fields("id kind began_at ended_at subjects count sites", text=MESSAGE, advice=MESSAGE)
 EVENT = _fields(
     """id seq at kind subject happened_at site node peer deployment slot version term
     operator dead_after taken_after served_after run outcome attempt code took""",
@@ -137,12 +128,8 @@ STATUS = _fields(
     bad=_fields("slot deployment version at", reason=MESSAGE),
     site_view=_fields(
         "leaving handed_over",
-        peers=_fields(
-            "name device state for heard path address has_hub", reason=MESSAGE
-        ),
-        slots=_fields(
-            "slot holder mine term lease_left", waits=MESSAGE, homeless=MESSAGE
-        ),
+        peers=_fields("name device state for heard path address has_hub", reason=MESSAGE),
+        slots=_fields("slot holder mine term lease_left", waits=MESSAGE, homeless=MESSAGE),
         switches=EntriesRule(MESSAGE),
     ),
 )

@@ -7,14 +7,7 @@ import enum
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from edge.errors import (
-    EdgeError,
-    KeyMissing,
-    LabMissing,
-    RequestError,
-    TrustError,
-    Unreachable,
-)
+from edge.errors import EdgeError, KeyMissing, LabMissing, RequestError, TrustError, Unreachable
 
 
 class ExitCode(enum.IntEnum):

@@ -32,9 +32,7 @@ class LogView:
 
     is_live = False
 
-    def __init__(
-        self, print_line: Callable[[str], None] = terminal.print_message
-    ) -> None:
+    def __init__(self, print_line: Callable[[str], None] = terminal.print_message) -> None:
         """Start with no lines printed."""
         self._print_line = print_line
         self._printed: frozenset[str] = frozenset()
@@ -52,11 +50,7 @@ class TerminalView:
 
     is_live = True
 
-    def __init__(
-        self,
-        out: TextIO,
-        size: Callable[[], tuple[int, int]] = terminal.size,
-    ) -> None:
+    def __init__(self, out: TextIO, size: Callable[[], tuple[int, int]] = terminal.size) -> None:
         """``size`` returns columns and lines."""
         self._out = out
         self._size = size

@@ -80,8 +80,7 @@ def run_simulation(
         devices=dict(scenario.sites),
         timeline=(*_initial_entries(world), *_lines(world)),
         replicas=tuple(
-            _replica(each)
-            for each in availability.summarise_replicas(world, WARMUP_SECONDS)
+            _replica(each) for each in availability.summarise_replicas(world, WARMUP_SECONDS)
         ),
         unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
         digest=world.trace.digest,
@@ -109,9 +108,7 @@ def _initial_entries(world: Simulation) -> list[TimelineEntry]:
     """Return an entry for each replica that is running at second 0."""
     ran = availability.running_at(world.container_runs, WARMUP_SECONDS)
     return [
-        TimelineEntry(
-            at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term
-        )
+        TimelineEntry(at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term)
         for each in ran
     ]
 
@@ -132,11 +129,7 @@ def _entry(line: TraceEntry) -> TimelineEntry:
 
 
 def _replica(fate: ReplicaSummary) -> ReplicaOutcome:
-    gaps = (
-        (a - WARMUP_SECONDS, b - WARMUP_SECONDS)
-        for a, b in fate.gaps
-        if b - a >= GAP_MIN
-    )
+    gaps = ((a - WARMUP_SECONDS, b - WARMUP_SECONDS) for a, b in fate.gaps if b - a >= GAP_MIN)
     return ReplicaOutcome(
         replica=fate.slot,
         nodes=fate.nodes,

@@ -14,9 +14,7 @@ from msgspec import Struct
 REMOVED = "[removed]"
 QUOTED_MIN = 8
 """Shorter values are not searched for in messages: they would match ordinary words."""
-_NAMED = (
-    r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
-)
+_NAMED = r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
 SECRET_NAME = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
 SECRET_OPTION = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
 PROGRAM = re.compile(r"[\w./+-]+")
@@ -24,8 +22,7 @@ ORIGIN = re.compile(r"(\w+://)(?:\S*@)?([\w.:\[\]-]*)(.*)", re.DOTALL)
 PATTERNS = (
     (
         re.compile(
-            r"-----BEGIN [^-]*(?:PRIVATE|SEALED)[^-]*-----.*?(?:-----END[^-]*-----|\Z)",
-            re.DOTALL,
+            r"-----BEGIN [^-]*(?:PRIVATE|SEALED)[^-]*-----.*?(?:-----END[^-]*-----|\Z)", re.DOTALL
         ),
         REMOVED,
     ),
@@ -41,10 +38,7 @@ PATTERNS = (
         ),
         rf"\1{REMOVED}",
     ),
-    (
-        re.compile(rf"({SECRET_OPTION.pattern}\s+)[^\s-]\S*", re.IGNORECASE),
-        rf"\1{REMOVED}",
-    ),
+    (re.compile(rf"({SECRET_OPTION.pattern}\s+)[^\s-]\S*", re.IGNORECASE), rf"\1{REMOVED}"),
     (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REMOVED),
     (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REMOVED),
 )
@@ -61,9 +55,7 @@ class MessageRule(Struct, frozen=True):
     """A redaction rule for free text, which may quote values removed elsewhere."""
 
 
-Rule: TypeAlias = (
-    Mapping[str, "Rule"] | EntriesRule | MessageRule | Callable[[object], object]
-)
+Rule: TypeAlias = Mapping[str, "Rule"] | EntriesRule | MessageRule | Callable[[object], object]
 """What is kept of a value. A mapping lists the fields of an object, or of each object
 in a list."""
 
@@ -97,9 +89,7 @@ def select(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
     }
 
 
-def _rule_for(
-    parent: Mapping[str, Rule] | EntriesRule, key: str, value: object
-) -> Rule:
+def _rule_for(parent: Mapping[str, Rule] | EntriesRule, key: str, value: object) -> Rule:
     if not isinstance(parent, EntriesRule):
         return parent.get(key, remove)
     return remove if isinstance(value, str) and SECRET_NAME.search(key) else parent.rule

@@ -33,16 +33,7 @@ PS_FIELDS = (
     "since",
 )
 JOB_FIELDS = (*PS_FIELDS, "reason", "job")
-NODE_FIELDS = (
-    "name",
-    "id",
-    "site",
-    "labels",
-    "state",
-    "address",
-    "revisions",
-    "last_seen",
-)
+NODE_FIELDS = ("name", "id", "site", "labels", "state", "address", "revisions", "last_seen")
 COLUMN_GAP = "  "
 EMPTY_CELL = "-"
 IDLE_JOB_STATES = frozenset({"ready", "done"})
@@ -71,9 +62,7 @@ def to_json_line(value: object) -> str:
 def format_table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format aligned columns; an empty cell under a title becomes a dash."""
     columns = (_column(*each) for each in zip(titles, *rows, strict=True))
-    return "\n".join(
-        COLUMN_GAP.join(line).rstrip() for line in zip(*columns, strict=True)
-    )
+    return "\n".join(COLUMN_GAP.join(line).rstrip() for line in zip(*columns, strict=True))
 
 
 def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
@@ -86,9 +75,7 @@ def replica_data(row: ReplicaRow) -> dict[str, Any]:
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
-def format_replicas(
-    rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False
-) -> str:
+def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
     """Format the table of `edgectl ps`, with a reason where there is one.
 
     A term above 1 means that a replica moved to another device. If none did, the TERM

@@ -16,17 +16,10 @@ def table_lines(table: Mapping[str, object]) -> Iterator[str]:
         if len(line) <= LINE_WIDTH or not value or isinstance(value, str):
             yield line
         elif isinstance(value, Mapping):
-            pairs = (
-                f"    {format_key(each)} = {format_value(it)},"
-                for each, it in value.items()
-            )
+            pairs = (f"    {format_key(each)} = {format_value(it)}," for each, it in value.items())
             yield from (f"{format_key(name)} = {{", *pairs, "}")
         elif isinstance(value, list | tuple):
-            yield from (
-                f"{format_key(name)} = [",
-                *(f"    {format_value(e)}," for e in value),
-                "]",
-            )
+            yield from (f"{format_key(name)} = [", *(f"    {format_value(e)}," for e in value), "]")
         else:
             yield line
 
@@ -34,9 +27,7 @@ def table_lines(table: Mapping[str, object]) -> Iterator[str]:
 def format_value(value: object) -> str:
     """Format a value as TOML, whose strings are almost the same as JSON's."""
     if isinstance(value, Mapping):
-        pairs = (
-            f"{format_key(name)} = {format_value(each)}" for name, each in value.items()
-        )
+        pairs = (f"{format_key(name)} = {format_value(each)}" for name, each in value.items())
         return f"{{ {', '.join(pairs)} }}" if value else "{}"
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(format_value, value))}]"

@@ -52,9 +52,7 @@ class _HelperOutput(msgspec.Struct, frozen=True):
 def parse_auth_file(content: bytes, path: str) -> AuthFile:
     """Parse an auth file; raise a `ConfigError` that names the file."""
     try:
-        return msgspec.json.decode(
-            text_utils.decode_text(content) or "{}", type=AuthFile
-        )
+        return msgspec.json.decode(text_utils.decode_text(content) or "{}", type=AuthFile)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         problem = f"cannot read the logins in {path}: not a valid Podman or Docker"
         raise ConfigError(f"{problem} auth file; fix it, or log in again") from None
@@ -117,9 +115,7 @@ def _access(entry: _Entry | None) -> RegistryAccess | None:
         except ValueError:
             return None
         name, _, password = login.partition(":")
-    return (
-        RegistryAccess(username=name, password=password.strip("\0")) if name else None
-    )
+    return RegistryAccess(username=name, password=password.strip("\0")) if name else None
 
 
 def ca_folders(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
@@ -129,9 +125,7 @@ def ca_folders(environment: Mapping[str, str], home: str) -> tuple[str, ...]:
     return tuple(f"{each}/certs.d" for each in folders)
 
 
-def auth_file_paths(
-    environment: Mapping[str, str], home: str, user: int
-) -> tuple[str, ...]:
+def auth_file_paths(environment: Mapping[str, str], home: str, user: int) -> tuple[str, ...]:
     """Return the paths of the auth files; the first one with a login wins."""
     if chosen := environment.get("REGISTRY_AUTH_FILE"):
         return (chosen,)

@@ -88,9 +88,7 @@ class OciConfig(_RegistryJson, frozen=True):
     config: OciRuntimeConfig | None = None
 
 
-def with_exposed_ports(
-    known: Iterable[Serve], names: Iterable[str]
-) -> tuple[Serve, ...]:
+def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
     """Add an image's exposed ports to ``known``, up to a workload's limit."""
     ports = dict.fromkeys(known)
     for name in names:
@@ -121,9 +119,7 @@ def content_digest(body: bytes) -> str:
     return f"sha256:{hashlib.sha256(body).hexdigest()}"
 
 
-def entries_by_architecture(
-    entries: Iterable[OciDescriptor],
-) -> dict[str, OciDescriptor]:
+def entries_by_architecture(entries: Iterable[OciDescriptor]) -> dict[str, OciDescriptor]:
     """Return the best entry for each architecture, sorted by architecture."""
     best: dict[str, OciDescriptor] = {}
     for entry in entries:
@@ -133,36 +129,26 @@ def entries_by_architecture(
     return {name: best[name] for name in sorted(best)}
 
 
-def needed_architectures(
-    available: Collection[str], wanted: Collection[str]
-) -> frozenset[str]:
+def needed_architectures(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
     """Return the ``available`` architectures that the ``wanted`` devices would run."""
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
-def merge_with_signed(
-    image: Image, known: Iterable[Image], old: Collection[str] = ()
-) -> Image:
+def merge_with_signed(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
     """Merge an image with the platforms already signed for the same digest.
 
     This avoids needless changes: the signed platforms are kept while they suit every
     device. Devices with an architecture in ``old`` need the image ID to be signed.
     """
     by_arch = {each.architecture: each for each in image.platforms}
-    needed = {
-        name for name, each in by_arch.items() if not platforms.is_unresolved(each)
-    }
+    needed = {name for name, each in by_arch.items() if not platforms.is_unresolved(each)}
     for other in known:
         if (other.reference, other.digest) != (image.reference, image.digest):
             continue
-        read = {
-            e.architecture for e in other.platforms if not platforms.is_unresolved(e)
-        }
+        read = {e.architecture for e in other.platforms if not platforms.is_unresolved(e)}
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
             return msgspec.structs.replace(image, platforms=other.platforms)
-        by_arch |= {
-            e.architecture: e for e in other.platforms if e.architecture in read
-        }
+        by_arch |= {e.architecture: e for e in other.platforms if e.architecture in read}
     return msgspec.structs.replace(image, platforms=sort_platforms(by_arch.values()))
 
 

@@ -52,12 +52,8 @@ class LocalLogins:
         for place in auth_files.ca_folders(self._environment, self._home):
             folder = Path(place) / registry
             if folder.is_dir():
-                contents = (
-                    files.read(e, at_most=MAX_FILE_BYTES) for e in folder.glob("*.crt")
-                )
-                return b"\n".join(each or b"" for each in contents).decode(
-                    "ascii", "replace"
-                )
+                contents = (files.read(e, at_most=MAX_FILE_BYTES) for e in folder.glob("*.crt"))
+                return b"\n".join(each or b"" for each in contents).decode("ascii", "replace")
         return ""
 
     def _read(self) -> tuple[AuthFile, ...]:
@@ -96,16 +92,10 @@ class LocalLogins:
                 check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
-            problem = (
-                f"cannot ask {program} for the login of {server}: {_reason(error)}"
-            )
+            problem = f"cannot ask {program} for the login of {server}: {_reason(error)}"
             terminal.print_message(f"warning: {problem}; continuing without it")
             return None
-        return (
-            auth_files.parse_helper_output(done.stdout)
-            if done.returncode == 0
-            else None
-        )
+        return auth_files.parse_helper_output(done.stdout) if done.returncode == 0 else None
 
 
 def _reason(error: Exception) -> str:

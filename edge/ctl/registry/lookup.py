@@ -85,9 +85,7 @@ class ImageLookup:
         """
         registry, name = reference.registry, reference.repository
         try:
-            body = self._query(
-                registry, name, lambda repo: repo.root_manifest(reference)
-            )
+            body = self._query(registry, name, lambda repo: repo.root_manifest(reference))
         except (RequestError, TrustError, TemporaryError) as error:
             raise explain_registry_error(reference, error) from error
         self._root_manifests[reference] = body
@@ -178,9 +176,7 @@ class _UnusableImageError(EdgeError):
 class _Repository:
     """Queries about the images in one repository."""
 
-    def __init__(
-        self, client: RegistryClient, repository: str, cache: ManifestCache
-    ) -> None:
+    def __init__(self, client: RegistryClient, repository: str, cache: ManifestCache) -> None:
         self.repository = repository
         self._client = client
         self._cache = cache
@@ -203,13 +199,9 @@ class _Repository:
 
     def manifest(self, digest: str) -> bytes:
         """Return the manifest with this digest, from the cache if possible."""
-        return self._checked(
-            digest, lambda: self._client.manifest(self.repository, digest).body
-        )
+        return self._checked(digest, lambda: self._client.manifest(self.repository, digest).body)
 
-    def platforms(
-        self, body: bytes, wanted: Collection[str]
-    ) -> tuple[PlatformImage, ...]:
+    def platforms(self, body: bytes, wanted: Collection[str]) -> tuple[PlatformImage, ...]:
         """Return the image for each architecture, with its ID if it is ``wanted``."""
         listing = indexes.decode_response(body, OciManifest)
         if listing.manifests is None:
@@ -217,9 +209,7 @@ class _Repository:
         entries = self._entries(listing)
         by_architecture = indexes.entries_by_architecture(entries)
         needed = indexes.needed_architectures(by_architecture, wanted)
-        if needed or indexes.needed_architectures(
-            by_architecture, DEFAULT_ARCHITECTURES
-        ):
+        if needed or indexes.needed_architectures(by_architecture, DEFAULT_ARCHITECTURES):
             return tuple(
                 self._platform(name, each)
                 if name in needed
@@ -229,9 +219,7 @@ class _Repository:
         # An entry without a platform is the fallback for all architectures.
         bare = next((each for each in entries if each.platform is None), None)
         if bare is None:
-            raise _UnusableImageError(
-                _missing(entries, {*wanted, *DEFAULT_ARCHITECTURES})
-            )
+            raise _UnusableImageError(_missing(entries, {*wanted, *DEFAULT_ARCHITECTURES}))
         return (self._bare(bare),)
 
     def _entries(self, listing: OciManifest, depth: int = 0) -> list[OciDescriptor]:
@@ -244,22 +232,16 @@ class _Repository:
             if entry.media_type not in INDEX_TYPES:
                 entries.append(entry)
             elif depth < NESTED_MAX:
-                inner = indexes.decode_response(
-                    self.manifest(entry.digest), OciManifest
-                )
+                inner = indexes.decode_response(self.manifest(entry.digest), OciManifest)
                 entries += self._entries(inner, depth + 1)
         return entries[:ENTRIES_MAX]
 
     def _platform(self, name: str, entry: OciDescriptor) -> PlatformImage:
-        config = indexes.decode_response(
-            self.manifest(entry.digest), OciManifest
-        ).config
+        config = indexes.decode_response(self.manifest(entry.digest), OciManifest).config
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             what = f"{self._client.name}/{self.repository}@{entry.digest}"
             raise WireError(f"cannot read {what}: it has no config")
-        return PlatformImage(
-            architecture=name, manifest=entry.digest, image_id=config.digest
-        )
+        return PlatformImage(architecture=name, manifest=entry.digest, image_id=config.digest)
 
     def _bare(self, entry: OciDescriptor) -> PlatformImage:
         body = self.manifest(entry.digest)
@@ -279,15 +261,11 @@ class _Repository:
 
     def blob(self, digest: str) -> bytes:
         """Return a small blob by digest, verified and cached like a manifest."""
-        return self._checked(
-            digest, lambda: self._client.small_blob(self.repository, digest)
-        )
+        return self._checked(digest, lambda: self._client.small_blob(self.repository, digest))
 
     def lacks_disk(self, digest: str) -> bool:
         """Return whether no layer contains a disk, reading as little as possible."""
-        for layer in reversed(
-            indexes.decode_response(self.manifest(digest), OciManifest).layers
-        ):
+        for layer in reversed(indexes.decode_response(self.manifest(digest), OciManifest).layers):
             with self._client.blob(self.repository, layer.digest) as blob:
                 if may_contain_disk(blob.read):
                     return False
@@ -353,9 +331,7 @@ class _LimitedReader(io.BytesIO):
         return part
 
 
-def may_contain_disk(
-    read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES
-) -> bool:
+def may_contain_disk(read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES) -> bool:
     """Return False only if the whole layer was read and has no file in /disk.
 
     The disk is usually the first file, so even a layer of gigabytes costs one read. If
@@ -363,8 +339,6 @@ def may_contain_disk(
     """
     try:
         with tarfile.open(fileobj=_LimitedReader(read, at_most), mode="r|*") as layer:
-            return any(
-                DISK_PATH_PATTERN.fullmatch(e.name) and not e.isdir() for e in layer
-            )
+            return any(DISK_PATH_PATTERN.fullmatch(e.name) and not e.isdir() for e in layer)
     except (tarfile.TarError, EOFError):  # too long, or packed with zstd
         return True

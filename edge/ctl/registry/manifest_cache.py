@@ -30,9 +30,7 @@ class ManifestCache:
     def put(self, digest: str, content: bytes) -> None:
         """Store content; a failure is ignored, as it only causes another fetch."""
         try:
-            self._folder.mkdir(
-                mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True
-            )
+            self._folder.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             paths = list(self._folder.iterdir())
             if len(paths) >= MAX_CACHED_FILES:
                 for path in sorted(paths, key=_age)[: MAX_CACHED_FILES // 2]:

@@ -95,9 +95,7 @@ class ImageResolver:
 
         ``wanted`` returns the architectures to resolve; it may block.
         """
-        return BackgroundTask(
-            lambda: self._images(names, wanted, self._finder(fleet or {}))
-        )
+        return BackgroundTask(lambda: self._images(names, wanted, self._finder(fleet or {})))
 
     def layer_sizes(
         self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, RegistryAccess]
@@ -110,9 +108,7 @@ class ImageResolver:
         pairs = tuple(wanted)
         sizes: dict[str, dict[str, int] | None] = {each: None for _, each in pairs}
         with suppress(TemporaryError):
-            BackgroundTask(
-                lambda: self._layers(pairs, sizes, self._finder(fleet))
-            ).result()
+            BackgroundTask(lambda: self._layers(pairs, sizes, self._finder(fleet))).result()
         return dict(sizes)
 
     def exposed_ports(

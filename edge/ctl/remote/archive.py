@@ -155,9 +155,7 @@ def _stays_inside(destination: str, link: Path) -> bool:
     steps = [each for each in destination.split("/") if each not in {"", "."}]
     climbs = steps.count("..")
     return (
-        not destination.startswith("/")
-        and ".." not in steps[climbs:]
-        and climbs < len(link.parts)
+        not destination.startswith("/") and ".." not in steps[climbs:] and climbs < len(link.parts)
     )
 
 

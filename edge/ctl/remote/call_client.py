@@ -30,18 +30,11 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
     member = verified_member(fleet, node)
-    call_id, ephemeral = (
-        os.urandom(frames.ID_BYTES),
-        EphemeralKey(os.urandom(KEY_BYTES)),
-    )
-    wire = FrameTransport(
-        node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
-    )
+    call_id, ephemeral = (os.urandom(frames.ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
+    wire = FrameTransport(node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client())
     wire.send(frames.GREETING, handshake.encode_greeting(ephemeral))
     answer = _await_handshake(wire)
-    device_key = handshake.verify_introduction(
-        call_id, ephemeral, answer, member.keys.sign
-    )
+    device_key = handshake.verify_introduction(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
         device=member.device,
@@ -85,6 +78,4 @@ def _await_handshake(wire: FrameTransport) -> bytes:
             if frame.kind == frames.INTRODUCTION:
                 return frame.content
     problem = f"cannot connect to {wire.node}: it does not answer"
-    raise CommandExit(
-        ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {wire.node}`"
-    )
+    raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {wire.node}`")

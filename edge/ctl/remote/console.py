@@ -44,8 +44,7 @@ class OutputSanitizer:
     def _replace_controls(self, text: str) -> bytes:
         text = text.replace("\r\n", "\n")
         shown = (
-            e if e.isprintable() or e in ALLOWED_CONTROLS else REPLACEMENT_CHARACTER
-            for e in text
+            e if e.isprintable() or e in ALLOWED_CONTROLS else REPLACEMENT_CHARACTER for e in text
         )
         return "".join(shown).encode()
 
@@ -102,14 +101,9 @@ def print_output(stream: CallStream, *, is_raw: bool) -> int:
 
     Control characters are replaced on a terminal, unless ``is_raw``.
     """
-    outputs = {
-        exec_stream.STDOUT: sys.stdout.buffer,
-        exec_stream.STDERR: sys.stderr.buffer,
-    }
+    outputs = {exec_stream.STDOUT: sys.stdout.buffer, exec_stream.STDERR: sys.stderr.buffer}
     sanitizers = {
-        kind: OutputSanitizer()
-        for kind, place in outputs.items()
-        if place.isatty() and not is_raw
+        kind: OutputSanitizer() for kind, place in outputs.items() if place.isatty() and not is_raw
     }
     code = 0
     while (piece := stream.take()) is not None:

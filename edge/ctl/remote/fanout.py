@@ -51,11 +51,7 @@ def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
 
 
 def call_devices(
-    fleet: Fleet,
-    names: Iterable[str],
-    call: str,
-    body: Value,
-    within: float | None = None,
+    fleet: Fleet, names: Iterable[str], call: str, body: Value, within: float | None = None
 ) -> FanoutResult:
     """Return each device's JSON response; ``within`` is the timeout for all."""
     responses: dict[str, object] = {}

@@ -69,9 +69,7 @@ class CallStream:
         self._send_lock = threading.Lock()  # numbered frames must be sent in order
         self._changed = threading.Condition()  # acquire only after the send lock
         self._keepalive_at = time.monotonic() + FIRST_KEEPALIVE
-        self._receiver = threading.Thread(
-            target=self._receive, name="call", daemon=True
-        )
+        self._receiver = threading.Thread(target=self._receive, name="call", daemon=True)
         self._receiver.start()
 
     def __enter__(self) -> Self:
@@ -106,9 +104,7 @@ class CallStream:
         seconds.
         """
         with self._changed:
-            is_ready = self._changed.wait_for(
-                lambda: self._pieces or self.is_over, within
-            )
+            is_ready = self._changed.wait_for(lambda: self._pieces or self.is_over, within)
             if not is_ready:
                 raise TimeoutError
             piece = self._pieces.popleft() if self._pieces else None

@@ -62,29 +62,22 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
     if match is None:
         problem = f"cannot parse the volume name {text!r}"
         raise CommandExit(ExitCode.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
-    return VolumeRequest(deployment=match["of"], volume=match["volume"]), match[
-        "node"
-    ] or ""
+    return VolumeRequest(deployment=match["of"], volume=match["volume"]), match["node"] or ""
 
 
-def list_volumes(
-    fleet: Fleet, nodes: Collection[str], *, has_sizes: bool
-) -> VolumeListing:
+def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> VolumeListing:
     """Return the volumes of these devices, or of all in the operator's scope."""
     fleet.sync_trust()
     fleet.fetch("deployment/")
     fleet.print_warnings()
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
-        raise not_found(
-            f"cannot find a device {join_some(unknown)}; see `edgectl get nodes`"
-        )
+        raise not_found(f"cannot find a device {join_some(unknown)}; see `edgectl get nodes`")
     scope = fleet.own_operator.scope
     own = {e.name for e in rows if authority.covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
         raise CommandExit(
-            ExitCode.NOT_ALLOWED,
-            f"cannot query {join_some(beyond)}: outside your scope",
+            ExitCode.NOT_ALLOWED, f"cannot query {join_some(beyond)}: outside your scope"
         )
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}
@@ -97,30 +90,20 @@ def list_volumes(
 
 
 def with_left_behind(
-    listing: VolumeListing,
-    nodes: Sequence[NodeRow],
-    replicas: Sequence[ReplicaRow],
-    ledger: Ledger,
+    listing: VolumeListing, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> VolumeListing:
     """Mark the unused volumes whose replica moved away as ``left-behind``."""
     left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
-    left.update(
-        detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger))
-    )
+    left.update(detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger)))
     rows = (
-        replace(row, state=LEFT_BEHIND)
-        if row.state == "unused" and row.name in left
-        else row
+        replace(row, state=LEFT_BEHIND) if row.state == "unused" and row.name in left else row
         for row in listing.volumes
     )
     return replace(listing, volumes=tuple(rows))
 
 
 def left_behind(
-    listing: VolumeListing,
-    nodes: Iterable[NodeRow],
-    replicas: Iterable[ReplicaRow],
-    ledger: Ledger,
+    listing: VolumeListing, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica moved; older devices only list their volumes."""
     by_node: dict[str, list[VolumeStatusRow]] = {}
@@ -128,9 +111,7 @@ def left_behind(
         volume = VolumeStatusRow(deployment=row.deployment, volume=row.volume)
         by_node.setdefault(row.node, []).append(volume)
     complete = (
-        replace(node, volumes=tuple(by_node.get(node.name, ())))
-        if node.volumes is None
-        else node
+        replace(node, volumes=tuple(by_node.get(node.name, ()))) if node.volumes is None else node
         for node in nodes
     )
     return device_rows.left_behind(complete, replicas, ledger)
@@ -182,9 +163,7 @@ def find_volume(listing: VolumeListing, wanted: VolumeRequest) -> VolumeRow:
     if len(rows) > 1 or unlisted:
         why = f"others may have it, too ({unlisted})" if unlisted else "several have it"
         problem = f"cannot choose a device for {wanted.title}: {why}"
-        raise CommandExit(
-            ExitCode.USAGE, f"{problem}; name one: {join_some(e.name for e in rows)}"
-        )
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {join_some(e.name for e in rows)}")
     return rows[0]
 
 
@@ -206,6 +185,4 @@ def format_volumes(listing: VolumeListing) -> str:
         )
         for e in listing.volumes
     )
-    return tables.format_table(
-        ("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows
-    )
+    return tables.format_table(("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows)

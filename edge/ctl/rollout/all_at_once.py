@@ -51,20 +51,12 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
 def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
-    causes = {
-        e.name: known[dependencies.root_job(e.name, known)].run
-        for e in workloads
-        if e.run
-    }
+    causes = {e.name: known[dependencies.root_job(e.name, known)].run for e in workloads if e.run}
     return {name for name, cause in causes.items() if cause and cause.is_once}
 
 
 def _unit(
-    row: ReplicaRow,
-    version: int,
-    failing: Mapping[tuple[str, str], FailureRow],
-    *,
-    is_job: bool,
+    row: ReplicaRow, version: int, failing: Mapping[tuple[str, str], FailureRow], *, is_job: bool
 ) -> UnitView:
     """Convert a replica row; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
@@ -95,7 +87,6 @@ def _is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
     placed = [workload_of(each.slot) for each in status.expected]
     failed = [each.workload for each in status.unplaced]
     return all(
-        placed.count(each.name) + failed.count(each.name)
-        >= (1 if each.every else each.replicas)
+        placed.count(each.name) + failed.count(each.name) >= (1 if each.every else each.replicas)
         for each in workloads
     )

@@ -16,11 +16,7 @@ from types import MappingProxyType
 from typing import Literal
 
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.rollout.outcome import (
-    failed_everywhere,
-    failed_replicas,
-    is_paused_by_operator,
-)
+from edge.ctl.rollout.outcome import failed_everywhere, failed_replicas, is_paused_by_operator
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
 from edge.text_utils import join_some
@@ -60,12 +56,7 @@ def rejection_reason(
     `keeps_old_replicas`, and ``is_unproved`` that of `lacks_health_proofs`.
     """
     problem, advice = _problem(stage, action, newest)
-    if (
-        not problem
-        and action == "resume"
-        and is_unproved
-        and is_paused_by_operator(stage)
-    ):
+    if not problem and action == "resume" and is_unproved and is_paused_by_operator(stage):
         problem, advice = _failed_while_paused(stage)
     is_switch_back = action == "abort" and stage.phase == "done" and is_kept
     if not problem or (is_switch_back and stage.version == newest):
@@ -103,9 +94,7 @@ def lacks_health_proofs(stage: RolloutView, newest: Deployment) -> bool:
     return not evidence.is_enough(newest.name, newest.rollout, stage.wave, remaining)
 
 
-def describe_intent(
-    stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False
-) -> str:
+def describe_intent(stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False) -> str:
     """Describe what the command will do, for the confirmation prompt."""
     what = f"{stage.name}: revision {stage.version}"
     match action:
@@ -127,9 +116,7 @@ def describe_intent(
             return f"{what} will be aborted: {_format_updated(stage)} {back}"
 
 
-def describe_result(
-    stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False
-) -> str:
+def describe_result(stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False) -> str:
     """Describe the effect of the command, once the hub has accepted it."""
     what = f"{stage.name}: revision {stage.version}"
     match action:
@@ -149,11 +136,7 @@ def describe_result(
 
 
 def wave_to_open(
-    stage: RolloutView,
-    action: RolloutAction,
-    before: Control | None,
-    *,
-    is_unproved: bool = False,
+    stage: RolloutView, action: RolloutAction, before: Control | None, *, is_unproved: bool = False
 ) -> int:
     """Return the last wave, counted from 0, that the command opens without proofs.
 

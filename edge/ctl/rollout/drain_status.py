@@ -14,14 +14,7 @@ from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of
-from edge.placement import (
-    Held,
-    NodeView,
-    colocation,
-    replica_counts,
-    slot_kinds,
-    volumes,
-)
+from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
 from edge.text_utils import join_some, pluralise
 
 DRAIN_BEHAVIOUR: Mapping[Failover, str] = {
@@ -51,11 +44,7 @@ def describe_drain(
         subject = f"{row.deployment}/{row.replica} on {row.node}"
         stored = join_some(data.get(row.slot, ()))
         if row.slot in staying:
-            why = (
-                f"its data is in {stored}"
-                if stored
-                else "a co-located replica has data"
-            )
+            why = f"its data is in {stored}" if stored else "a co-located replica has data"
             notes.append(f"{subject} stays there: {why}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
@@ -107,9 +96,7 @@ def slots_staying(
 
 
 def eviction_warnings(
-    nodes: Iterable[NodeView],
-    current: Mapping[Slot, Held],
-    deployments: Mapping[str, Deployment],
+    nodes: Iterable[NodeView], current: Mapping[Slot, Held], deployments: Mapping[str, Deployment]
 ) -> tuple[str, ...]:
     """Warn of replicas with data that the relabelled ``nodes`` may no longer run."""
     by_name = {node.name: node for node in nodes}
@@ -119,12 +106,9 @@ def eviction_warnings(
         if node is None or slot_kinds.is_per_device(held.workload):
             continue
         data = volumes.data_on_node(node, slot, held.workload)
-        group = colocation.colocated_workloads(
-            deployments[deployment_of(slot)], held.workload
-        )
+        group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
         if data and any(
-            placement.eligible(each, site=node.site, labels=node.labels)
-            for each in group
+            placement.eligible(each, site=node.site, labels=node.labels) for each in group
         ):
             warnings.append(
                 f"{slot} has to leave {node.name}; its data in {join_some(data)} stays there"
@@ -132,40 +116,28 @@ def eviction_warnings(
     return tuple(warnings)
 
 
-def remaining_replicas(
-    rows: Iterable[ReplicaRow], names: frozenset[str]
-) -> tuple[ReplicaRow, ...]:
+def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:
     """Return the replicas that are, or may still be, on the named devices.
 
     An offline device learns of the drain when it reconnects.
     """
     return tuple(
-        row
-        for row in rows
-        if row.node in names and (row.wanted or row.state != "unknown")
+        row for row in rows if row.node in names and (row.wanted or row.state != "unknown")
     )
 
 
-def rows_for_slots(
-    rows: Iterable[ReplicaRow], slots: Iterable[str]
-) -> tuple[ReplicaRow, ...]:
+def rows_for_slots(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
     """Return the rows of these slots on any device, including their replacements."""
     wanted = set(slots)
     return tuple(row for row in rows if row.slot in wanted)
 
 
-def describe_deletion(
-    deployment: Deployment, rows: Iterable[ReplicaRow]
-) -> tuple[str, ...]:
+def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
     """Describe the effects of deleting a deployment, one line each."""
     name, placed = deployment.name, [row for row in rows if row.node]
     places = join_some(sorted({row.node for row in placed}))
-    runs = (
-        f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
-    )
-    secrets = sorted(
-        {each for workload in deployment.workloads for each in workload.secrets}
-    )
+    runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
+    secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
     volumes = sorted(
         {
             volume.source
@@ -176,16 +148,8 @@ def describe_deletion(
     )
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
-        *(
-            [f"its secrets are removed from devices: {join_some(secrets)}"]
-            if secrets
-            else ()
-        ),
-        *(
-            [f"its volumes stay on the devices: {join_some(volumes)}"]
-            if volumes
-            else ()
-        ),
+        *([f"its secrets are removed from devices: {join_some(secrets)}"] if secrets else ()),
+        *([f"its volumes stay on the devices: {join_some(volumes)}"] if volumes else ()),
     )
 
 

@@ -87,15 +87,11 @@ def verify_ancestor(
         problem = f"cannot trust an old revision of {child.name}: {verdict.problem}"
         raise TrustError(verdict.reason, problem)
     document = verdict.document
-    is_same_stream = (
-        isinstance(document, RevisionDocument) and document.stream == child.stream
-    )
+    is_same_stream = isinstance(document, RevisionDocument) and document.stream == child.stream
     if not isinstance(document, RevisionDocument) or not is_same_stream:
         raise _chain_error(child, "the hub returned another document")
     if document.version >= child.version:
-        raise _chain_error(
-            child, f"the hub returned revision {document.version} instead"
-        )
+        raise _chain_error(child, f"the hub returned revision {document.version} instead")
     if now is None and verdict.digest != child.parent:
         raise _chain_error(child, "the hub's document is not its parent")
     return document
@@ -113,9 +109,7 @@ def verify_chain(
     last, is_chained = b"", True
     for last in documents:
         try:
-            revision = (
-                verify_ancestor(last, revision, ledger) if is_chained else revision
-            )
+            revision = verify_ancestor(last, revision, ledger) if is_chained else revision
         except TrustError:
             is_chained = False
     return revision if is_chained else verify_ancestor(last, newest, ledger, now)

@@ -123,9 +123,7 @@ def _is_missing(unit: UnitView) -> bool:
 
 def _failure_message(stage: RolloutView) -> str:
     subject = f"cannot deploy revision {stage.version} of {stage.name}"
-    otherwise = (
-        "an operator aborted it" if stage.phase == "aborted" else DEFAULT_FAILURE_REASON
-    )
+    otherwise = "an operator aborted it" if stage.phase == "aborted" else DEFAULT_FAILURE_REASON
     back = f"; rolled back to revision {stage.fallback}" if stage.fallback else ""
     return f"{subject}: {_why(stage, otherwise)}{back}"
 

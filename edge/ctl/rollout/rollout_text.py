@@ -56,9 +56,7 @@ LOG_HINTS = (
         "it switched to a user that cannot open the device: set that user in `user`",
     ),
     (
-        re.compile(
-            r"\b(?:only|must) (?:be )?run as (?:pid|process) 1\b", re.IGNORECASE
-        ),
+        re.compile(r"\b(?:only|must) (?:be )?run as (?:pid|process) 1\b", re.IGNORECASE),
         "the image has its own init: write `init = false`",
     ),
     (
@@ -130,18 +128,14 @@ def stranded_hint(stage: RolloutView) -> tuple[str, ...]:
         return ()
     action = "abort" if stage.phase in ROLLBACK_PHASES else "promote"
     names = control.format_stranded(stage)
-    return (
-        f"no health proofs remain for {names}: `edgectl rollout {action} {stage.name}`",
-    )
+    return (f"no health proofs remain for {names}: `edgectl rollout {action} {stage.name}`",)
 
 
 def offline_hint(stage: RolloutView) -> tuple[str, ...]:
     """Return a hint line if all devices that could verify the revision are offline."""
     if stage.phase != "rolling" or stage.wave >= stage.waves or stage.stranded:
         return ()
-    pending = [
-        e for e in stage.units if e.wave <= stage.wave and not (e.proved or e.bad)
-    ]
+    pending = [e for e in stage.units if e.wave <= stage.wave and not (e.proved or e.bad)]
     if not pending or any(each.online for each in pending):
         return ()
     step = f"`edgectl rollout promote {stage.name}` continues without them"
@@ -151,8 +145,7 @@ def offline_hint(stage: RolloutView) -> tuple[str, ...]:
 def format_waves(stage: RolloutView) -> tuple[str, ...]:
     """Return a line for each wave."""
     return tuple(
-        _wave(stage, number, count_wave(stage, number))
-        for number in range(1, stage.waves + 1)
+        _wave(stage, number, count_wave(stage, number)) for number in range(1, stage.waves + 1)
     )
 
 
@@ -163,19 +156,14 @@ def format_replicas(stage: RolloutView) -> tuple[str, ...]:
         ranks["proved"] = 4
     ranked = [(ranks.get(_replica_state(stage, each), 9), each) for each in stage.units]
     shown = sorted(
-        (
-            (rank, each.wave, each.slot, _format_replica(stage, each))
-            for rank, each in ranked
-        )
+        ((rank, each.wave, each.slot, _format_replica(stage, each)) for rank, each in ranked)
     )
     return tuple(line for rank, _, _, line in shown if rank in ranks.values())
 
 
 def log_lines(stage: RolloutView) -> tuple[str, ...]:
     """Return the lines for log output; the caller prints those that are new."""
-    head = ": ".join(
-        part for part in (format_summary(stage), phase_reason(stage)) if part
-    )
+    head = ": ".join(part for part in (format_summary(stage), phase_reason(stage)) if part)
     return (
         head,
         *stranded_hint(stage),
@@ -187,9 +175,7 @@ def log_lines(stage: RolloutView) -> tuple[str, ...]:
 
 def screen_lines(stage: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
-    notes = [
-        part for part in (phase_reason(stage), format_countdown(stage, now)) if part
-    ]
+    notes = [part for part in (phase_reason(stage), format_countdown(stage, now)) if part]
     notes += (*stranded_hint(stage), *offline_hint(stage))
     return (
         format_summary(stage),
@@ -207,9 +193,7 @@ def format_failures(stage: RolloutView) -> tuple[str, ...]:
         lines += (f"→ {hint}" for hint in hints_from_log(replica.last_lines))
     more = len(failed) - MAX_LOGS_SHOWN
     if more > 0:
-        others = ", ".join(
-            sorted({replica.node for replica in failed[MAX_LOGS_SHOWN:]})
-        )
+        others = ", ".join(sorted({replica.node for replica in failed[MAX_LOGS_SHOWN:]}))
         lines.append(f"and {more} more failed, on {others}")
     return tuple(lines)
 
@@ -243,11 +227,7 @@ def _wave(stage: RolloutView, number: int, counts: WaveCounts) -> str:
     line = f"wave {number} of {stage.waves}: {counts.proved} of {counts.total} verified"
     if not stage.strategy:
         line = f"{counts.proved} of {counts.total} healthy"
-    more = (
-        (counts.failed, "failed"),
-        (counts.changing, "updating"),
-        (counts.offline, "offline"),
-    )
+    more = ((counts.failed, "failed"), (counts.changing, "updating"), (counts.offline, "offline"))
     extras = [f"{count} {what}" for count, what in more if count]
     if not counts.total:
         return f"wave {number} of {stage.waves}: empty"
@@ -262,11 +242,7 @@ def _replica_state(stage: RolloutView, unit: UnitView) -> str:
     is_proved = is_new and (unit.proved if stage.strategy else unit.healthy)
     if not unit.online and not is_proved:
         return "offline"
-    if (
-        stage.phase in ROLLBACK_PHASES
-        and stage.fallback
-        and unit.version != unit.wanted
-    ):
+    if stage.phase in ROLLBACK_PHASES and stage.fallback and unit.version != unit.wanted:
         return "back"
     if is_proved:
         return "proved"

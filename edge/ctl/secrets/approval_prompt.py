@@ -30,9 +30,7 @@ def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPr
     def ask(devices: Sequence[MemberDevice]) -> bool:
         terminal.print_message("these devices are not approved yet:")
         for device in devices:
-            terminal.print_message(
-                f"  {describe_device(device, joined.get(device.id, 0.0))}"
-            )
+            terminal.print_message(f"  {describe_device(device, joined.get(device.id, 0.0))}")
         if is_yes:
             return True
         if not sys.stdin.isatty():
@@ -50,9 +48,7 @@ def describe_device(device: MemberDevice, joined_at: float) -> str:
     return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
 
 
-def label_documents(
-    opened: Fleet, rows: FleetStatus, *, is_yes: bool
-) -> tuple[Node, ...]:
+def label_documents(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
     """Return node documents for the devices that lack one of their wanted labels.
 
     The first node document also approves a device, so the user must confirm it.
@@ -78,9 +74,7 @@ def _require_approval(
         seen, now = opened.store.first_seen, opened.now()
         if why := approval.bulk_rejection_reason(device, opened.ledger, seen, now):
             advice = f"if it is yours, run `edgectl node approve {device.name}`"
-            raise CommandExit(
-                ExitCode.FAILURE, f"cannot label {device.name}: {why}; {advice}"
-            )
+            raise CommandExit(ExitCode.FAILURE, f"cannot label {device.name}: {why}; {advice}")
     ask = make_approval_prompt(rows.nodes, is_yes=is_yes)
     if devices and not ask(devices):
         names = join_some(device.name for device in devices)

@@ -46,9 +46,7 @@ class SecretChanges(Struct, kw_only=True):
     @property
     def awaits_approval(self) -> bool:
         """Whether a device lacks a secret only because it is not approved."""
-        return any(
-            REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values()
-        )
+        return any(REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values())
 
 
 class SecretDistributor(Struct, kw_only=True):
@@ -62,9 +60,7 @@ class SecretDistributor(Struct, kw_only=True):
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the approvals and sealed copies that a deployment still needs."""
-        changes = SecretChanges(
-            notes=list(recipients.fact_selector_problems(deployment))
-        )
+        changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
         existing = self._existing(changes, deployment)
         self.holders.prompt_for_recipients(deployment, existing)
         for name in existing:
@@ -72,9 +68,7 @@ class SecretDistributor(Struct, kw_only=True):
             devices = self._recipients(changes, deployment, name)
             heads = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
             keys = self.recipient_keys(devices, deployment.scope)
-            lacking = sealed.recipients_without(
-                heads, sealed.newest_version(heads), keys
-            )
+            lacking = sealed.recipients_without(heads, sealed.newest_version(heads), keys)
             self._approve(changes, devices, deployment.scope)
             if (new := self._new_value(full, deployment.scope, keys)) is not None:
                 self._seal(changes, new, keys)
@@ -85,17 +79,14 @@ class SecretDistributor(Struct, kw_only=True):
 
     def preview(self, deployment: Deployment) -> SecretChanges:
         """Predict `seal_for_deployment` without the operator's key, for a plan."""
-        changes = SecretChanges(
-            notes=list(recipients.fact_selector_problems(deployment))
-        )
+        changes = SecretChanges(notes=list(recipients.fact_selector_problems(deployment)))
         existing, new = self._existing(changes, deployment), set()
         for name in recipients.secret_names(deployment):
             devices = self._recipients(changes, deployment, name)
             new |= {
                 device.name
                 for device in devices
-                if name in existing
-                and self.holders.needs_approval(device, deployment.scope)
+                if name in existing and self.holders.needs_approval(device, deployment.scope)
             }
             full = f"{deployment.name}/{name}"
             copies = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
@@ -139,9 +130,7 @@ class SecretDistributor(Struct, kw_only=True):
         self._approve(changes, known, "")
         return changes
 
-    def recipient_keys(
-        self, devices: Iterable[MemberDevice], scope: str
-    ) -> dict[str, str]:
+    def recipient_keys(self, devices: Iterable[MemberDevice], scope: str) -> dict[str, str]:
         """Return recipient → sealing key of devices and of a scope's operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
         opened = self._opened
@@ -151,9 +140,7 @@ class SecretDistributor(Struct, kw_only=True):
     def _opened(self) -> Fleet:
         return self.holders.opened
 
-    def _existing(
-        self, changes: SecretChanges, deployment: Deployment
-    ) -> tuple[str, ...]:
+    def _existing(self, changes: SecretChanges, deployment: Deployment) -> tuple[str, ...]:
         """Return the short names of existing secrets; record the missing ones."""
         existing, ledger = [], self._opened.ledger
         for name in recipients.secret_names(deployment):
@@ -177,42 +164,27 @@ class SecretDistributor(Struct, kw_only=True):
         changes.denied[full] = self.holders.denied_devices(deployment, name, devices)
         return devices
 
-    def _approve(
-        self, changes: SecretChanges, devices: Iterable[MemberDevice], scope: str
-    ) -> None:
+    def _approve(self, changes: SecretChanges, devices: Iterable[MemberDevice], scope: str) -> None:
         for device in devices:
-            if (
-                not self.holders.needs_approval(device, scope)
-                or device.id in self.approved
-            ):
+            if not self.holders.needs_approval(device, scope) or device.id in self.approved:
                 continue
             self.approved.add(device.id)
             version = self._opened.store.next_version(f"node/{device.id}")
             now, limit = self._opened.now(), self.holders.approval_scope(device)
-            changes.documents.append(
-                approval.node_document(device, version, limit, now)
-            )
+            changes.documents.append(approval.node_document(device, version, limit, now))
             changes.notes.append(f"approved {device.name} ({device.id})")
 
     def _seal(
-        self,
-        changes: SecretChanges,
-        value: PlainSecret,
-        keys: dict[str, str],
-        title: str = "",
+        self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
     ) -> None:
         signer, now = self._opened.operator.signer, self._opened.now()
         copies = sealed.seal_secret(value, keys, signer, now)
         changes.documents += copies
-        count = sum(
-            not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys
-        )
+        count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
         recipients_text = pluralise(count, "device")
         changes.notes.append(f"sealed {title or value.name} for {recipients_text}")
 
-    def _new_value(
-        self, name: str, scope: str, keys: Iterable[str]
-    ) -> PlainSecret | None:
+    def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
         """Return the value that comes with the deployment, None if it is unchanged."""
         content = self.given.get(name.partition("/")[2])
         if content is None:
@@ -235,9 +207,7 @@ class SecretDistributor(Struct, kw_only=True):
     def _value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, from the copy sealed to this operator."""
         opened = self._opened
-        version = sealed.newest_version(
-            sealed.copy_versions(opened.ledger, name, scope)
-        )
+        version = sealed.newest_version(sealed.copy_versions(opened.ledger, name, scope))
         box = opened.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot open secret {name}: its newest version was not sealed"
@@ -254,9 +224,7 @@ def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
     opened.fetch(*DEVICE_STREAMS, f"secret/{secrets}")
 
 
-def views_after_submit(
-    views: Iterable[NodeView], changes: SecretChanges
-) -> tuple[NodeView, ...]:
+def views_after_submit(views: Iterable[NodeView], changes: SecretChanges) -> tuple[NodeView, ...]:
     """Return the devices as the hub will see them once ``changes`` are submitted.
 
     A secret that was never set counts as sealed, because setting it is all that is

@@ -22,9 +22,7 @@ from edge.documents import Deployment
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
-REASON_UNKNOWN_TOKEN = (
-    "its join token is no longer trusted: revoke it, and let it join again"
-)
+REASON_UNKNOWN_TOKEN = "its join token is no longer trusted: revoke it, and let it join again"
 
 ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
 """Shows new devices to the user; returns whether the user approves them."""
@@ -60,9 +58,7 @@ class SecretEligibility(Struct, kw_only=True):
     allowed: dict[str, dict[str, MemberDevice]] = field(default_factory=dict)
     """Cache of scope → eligible devices by name; cleared after each prompt."""
 
-    def prompt_for_recipients(
-        self, deployment: Deployment, names: Iterable[str]
-    ) -> None:
+    def prompt_for_recipients(self, deployment: Deployment, names: Iterable[str]) -> None:
         """Ask the user to approve new devices that would get these secrets."""
         scope = deployment.scope
         new = {d.id for d in self.members.values() if self.needs_approval(d, scope)}
@@ -88,28 +84,19 @@ class SecretEligibility(Struct, kw_only=True):
         self, devices: Iterable[MemberDevice], scope: str
     ) -> tuple[MemberDevice, ...]:
         """Return the devices that may hold a scope's secrets; prompt for new ones."""
-        candidates = [
-            each for each in devices if self.denial_reason(each, scope) is None
-        ]
-        self.prompt_for_approval(
-            each for each in candidates if self.needs_approval(each, scope)
-        )
-        return tuple(
-            each for each in candidates if self.denial_reason(each, scope) is None
-        )
+        candidates = [each for each in devices if self.denial_reason(each, scope) is None]
+        self.prompt_for_approval(each for each in candidates if self.needs_approval(each, scope))
+        return tuple(each for each in candidates if self.denial_reason(each, scope) is None)
 
     def unapproved_devices(self) -> tuple[MemberDevice, ...]:
         """Return the devices that no current operator has approved for any scope."""
         return tuple(
             device
             for device in self.members.values()
-            if not trust.approvers(self.opened.ledger, device.id)
-            and self._problem(device) is None
+            if not trust.approvers(self.opened.ledger, device.id) and self._problem(device) is None
         )
 
-    def recipients_of(
-        self, deployment: Deployment, name: str
-    ) -> tuple[MemberDevice, ...]:
+    def recipients_of(self, deployment: Deployment, name: str) -> tuple[MemberDevice, ...]:
         """Return the devices that get secret ``name`` of a deployment."""
         eligible = self._allowed(deployment.scope)
         return self._chosen(deployment, name, eligible.values())
@@ -138,13 +125,10 @@ class SecretEligibility(Struct, kw_only=True):
         needing |= self._denied_without_substitute(deployment, name, holding)
         denied = needing - holding
         known = {
-            node: self.denial_reason(self.members[node], deployment.scope)
-            or "it was not selected"
+            node: self.denial_reason(self.members[node], deployment.scope) or "it was not selected"
             for node in sorted(denied)
         }
-        return known | dict.fromkeys(
-            self._non_members(deployment, name), REASON_UNKNOWN_TOKEN
-        )
+        return known | dict.fromkeys(self._non_members(deployment, name), REASON_UNKNOWN_TOKEN)
 
     def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
@@ -176,9 +160,7 @@ class SecretEligibility(Struct, kw_only=True):
     def ineligible_devices(self) -> dict[str, str]:
         """Return the devices that get none of this operator's secrets, with reasons."""
         scope = self.opened.own_operator.scope.name
-        reasons = {
-            name: self.denial_reason(each, scope) for name, each in self.members.items()
-        }
+        reasons = {name: self.denial_reason(each, scope) for name, each in self.members.items()}
         return {name: why for name, why in sorted(reasons.items()) if why}
 
     def needs_approval(self, device: MemberDevice, scope: str) -> bool:
@@ -226,9 +208,7 @@ class SecretEligibility(Struct, kw_only=True):
         if device.name in self.untrusted:
             return self.untrusted[device.name]
         opened = self.opened
-        if not authority.covers_device(
-            opened.own_operator.scope, device.site, device.labels
-        ):
+        if not authority.covers_device(opened.own_operator.scope, device.site, device.labels):
             return "it is outside your scope, and no other operator approved it"
         seen = opened.store.first_seen
         why = approval.bulk_rejection_reason(device, opened.ledger, seen, opened.now())
@@ -261,18 +241,12 @@ def _approve_advice(device: MemberDevice) -> str:
     return f"if it is yours, run `edgectl node approve {device.name}`"
 
 
-def load_eligibility(
-    opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt
-) -> SecretEligibility:
+def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
     """Build a `SecretEligibility` from the newest device documents."""
     ledger = opened.ledger
     sites = RecipientCandidates(
-        nodes=device_rows.add_labels(
-            device_rows.node_views(rows.nodes, ledger), rows.labels
-        ),
-        current=device_rows.current_assignments(
-            rows.replicas, ledger.deployments.values()
-        ),
+        nodes=device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels),
+        current=device_rows.current_assignments(rows.replicas, ledger.deployments.values()),
     )
     result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=sites)
     for device in approval.devices(ledger):

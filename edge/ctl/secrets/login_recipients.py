@@ -38,9 +38,7 @@ def devices_needing_login(
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
-        if any(
-            name in access.login_prefixes(image.reference) for image in workload.images
-        )
+        if any(name in access.login_prefixes(image.reference) for image in workload.images)
     ]
     return tuple(
         device
@@ -54,9 +52,7 @@ def devices_needing_login(
 
 def _without_facts(workload: Workload) -> Workload:
     require = {
-        key: value
-        for key, value in workload.require.items()
-        if not key.startswith(FACT_PREFIX)
+        key: value for key, value in workload.require.items() if not key.startswith(FACT_PREFIX)
     }
     every = "*" if workload.every.startswith(FACT_PREFIX) else workload.every
     return msgspec.structs.replace(workload, require=require, every=every)

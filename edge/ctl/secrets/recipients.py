@@ -36,9 +36,7 @@ def choose_recipients(
 ) -> tuple[NodeName, ...]:
     """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
     names: set[NodeName] = set()
-    deployment = replica_counts.at_max_scale(
-        deployment
-    )  # autoscaling cannot seal secrets later
+    deployment = replica_counts.at_max_scale(deployment)  # autoscaling cannot seal secrets later
     for workload in _consumers(deployment, name):
         names |= _of_workload(deployment, workload, name, sites)
     return tuple(sorted(names))
@@ -112,15 +110,12 @@ def _of_workload(
             node.name
             for node in sites.nodes
             if not any(
-                placement.eligible(each, site=node.site, labels=_signed(node))
-                for each in group
+                placement.eligible(each, site=node.site, labels=_signed(node)) for each in group
             )
         }
     secret = f"{deployment.name}/{name}"
     holders = {node.name for node in sites.nodes if secret in node.sealed}
-    secrets = frozenset(
-        f"{deployment.name}/{each}" for each in secret_names(deployment)
-    )
+    secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
     with_secrets = tuple(_sealed(node, secrets) for node in sites.nodes)
     places = set(_places(deployment, workload, with_secrets, sites.current))
     rest = [node for node in with_secrets if node.name not in places]
@@ -133,10 +128,7 @@ def _of_workload(
 
 
 def _standbys(
-    deployment: Deployment,
-    workload: Workload,
-    nodes: list[NodeView],
-    holders: set[NodeName],
+    deployment: Deployment, workload: Workload, nodes: list[NodeView], holders: set[NodeName]
 ) -> set[NodeName]:
     known = [node for node in nodes if node.name in holders]
     chosen = _chosen(deployment, workload, known, workload.takers)
@@ -189,11 +181,7 @@ def _sealed(node: NodeView, secrets: frozenset[str]) -> NodeView:
 
 def _signed(node: NodeView) -> dict[str, str]:
     """Return the labels that operators gave a device."""
-    return {
-        key: value
-        for key, value in node.labels.items()
-        if not key.startswith(FACT_PREFIX)
-    }
+    return {key: value for key, value in node.labels.items() if not key.startswith(FACT_PREFIX)}
 
 
 def _facts(workload: Workload) -> set[str]:

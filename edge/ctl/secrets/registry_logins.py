@@ -54,8 +54,7 @@ def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
         return box.scope if box else ""
 
     chosen = (
-        accesses.select_access_for_scopes(each, [scope], logins.get, scope_of)
-        for each in logins
+        accesses.select_access_for_scopes(each, [scope], logins.get, scope_of) for each in logins
     )
     return {each.registry: logins[each.registry] for each in chosen if each}
 
@@ -71,10 +70,7 @@ def rejected_logins(opened: Fleet) -> dict[str, str]:
         for name, each in decrypt_logins(opened).items()
         if not (own := msgspec.structs.replace(each, mirror=None)).is_logged_out
     }
-    checks = {
-        name: BackgroundTask(partial(_check_login, each))
-        for name, each in logins.items()
-    }
+    checks = {name: BackgroundTask(partial(_check_login, each)) for name, each in logins.items()}
     reasons: dict[str, str] = {}
     for name, task in checks.items():
         with suppress(TemporaryError):
@@ -100,9 +96,7 @@ def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, .
     wanted = {name for name in secrets if accesses.is_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(
-        each for each in decrypt_logins(opened) if accesses.secret_name(each) in wanted
-    )
+    return tuple(each for each in decrypt_logins(opened) if accesses.secret_name(each) in wanted)
 
 
 def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
@@ -124,9 +118,7 @@ def share_login(
         return SecretChanges()
     devices = _devices(maker, registry, deployments)
     heads = sealed.copy_versions(opened.ledger, name, box.scope)
-    if not sealed.recipients_without(
-        heads, box.version, maker.recipient_keys(devices, box.scope)
-    ):
+    if not sealed.recipients_without(heads, box.version, maker.recipient_keys(devices, box.scope)):
         return SecretChanges()
     login = _decrypt(opened, name)
     if login is None or login.is_logged_out:

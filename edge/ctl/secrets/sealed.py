@@ -58,9 +58,7 @@ def check_value(content: bytes) -> bytes:
 
 def operator_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
     """Return recipient → sealing key for operators who may read a scope's secrets."""
-    return {
-        f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)
-    }
+    return {f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)}
 
 
 def seal_secret(
@@ -106,14 +104,10 @@ def recipients_without(
 
 def newest_version(heads: Mapping[str, int]) -> int:
     """Return the newest version operators hold of a secret, 0 when it was never set."""
-    return max(
-        (n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0
-    )
+    return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
 
 
-def _seal(
-    value: PlainSecret, recipient: str, key: str, signer: Signer, now: float
-) -> Secret:
+def _seal(value: PlainSecret, recipient: str, key: str, signer: Signer, now: float) -> Secret:
     inside = SecretValue(
         fleet=value.fleet,
         name=value.name,

@@ -46,9 +46,7 @@ def build_parts(
     return _collect_parts(spec, folder, report)
 
 
-def _install(
-    spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback
-) -> None:
+def _install(spec: Recipe, options: BuildOptions, folder: Path, report: ProgressCallback) -> None:
     progress = PROGRESS_FETCHED
 
     def on_line(line: str) -> None:
@@ -62,9 +60,7 @@ def _install(
     # first time before all of its contents are installed.
     epoch = str(payload.source_date_epoch(spec.common))
     extra = {"SOURCE_DATE_EPOCH": epoch, "INITRD": "No"}
-    tools.stream_command(
-        *mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra
-    )
+    tools.stream_command(*mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra)
 
 
 def mmdebstrap_command(spec: Recipe, options: BuildOptions, folder: Path) -> list[str]:
@@ -102,9 +98,7 @@ def _collect_parts(spec: Recipe, folder: Path, report: ProgressCallback) -> Imag
     root, out = folder / "root.squashfs", folder / BOOT_FILES_DIR
     epoch = payload.source_date_epoch(spec.common)
     tar = folder / "root.tar"
-    tools.run_command(
-        *TAR2SQFS_COMMAND, root, data=tar, env={"SOURCE_DATE_EPOCH": str(epoch)}
-    )
+    tools.run_command(*TAR2SQFS_COMMAND, root, data=tar, env={"SOURCE_DATE_EPOCH": str(epoch)})
     tar.unlink()
     report("writing the bill of materials", 1.0)
     digest = _digest(root)

@@ -39,9 +39,7 @@ def prune(site: Path, package: str) -> None:
 def _used_modules(site: Path, package: str) -> set[Path]:
     used: set[Path] = set()
     pending = list((site / package).rglob("*.py"))
-    pending += [
-        path for pattern in PUBLIC_MODULES for path in (site / "edge").glob(pattern)
-    ]
+    pending += [path for pattern in PUBLIC_MODULES for path in (site / "edge").glob(pattern)]
     while pending:
         if (path := pending.pop()) not in used:
             used.add(path)

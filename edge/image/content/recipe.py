@@ -25,9 +25,7 @@ FIELD_TYPES = {
 }
 SSH_PACKAGE = "openssh-server"
 """Installed only if the operator provides an SSH key."""
-BASE_KERNEL_CMDLINE = (
-    "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
-)
+BASE_KERNEL_CMDLINE = "root=PARTLABEL=tutti-root-a rootfstype=squashfs ro quiet panic=10"
 """Names the root partition, and reboots 10 seconds after a kernel panic."""
 
 

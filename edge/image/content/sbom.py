@@ -26,9 +26,7 @@ class SbomEntry:
     origin: str = ""
 
 
-def parse_debian_packages(
-    listing: str, distribution: str = "debian-12"
-) -> list[SbomEntry]:
+def parse_debian_packages(listing: str, distribution: str = "debian-12") -> list[SbomEntry]:
     """Parse lines of the form ``name=version=arch=source=source_version``."""
     entries = []
     for line in listing.splitlines():
@@ -57,16 +55,12 @@ def render_purl_list(entries: Iterable[SbomEntry]) -> str:
     return "".join(f"{entry.url}\n" for entry in sorted(entries, key=lambda e: e.url))
 
 
-def render_spdx(
-    title: str, version: str, entries: Iterable[SbomEntry], epoch: int
-) -> str:
+def render_spdx(title: str, version: str, entries: Iterable[SbomEntry], epoch: int) -> str:
     """Return an image's SBOM; ``version`` is the digest of its root file system."""
     listed = list(entries)
     created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     name = f"{title} {version[:12]}"
-    digest = hashlib.sha256(
-        render_purl_list(listed).encode() + version.encode()
-    ).hexdigest()
+    digest = hashlib.sha256(render_purl_list(listed).encode() + version.encode()).hexdigest()
     document = {
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",

@@ -48,9 +48,7 @@ def find_program(name: str) -> str:
     path = shutil.which(name, path=SEARCH_PATH)
     if path is None:
         package = DEBIAN_PACKAGES.get(name, name)
-        raise ImageError(
-            f"cannot find the program {name}: install the Debian package {package}"
-        )
+        raise ImageError(f"cannot find the program {name}: install the Debian package {package}")
     return path
 
 
@@ -92,8 +90,7 @@ def run_command(
             )
     except subprocess.CalledProcessError as error:
         reason = (
-            _join_lines(error.stderr.decode(errors="replace"))
-            or f"exit code {error.returncode}"
+            _join_lines(error.stderr.decode(errors="replace")) or f"exit code {error.returncode}"
         )
         raise ImageError(f"cannot run {format_command(argv)}: {reason}") from error
     except (OSError, subprocess.TimeoutExpired) as error:

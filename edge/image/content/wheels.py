@@ -44,9 +44,7 @@ WHEEL_MAX = 32 * 1024 * 1024
 """Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
 
 
-def create_venv(
-    source: Path, lock: Path, architecture: Architecture, root: Path
-) -> None:
+def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path) -> None:
     """Create the environment below ``root``, with Tutti's packages from ``source``.
 
     Raises:
@@ -73,12 +71,8 @@ def write_script(script: Path, home: str, site: Path) -> None:
         ImageError: the wheel has no entry point of that name.
     """
     for distribution in metadata.distributions(name="tutti-edge", path=[str(site)]):
-        for entry in distribution.entry_points.select(
-            group="console_scripts", name=script.name
-        ):
-            text = SCRIPT_TEMPLATE.format(
-                home=home, module=entry.module, function=entry.attr
-            )
+        for entry in distribution.entry_points.select(group="console_scripts", name=script.name):
+            text = SCRIPT_TEMPLATE.format(home=home, module=entry.module, function=entry.attr)
             script.write_text(text)
             script.chmod(0o755)
             return
@@ -86,9 +80,7 @@ def write_script(script: Path, home: str, site: Path) -> None:
     raise ImageError(f"{problem}; reinstall tutti-edge, or build from a clone")
 
 
-def install_dependencies(
-    lock: Path, architecture: Architecture, python: str, target: Path
-) -> None:
+def install_dependencies(lock: Path, architecture: Architecture, python: str, target: Path) -> None:
     """Install a lock file's wheels into ``target``, for another platform.
 
     Raises:
@@ -156,9 +148,7 @@ def unpack(wheel: Path, target: Path) -> None:
         ImageError: the unpacked wheel would exceed `WHEEL_MAX`.
     """
     with zipfile.ZipFile(wheel) as archive:
-        members = [
-            each for each in archive.infolist() if WHEEL_DATA_DIR not in each.filename
-        ]
+        members = [each for each in archive.infolist() if WHEEL_DATA_DIR not in each.filename]
         if sum(each.file_size for each in members) > WHEEL_MAX:
             raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
         for each in members:

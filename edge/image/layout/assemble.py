@@ -30,9 +30,7 @@ def assemble(
     table = gpt.plan_partitions(parts.architecture, size, digest)
     with image.open("xb") as file:
         file.truncate(table.size)
-    tools.run_command(
-        "sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode()
-    )
+    tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
     report("writing the boot partition", 0.1)
     _write_esp(parts, image, table)
     write_card(card, image, table, parts.epoch)
@@ -42,9 +40,7 @@ def assemble(
     return table
 
 
-def write_card(
-    card: CardContents, image: Path, table: PartitionTable, epoch: int
-) -> None:
+def write_card(card: CardContents, image: Path, table: PartitionTable, epoch: int) -> None:
     """Reformat the TUTTI partition and write the card's files to it."""
     partition = table[gpt.CARD_NAME]
     volume = fat.partition_volume(image, partition, epoch)
@@ -59,9 +55,7 @@ def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
     files: dict[str, bytes | Path] = {
         systemd_boot.LOADER_PATHS[parts.architecture]: parts.loader,
         systemd_boot.CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),
-        systemd_boot.ENTRY_PATH: systemd_boot.render_entry(
-            parts.title, parts.options
-        ).encode(),
+        systemd_boot.ENTRY_PATH: systemd_boot.render_entry(parts.title, parts.options).encode(),
         systemd_boot.KERNEL_PATH: parts.kernel,
         systemd_boot.INITRD_PATH: parts.initrd,
         **dict(parts.extra),

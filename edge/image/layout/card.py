@@ -52,11 +52,7 @@ class CardContents:
     @property
     def files(self) -> dict[str, bytes]:
         """The file contents by name."""
-        texts = {
-            JOIN_FILE: self.join,
-            NETWORK_FILE: self.network,
-            README_FILE: README_TEXT,
-        }
+        texts = {JOIN_FILE: self.join, NETWORK_FILE: self.network, README_FILE: README_TEXT}
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property

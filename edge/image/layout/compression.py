@@ -80,19 +80,13 @@ def atomic_output(target: Path, mode: int = PRIVATE_MODE) -> Iterator[Path]:
         temporary.unlink(missing_ok=True)
 
 
-def _run(
-    argv: tuple[str, ...], source: Path, activity: str, report: ProgressCallback
-) -> None:
+def _run(argv: tuple[str, ...], source: Path, activity: str, report: ProgressCallback) -> None:
     """Run a filter on ``source``. The shared file offset shows its progress."""
     command = [tools.find_program(argv[0]), *argv[1:]]
     with source.open("rb") as file:
         size = os.fstat(file.fileno()).st_size or 1
         with subprocess.Popen(
-            command,
-            stdin=file,
-            stderr=subprocess.PIPE,
-            env=tools.clean_environment(),
-            umask=0o077,
+            command, stdin=file, stderr=subprocess.PIPE, env=tools.clean_environment(), umask=0o077
         ) as process:
             try:
                 while _is_running(process):

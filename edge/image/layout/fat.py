@@ -46,11 +46,7 @@ class FatVolume:
 def partition_volume(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the volume in a partition of an image."""
     return FatVolume(
-        image=image,
-        start=partition.start,
-        size=partition.size,
-        label=partition.name,
-        epoch=epoch,
+        image=image, start=partition.start, size=partition.size, label=partition.name, epoch=epoch
     )
 
 
@@ -117,11 +113,7 @@ def _folder_name(folder: PurePosixPath) -> str:
 
 
 def _mtools(
-    volume: FatVolume,
-    name: str,
-    *arguments: str,
-    data: bytes | Path = b"",
-    ignore_error: str = "",
+    volume: FatVolume, name: str, *arguments: str, data: bytes | Path = b"", ignore_error: str = ""
 ) -> bytes:
     command = (name, "-i", volume.drive, *arguments)
     try:

@@ -77,9 +77,7 @@ def plan_partitions(architecture: str, root_bytes: int, digest: str) -> Partitio
     partitions, start = [], FIRST_OFFSET
     for name, type_guid, size in layout:
         guid = derive_guid(digest, name)
-        partitions.append(
-            Partition(name=name, kind=type_guid, start=start, size=size, guid=guid)
-        )
+        partitions.append(Partition(name=name, kind=type_guid, start=start, size=size, guid=guid))
         start += size
     return PartitionTable(
         guid=derive_guid(digest, "disk"),
@@ -96,9 +94,7 @@ def slot_size(root_bytes: int) -> int:
 
 def derive_guid(digest: str, name: str) -> str:
     """Derive a GUID (UUID version 5) from the root's digest and a name."""
-    hashed = hashlib.sha1(
-        GUID_NAMESPACE + f"{digest}/{name}".encode(), usedforsecurity=False
-    )
+    hashed = hashlib.sha1(GUID_NAMESPACE + f"{digest}/{name}".encode(), usedforsecurity=False)
     raw = bytearray(hashed.digest()[:16])
     raw[6] = raw[6] & 0x0F | 0x50
     raw[8] = raw[8] & 0x3F | 0x80

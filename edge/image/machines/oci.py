@@ -17,12 +17,7 @@ from msgspec import Struct
 from edge.errors import ImageError
 from edge.manifest import Reference
 from edge.registry import access
-from edge.registry.client import (
-    INDEX_TYPES,
-    MANIFEST_TYPES,
-    RawManifest,
-    RegistryClient,
-)
+from edge.registry.client import INDEX_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
 
 CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
@@ -54,10 +49,7 @@ class OciLayer(Struct, frozen=True, kw_only=True):
 def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
     """Write a layer to ``path``; ``files`` maps archive names to source files."""
     try:
-        with (
-            open_layer(path) as packed,
-            tarfile.open(fileobj=packed, mode="w") as archive,
-        ):
+        with open_layer(path) as packed, tarfile.open(fileobj=packed, mode="w") as archive:
             for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
                 entry = tarfile.TarInfo(str(folder))
                 entry.type, entry.mode = tarfile.DIRTYPE, FILE_MODE
@@ -75,10 +67,7 @@ def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
 @contextmanager
 def open_layer(path: Path) -> Iterator[gzip.GzipFile]:
     """Open a layer for writing. Its gzip header has no file name and no time."""
-    with (
-        path.open("wb") as file,
-        gzip.GzipFile("", "wb", GZIP_LEVEL, file, 0) as packed,
-    ):
+    with path.open("wb") as file, gzip.GzipFile("", "wb", GZIP_LEVEL, file, 0) as packed:
         yield packed
 
 
@@ -91,10 +80,7 @@ def read_layer(path: Path) -> OciLayer:
 
 
 def push(
-    registry: RegistryClient,
-    name: Reference,
-    layers: Mapping[str, OciLayer],
-    entrypoint: str = "",
+    registry: RegistryClient, name: Reference, layers: Mapping[str, OciLayer], entrypoint: str = ""
 ) -> str:
     """Push a multi-architecture image, one layer each; return its digest."""
     repository = access.repository(name.registry, name.repository)
@@ -104,9 +90,7 @@ def push(
         start = {"Entrypoint": [entrypoint]} if entrypoint else {}
         image = push_blobs(registry, repository, [layer], {**platform, "config": start})
         registry.put_manifest(repository, sha256_digest(image.body), image)
-        entries.append(
-            _descriptor(image.media_type, image.body) | {"platform": platform}
-        )
+        entries.append(_descriptor(image.media_type, image.body) | {"platform": platform})
     index = _manifest(INDEX_TYPES[0], manifests=entries)
     registry.put_manifest(repository, name.tag, index)
     return sha256_digest(index.body)
@@ -124,13 +108,8 @@ def push_blobs(
     for layer in layers:
         registry.put_blob(repository, layer.digest, layer, layer.size)
     registry.put_blob(repository, sha256_digest(body), body, len(body))
-    entries = [
-        {"mediaType": LAYER_MEDIA_TYPE, "size": e.size, "digest": e.digest}
-        for e in layers
-    ]
-    return _manifest(
-        MANIFEST_TYPES[0], config=_descriptor(CONFIG_MEDIA_TYPE, body), layers=entries
-    )
+    entries = [{"mediaType": LAYER_MEDIA_TYPE, "size": e.size, "digest": e.digest} for e in layers]
+    return _manifest(MANIFEST_TYPES[0], config=_descriptor(CONFIG_MEDIA_TYPE, body), layers=entries)
 
 
 def _manifest(kind: str, **fields: object) -> RawManifest:

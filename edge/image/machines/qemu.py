@@ -94,9 +94,7 @@ def _needed_libraries(content: bytes) -> tuple[str, ...]:
     if not content.startswith(ELF_MAGIC):
         return ()
     start, count = ELF_HEADER.unpack_from(content)
-    sections = [
-        *ELF_SECTION.iter_unpack(content[start : start + count * ELF_SECTION.size])
-    ]
+    sections = [*ELF_SECTION.iter_unpack(content[start : start + count * ELF_SECTION.size])]
     offsets = (
         sections[strings][1] + value
         for kind, at, size, strings in sections

@@ -79,9 +79,7 @@ def _build_debs(wheel: Path) -> None:
 
         def add_checksums(home: Path) -> None:
             (home / DEVICE_PACKAGES_DIR).mkdir(parents=True)
-            (home / DEVICE_PACKAGES_DIR / CHECKSUMS_FILE).write_text(
-                render_checksums(devices)
-            )
+            (home / DEVICE_PACKAGES_DIR / CHECKSUMS_FILE).write_text(render_checksums(devices))
 
         for each in architectures:
             build_deb(HUB_PACKAGE, each, wheel, add_device_packages)
@@ -89,10 +87,7 @@ def _build_debs(wheel: Path) -> None:
 
 
 def build_deb(
-    package: DebianPackage,
-    arch: Architecture,
-    wheel: Path,
-    add_files: AddFiles = lambda _: None,
+    package: DebianPackage, arch: Architecture, wheel: Path, add_files: AddFiles = lambda _: None
 ) -> Path:
     """Build a Debian package next to Tutti's ``wheel`` and return its path.
 
@@ -108,27 +103,21 @@ def build_deb(
         add_system_files(package, root)
         payload.normalise_metadata(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // 1024
-        add_control_files(
-            package, root, debian.render_control(package, __version__, arch, size)
-        )
+        add_control_files(package, root, debian.render_control(package, __version__, arch, size))
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
         tools.run_command("dpkg-deb", *pack, root, deb)
     return deb
 
 
-def _create_venv(
-    package: DebianPackage, arch: Architecture, wheel: Path, home: Path
-) -> None:
+def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: Path) -> None:
     site = home / SITE_PACKAGES
     site.mkdir(parents=True)
     names = locks.transitive_dependencies(
         "tutti-edge", package.extra, lambda each: metadata.requires(each) or ()
     )
     lock = home.parent / "lock"
-    lock.write_text(
-        locks.filter_lock((SOURCE_ROOT / "requirements.lock").read_text(), names)
-    )
+    lock.write_text(locks.filter_lock((SOURCE_ROOT / "requirements.lock").read_text(), names))
     for python in PYTHON_VERSIONS:
         fetched = home.parent / python
         wheels.install_dependencies(lock, arch, python, fetched)
@@ -148,9 +137,7 @@ def add_program(package: DebianPackage, wheel: Path, home: Path) -> None:
     (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
-    wheels.write_script(
-        home / "bin" / package.program, package.venv, home / SITE_PACKAGES
-    )
+    wheels.write_script(home / "bin" / package.program, package.venv, home / SITE_PACKAGES)
 
 
 def add_system_files(package: DebianPackage, root: Path) -> None:

@@ -82,14 +82,9 @@ EDGECTL_PACKAGE = DebianPackage(
 )
 
 
-def render_control(
-    package: DebianPackage, version: str, architecture: str, kibibytes: int
-) -> str:
+def render_control(package: DebianPackage, version: str, architecture: str, kibibytes: int) -> str:
     """Render the control file; ``kibibytes`` is the installed size."""
-    python = (
-        f"python3 (>= {PYTHON_VERSIONS[0]})",
-        f"python3 (<< {FIRST_UNSUPPORTED_PYTHON})",
-    )
+    python = (f"python3 (>= {PYTHON_VERSIONS[0]})", f"python3 (<< {FIRST_UNSUPPORTED_PYTHON})")
     fields = {
         "Package": package.name,
         "Version": version,
@@ -105,11 +100,7 @@ def render_control(
 
 
 def maintainer_scripts(package: DebianPackage) -> Mapping[str, str]:
-    bodies = {
-        "postinst": _postinst(package),
-        "prerm": _prerm(package),
-        "postrm": _postrm(package),
-    }
+    bodies = {"postinst": _postinst(package), "prerm": _prerm(package), "postrm": _postrm(package)}
     return {name: f"#!/bin/sh\nset -e\n{text}" for name, text in bodies.items()}
 
 
@@ -120,9 +111,7 @@ def _postinst(package: DebianPackage) -> str:
         for unit in package.units
     )
     # Bytecode only speeds up starts, so a failure here must not fail the installation.
-    compile_all = (
-        f"{package.venv}/bin/python -m compileall -q {package.venv}/lib/python3"
-    )
+    compile_all = f"{package.venv}/bin/python -m compileall -q {package.venv}/lib/python3"
     # It prints its own warning. A failure must not keep the old daemon running.
     module = package.after_upgrade
     check = f"    {package.venv}/bin/python -Pm {module} || true\n" if module else ""

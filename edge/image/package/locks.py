@@ -11,9 +11,7 @@ RequirementsLookup = Callable[[str], Iterable[str]]
 """Returns the requirement strings in a distribution's metadata."""
 
 
-def transitive_dependencies(
-    name: str, extra: str, requires: RequirementsLookup
-) -> frozenset[str]:
+def transitive_dependencies(name: str, extra: str, requires: RequirementsLookup) -> frozenset[str]:
     """Return the names of all distributions that ``name[extra]`` depends on."""
     names: set[str] = set()
     todo = [(name, each) for each in extra.split(",")]
@@ -30,8 +28,7 @@ def transitive_dependencies(
 def _applies(requirement: Requirement, extra: str) -> bool:
     marker = requirement.marker
     return marker is None or any(
-        marker.evaluate({"extra": extra, "python_version": python})
-        for python in PYTHON_VERSIONS
+        marker.evaluate({"extra": extra, "python_version": python}) for python in PYTHON_VERSIONS
     )
 
 

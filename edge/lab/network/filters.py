@@ -63,9 +63,7 @@ def blocked_directions(lab: LabLayout) -> dict[str, Direction]:
     blocked: dict[str, Direction] = {}
     for table, rule in _ruleset_lines(lab):
         if table.startswith("oneway_") and rule.endswith("drop"):
-            blocked[table.removeprefix("oneway_")] = (
-                "out" if "iifname" in rule else "in"
-            )
+            blocked[table.removeprefix("oneway_")] = "out" if "iifname" in rule else "in"
     return blocked
 
 
@@ -73,9 +71,7 @@ def partition(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
     """Block traffic between the groups. Machines in no group are not affected."""
     rules = _delete_table(PARTITION_TABLE)
     rules += [f"add table bridge {PARTITION_TABLE}"]
-    rules += [
-        f"add chain bridge {PARTITION_TABLE} forward {CHAIN_TEMPLATE % 'forward'}"
-    ]
+    rules += [f"add chain bridge {PARTITION_TABLE} forward {CHAIN_TEMPLATE % 'forward'}"]
     for number, group in enumerate(groups):
         ports = ", ".join(f'"{machine.port}"' for machine in group)
         definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
@@ -119,9 +115,7 @@ def _drops(table: str, machine: LabMachine, condition: str) -> list[str]:
     return [*out, *_drop(table, machine, "in", condition)]
 
 
-def _drop(
-    table: str, machine: LabMachine, direction: Direction, condition: str = ""
-) -> list[str]:
+def _drop(table: str, machine: LabMachine, direction: Direction, condition: str = "") -> list[str]:
     hook, side = DIRECTION_HOOKS[direction]
     return [
         f"add table bridge {table}",

@@ -13,13 +13,7 @@ from pathlib import Path
 from edge import files
 from edge.errors import LabError
 from edge.lab import processes, programs
-from edge.lab.layout import (
-    FIRST_GUEST_OCTET,
-    MAX_GUESTS,
-    SWITCH_OCTET,
-    LabLayout,
-    mac_address,
-)
+from edge.lab.layout import FIRST_GUEST_OCTET, MAX_GUESTS, SWITCH_OCTET, LabLayout, mac_address
 from edge.lab.network import switch
 from edge.lab.state import NETNS_DIR
 
@@ -130,6 +124,5 @@ def _start_dhcp(lab: LabLayout) -> None:
 def _address_switch(lab: LabLayout, address: IPv4Address) -> None:
     """Give the bridge an address, which the DHCP server needs to reply from."""
     switch.ip_batch(
-        f"address replace {address}/{lab.subnet.prefixlen} dev {switch.BRIDGE}",
-        namespace=lab.lan,
+        f"address replace {address}/{lab.subnet.prefixlen} dev {switch.BRIDGE}", namespace=lab.lan
     )

@@ -110,9 +110,7 @@ def link_states(lab: LabLayout) -> dict[str, bool]:
     """Return every interface in the switch, and whether it is up."""
     if not (NETNS_DIR / lab.lan).exists():
         return {}
-    listing = json.loads(
-        programs.run_command("ip", "-n", lab.lan, "-json", "link", "show")
-    )
+    listing = json.loads(programs.run_command("ip", "-n", lab.lan, "-json", "link", "show"))
     return {link["ifname"]: "UP" in link["flags"] for link in listing}
 
 
@@ -135,9 +133,7 @@ def container_namespaces(machine: LabMachine) -> frozenset[str]:
     """
     if not machine.namespace_path.exists():
         return frozenset()
-    links = programs.run_command(
-        "ip", "-n", machine.namespace, "link", "show", "type", "veth"
-    )
+    links = programs.run_command("ip", "-n", machine.namespace, "link", "show", "type", "veth")
     return frozenset(re.findall(r"link-netns (netns-\S+)", links))
 
 
@@ -148,9 +144,7 @@ def podman_namespace_names(networks: frozenset[NetnsId]) -> frozenset[str]:
     while Podman was setting it up.
     """
     return frozenset(
-        path.name
-        for path in NETNS_DIR.glob("netns-*")
-        if processes.namespace_id(path) in networks
+        path.name for path in NETNS_DIR.glob("netns-*") if processes.namespace_id(path) in networks
     )
 
 
@@ -162,9 +156,7 @@ def remove_namespace(name: str) -> None:
 
 def host_routes() -> list[tuple[str, IPv4Network]]:
     """Return the host's IPv4 routes as (interface, network) pairs."""
-    output = programs.run_command(
-        "ip", "-json", "-4", "route", "show", "to", "root", "0/0"
-    )
+    output = programs.run_command("ip", "-json", "-4", "route", "show", "to", "root", "0/0")
     pairs = (
         (route.get("dev", ""), IPv4Network(route["dst"]))
         for route in json.loads(output)
@@ -182,7 +174,5 @@ def _refuse_overlap(lab: LabLayout) -> None:
 
 
 def _host_link(lab: LabLayout) -> str | None:
-    links = json.loads(
-        programs.run_command("ip", "-json", "link", "show", "type", "veth")
-    )
+    links = json.loads(programs.run_command("ip", "-json", "link", "show", "type", "veth"))
     return next((link["ifname"] for link in links if link["ifname"] == lab.lan), None)

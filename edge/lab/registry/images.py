@@ -82,9 +82,7 @@ def build_layer(folder: Path, path: Path) -> OciLayer:
         raise LabError(f"cannot build an image from {folder}: {error}") from error
 
 
-def push(
-    lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig
-) -> str:
+def push(lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig) -> str:
     """Push an image of these layers, lowest first; return its reference."""
     repository, tag = _parse_name(name)
     try:

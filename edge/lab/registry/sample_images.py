@@ -68,9 +68,7 @@ def push(lab: LabLayout) -> None:
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
             root = _version(scratch / tag, tag)
             upper = images.build_layer(root, scratch / f"{tag}.layer")
-            settings = images.LabImageConfig(
-                environment={"PATH": "/bin"}, user=user, port=PORT
-            )
+            settings = images.LabImageConfig(environment={"PATH": "/bin"}, user=user, port=PORT)
             images.push(lab, (lower, upper), f"web:{tag}", settings)
 
 

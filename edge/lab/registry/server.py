@@ -27,9 +27,7 @@ def start(lab: LabLayout) -> None:
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
     process = processes.start(
-        (PROGRAM, "serve", str(config)),
-        environ={"HOME": str(lab.registry_folder)},
-        log=_log(lab),
+        (PROGRAM, "serve", str(config)), environ={"HOME": str(lab.registry_folder)}, log=_log(lab)
     )
     processes.save_record(_record(lab), process)
 
@@ -51,9 +49,7 @@ def check_reachable(lab: LabLayout, machine: LabMachine) -> None:
     """
     enter = ("nsenter", f"--net={machine.namespace_path}", sys.executable, "-I", "-c")
     try:
-        programs.run_command(
-            *enter, CONNECT_SCRIPT, lab.host_address, str(REGISTRY_PORT)
-        )
+        programs.run_command(*enter, CONNECT_SCRIPT, lab.host_address, str(REGISTRY_PORT))
     except LabError as error:
         problem = f"cannot reach the registry at {lab.registry} from {machine.name}"
         advice = f"allow incoming traffic in the host's firewall on {lab.lan}"

@@ -108,9 +108,7 @@ def prepare(config_dir: Path, member: ClusterMember) -> ProcessSpec:
         problem = f"cannot start ejabberd: {config_dir} has no rules for it"
         raise LabError(f"{problem}; run `edge-hub broker {config_dir} --for ejabberd`")
     folder = member.folder.absolute()
-    config = ejabberd.render_config(
-        str(config_dir.absolute()), member.port, member.address
-    )
+    config = ejabberd.render_config(str(config_dir.absolute()), member.port, member.address)
     files.write(folder / ejabberd.CONFIG_FILE, config.encode())
     # The cookie allows remote code execution, so it is as secret as the broker's key.
     cookie = hashlib.sha256((config_dir / KEY_FILE).read_bytes()).hexdigest()
@@ -144,10 +142,7 @@ def _erl_args(member: ClusterMember, folder: Path) -> tuple[str, ...]:
 
 def _find_installation() -> tuple[str, Path]:
     """Return the path of erl and the library folder that contains ejabberd."""
-    erl, matches = (
-        programs.find_program("erl"),
-        sorted(LIB_DIR.glob("*/ejabberd-*/ebin")),
-    )
+    erl, matches = (programs.find_program("erl"), sorted(LIB_DIR.glob("*/ejabberd-*/ebin")))
     if erl is None or not matches:
         install = "apt-get install --no-install-recommends ejabberd"
         raise LabError(f"cannot start a broker cluster; run {install}")

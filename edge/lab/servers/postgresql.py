@@ -21,11 +21,7 @@ UNSHARE_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", 
 
 The IPC namespace ensures that a killed server leaves no shared memory behind.
 """
-SETTINGS = (
-    "unix_socket_directories=",
-    "shared_buffers=16MB",
-    "dynamic_shared_memory_type=mmap",
-)
+SETTINGS = ("unix_socket_directories=", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap")
 
 
 def program_command(name: str) -> tuple[str, ...]:
@@ -45,9 +41,7 @@ def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, .
     return (*program_command("postgres"), *args, *(f"--{each}" for each in SETTINGS))
 
 
-def url(
-    folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER
-) -> str:
+def url(folder: Path, address: str, port: int = PORT, name: str = USER, user: str = USER) -> str:
     """Return the URL for a hub's ``database`` setting. Both users share a password."""
     password = (folder / PASSWORD_FILE).read_text()
     return f"postgresql://{user}:{password}@{address}:{port}/{name}"
@@ -59,22 +53,14 @@ def _create_database(folder: Path) -> None:
     password = secrets.token_hex()
     files.write(folder / PASSWORD_FILE, password.encode())
     programs.run_command(
-        *(
-            *program_command("initdb"),
-            str(staging),
-            "--no-sync",
-            "--no-locale",
-            "-E",
-            "UTF8",
-        ),
+        *(*program_command("initdb"), str(staging), "--no-sync", "--no-locale", "-E", "UTF8"),
         *("-U", ADMINISTRATOR, f"--pwfile={folder / PASSWORD_FILE}"),
         within=INIT_TIMEOUT,
     )
     programs.run_command(
         *(*program_command("postgres"), "--single", "-F", "-D", str(staging)),
         *("--exit_on_error=on", *(f"--{each}" for each in SETTINGS), "postgres"),
-        text=f"CREATE USER {USER} PASSWORD '{password}'\n"
-        f"CREATE DATABASE {USER} OWNER {USER}\n",
+        text=f"CREATE USER {USER} PASSWORD '{password}'\nCREATE DATABASE {USER} OWNER {USER}\n",
         within=INIT_TIMEOUT,
     )
     files.write(staging / "pg_hba.conf", b"host all all all scram-sha-256\n")

@@ -164,9 +164,7 @@ class SimDaemon:
         at = wake_at + self.context.booted_at
         if self._wake_at <= self.context.kernel.now or at < self._wake_at - 1e-3:
             self._wake_at = at
-            self.later(
-                max(0.0, at - self.context.kernel.now), lambda: self._on_timer(at)
-            )
+            self.later(max(0.0, at - self.context.kernel.now), lambda: self._on_timer(at))
 
     def _on_timer(self, at: float) -> None:
         if self._wake_at == at:
@@ -236,9 +234,7 @@ class SimDaemon:
 
     def _read_disk(self) -> Agent:
         context = self.context
-        ledger = Ledger(
-            fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=context.spec.id
-        )
+        ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=context.spec.id)
         context.disk.load(ledger)
         machine = context.spec
         identity = Identity(
@@ -248,9 +244,7 @@ class SimDaemon:
             tls=b"",
             mesh=b"",
         )
-        device = Device(
-            identity=identity, store=context.disk, ledger=ledger, clock=context.wall
-        )
+        device = Device(identity=identity, store=context.disk, ledger=ledger, clock=context.wall)
         return Agent(
             device=device,
             journal=SimJournal(context.on_event),

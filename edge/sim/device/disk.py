@@ -106,9 +106,7 @@ class SimDisk(StateStore):
     def remove_temp_files(self) -> None:
         """Do nothing: a simulated disk has no temporary files."""
 
-    def save_documents(
-        self, verdicts: Iterable[Accepted | Known], ledger: Ledger
-    ) -> None:
+    def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
         """Write new documents and their counters atomically."""
         written = [each for each in verdicts if self._is_wanted(each)]
         if not written:
@@ -150,9 +148,7 @@ class SimDisk(StateStore):
             is_unknown = document.stream in self.missing
             if not is_unknown and (document.name, document.version) not in required:
                 del stored[name]
-        for stream in obsolete_secrets(
-            ledger, self.missing | self.new_secrets, running
-        ):
+        for stream in obsolete_secrets(ledger, self.missing | self.new_secrets, running):
             stored.pop(stream, None)
             self.missing.add(stream)
             ledger.forget_secret(stream)

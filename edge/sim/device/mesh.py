@@ -84,9 +84,7 @@ class SimMesh:
 
     def set_links(self, *, is_up: bool) -> None:
         """Set whether the hub and the broker are reachable."""
-        self._perform(
-            lambda machine, now: machine.set_links(hub=is_up, broker=is_up, now=now)
-        )
+        self._perform(lambda machine, now: machine.set_links(hub=is_up, broker=is_up, now=now))
 
     def announce(self, key: str, body: bytes) -> None:
         """Gossip a value to all devices, including those that join later."""

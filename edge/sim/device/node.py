@@ -172,9 +172,7 @@ class SimDevice:
 
     def wall(self) -> float:
         """Return the device's wall clock time."""
-        return max(
-            0.0, fleet.START_TIME + self.environment.kernel.now + self.clock_offset
-        )
+        return max(0.0, fleet.START_TIME + self.environment.kernel.now + self.clock_offset)
 
     def log(self, kind: str, text: str, slot: str = "") -> None:
         """Add a line to the timeline."""
@@ -223,9 +221,7 @@ class SimDevice:
     def _enrol(self) -> None:
         """Write the documents of an enrolled device to the disk."""
         site = self.spec.site
-        ledger = Ledger(
-            fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id
-        )
+        ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id)
         member = fleet.signed_member(self.name, site)[1]
         for data in (fleet.signed_trust(), fleet.signed_voucher(site), member):
             verdict = judge(data, ledger, fleet.START_TIME)

@@ -20,12 +20,7 @@ from node.desired.observed import ObservedState
 from node.lease.guard import WAIT_TIMEOUT
 from node.reconcile import health, outcome, planner
 from node.reconcile.health import ProbeState
-from node.reconcile.planner import (
-    ActionChain,
-    PlannerInput,
-    ReconcilePlan,
-    RestartHistory,
-)
+from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 
 VOTE_POLL_INTERVAL = 0.02
 """Seconds between checks whether the voters have recorded a job attempt."""
@@ -56,9 +51,7 @@ class SimReconciler:
         agent.apply_due_updates()
         agent.rollouts.expire_blues(now)
         inventory = self._inventory()
-        newer = self.runs.advance(
-            agent.replicas(), inventory.containers, self._busy, self._history
-        )
+        newer = self.runs.advance(agent.replicas(), inventory.containers, self._busy, self._history)
         replicas = (*agent.blue_replicas(), *newer)
         probe_at = self._probe(replicas, now)
         observed = PlannerInput(
@@ -96,9 +89,7 @@ class SimReconciler:
             for each in self.runtime.created.values()
             if each.slot not in untouchable and (each.slot, each.version) not in lost
         )
-        return RuntimeSnapshot(
-            containers=tuple(containers), images=frozenset(self.runtime.images)
-        )
+        return RuntimeSnapshot(containers=tuple(containers), images=frozenset(self.runtime.images))
 
     def _probe(self, replicas: tuple[Replica, ...], now: float) -> float:
         """Probe containers until they are healthy; return the time of the next probe.
@@ -111,9 +102,7 @@ class SimReconciler:
             check = checks.get(each.slot)
             if check is None or not each.is_running:
                 continue
-            probe = self._probes.get(each.process_key) or health.initial_state(
-                now, check
-            )
+            probe = self._probes.get(each.process_key) or health.initial_state(now, check)
             if probe.verdict != "healthy" and now >= probe.next_at:
                 ready_at = self.runtime.running[each.id].ready_at
                 problem = "" if ready_at <= self.runtime.kernel.now else "no answer"
@@ -170,9 +159,7 @@ class SimReconciler:
 
         Raises `RuntimeFailure` if too few do so in time.
         """
-        if not isinstance(action, Start) or not (
-            note := self.runs.start_note(action.slot)
-        ):
+        if not isinstance(action, Start) or not (note := self.runs.start_note(action.slot)):
             return True
         now, leasing = self.site.clock(), self.site.failover.leasing
         deadline = self._vote_deadlines.get(note)

@@ -109,9 +109,7 @@ class SimRuntime:
     epoch: int = 0
     """Increases with each power loss, which cancels all pending actions."""
 
-    def perform(
-        self, action: Action, terms: Mapping[str, int], done: Callable[[], None]
-    ) -> None:
+    def perform(self, action: Action, terms: Mapping[str, int], done: Callable[[], None]) -> None:
         """Perform an action after its delay, then call ``done``.
 
         The action completes even if the daemon dies. ``terms`` are the slots' current
@@ -210,10 +208,7 @@ class SimRuntime:
                 self._later(self.rng.uniform(*KILL_SECONDS), end)
 
     def _later(
-        self,
-        seconds: float,
-        effect: Callable[[], None],
-        done: Callable[[], None] = lambda: None,
+        self, seconds: float, effect: Callable[[], None], done: Callable[[], None] = lambda: None
     ) -> None:
         """Run ``effect`` after a delay, unless the power is cut first."""
         epoch = self.epoch

@@ -39,9 +39,7 @@ class SimUplink:
             will=self._status("offline"),
         )
 
-    def report(
-        self, replicas: tuple[ReplicaStatus, ...], neighbours: Iterable[Neighbour]
-    ) -> bool:
+    def report(self, replicas: tuple[ReplicaStatus, ...], neighbours: Iterable[Neighbour]) -> bool:
         """Send a status report to the hub; return False if it should be retried."""
         if not self.session.is_up:
             return True
@@ -56,9 +54,7 @@ class SimUplink:
             neighbours=neighbours,
         )
         data = documents.sign(report, self.agent.device.identity.sign)
-        topic = topics.report(
-            FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name)
-        )
+        topic = topics.report(FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name))
         return self.context.broker.publish(self.session, topic, data, retain=True)
 
     def _count_boot(self) -> bool:

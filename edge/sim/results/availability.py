@@ -38,9 +38,7 @@ class ReplicaSummary:
         return sum(end - begin for begin, end in self.gaps)
 
 
-def summarise_replicas(
-    simulation: Simulation, since: float
-) -> tuple[ReplicaSummary, ...]:
+def summarise_replicas(simulation: Simulation, since: float) -> tuple[ReplicaSummary, ...]:
     """Summarise every replica, counting from the time ``since``."""
     placement = simulation.hub.state.placement
     ran = (each.slot for each in simulation.container_runs)
@@ -80,9 +78,7 @@ def _takeovers(runs: Iterable[ContainerRun], since: float) -> int:
     """Count the starts on another device in a higher term."""
     began = sorted(runs, key=lambda each: each.began_at)
     return sum(
-        after.began_at >= since
-        and after.node != before.node
-        and after.term > before.term
+        after.began_at >= since and after.node != before.node and after.term > before.term
         for before, after in pairwise(began)
     )
 
@@ -103,9 +99,7 @@ def _changes(spans: Iterable[TimeSpan]) -> list[tuple[float, int]]:
 
 
 def _gaps(runs: Iterable[ContainerRun], since: float, now: float) -> Iterator[TimeSpan]:
-    changes = _changes(
-        span for each in runs for span in _awake(each, each.ready_at, now)
-    )
+    changes = _changes(span for each in runs for span in _awake(each, each.ready_at, now))
     count, empty_since = 0, since
     for at, step in [*changes, (now, 0)]:
         if count == 0 and at > max(since, empty_since):
@@ -116,9 +110,7 @@ def _gaps(runs: Iterable[ContainerRun], since: float, now: float) -> Iterator[Ti
 
 
 def _doubled(runs: Iterable[ContainerRun], since: float, now: float) -> float:
-    changes = _changes(
-        span for each in runs for span in _awake(each, each.began_at, now)
-    )
+    changes = _changes(span for each in runs for span in _awake(each, each.began_at, now))
     count, last, total = 0, since, 0.0
     for at, step in changes:
         if count > 1:
@@ -146,9 +138,7 @@ def _job(nodes: Mapping[str, SimDevice], slot: Slot) -> str:
     for name, node in sorted(nodes.items()):
         status = node.daemon.reconciler.runs.states.get(slot) if node.daemon else None
         if status is not None:
-            return " · ".join(
-                each for each in (name, status.state, status.reason) if each
-            )
+            return " · ".join(each for each in (name, status.state, status.reason) if each)
     return ""
 
 

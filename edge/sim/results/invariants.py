@@ -46,9 +46,7 @@ class StrictOverlap:
         return f"strict {self.slot} ran on {first} and on {second} {period}"
 
 
-def find_split_brain(
-    history: Iterable[ContainerRun], now: float
-) -> list[StrictOverlap]:
+def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[StrictOverlap]:
     """Return every overlap of two unfenced copies of a ``strict`` replica."""
     by_slot: dict[str, list[ContainerRun]] = {}
     for each in history:
@@ -143,25 +141,19 @@ def find_early_steps(
             before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
             done_at = done.get((each.node, before), NEVER)
             if need.outcome == "done" and each.began_at < done_at:
-                violations.append(
-                    f"{run} began on {each.node} before {before} was done"
-                )
+                violations.append(f"{run} began on {each.node} before {before} was done")
         if each.exit_code == 0 and each.ended_at is not None:
             done.setdefault((each.node, run), each.ended_at)
     return violations
 
 
-def find_unstarted_jobs(
-    history: Iterable[ContainerRun], jobs: Iterable[str]
-) -> list[str]:
+def find_unstarted_jobs(history: Iterable[ContainerRun], jobs: Iterable[str]) -> list[str]:
     """Report the one-off jobs that never started."""
     begun = {each.slot for each in history}
     return [f"{each} never began" for each in jobs if each not in begun]
 
 
-def find_split_groups(
-    history: Iterable[ContainerRun], colocated: Iterable[str]
-) -> list[str]:
+def find_split_groups(history: Iterable[ContainerRun], colocated: Iterable[str]) -> list[str]:
     """Report ``colocated`` deployments whose workloads run on several devices."""
     nodes: dict[tuple[str, str], set[str]] = {}
     names = set(colocated)
@@ -176,15 +168,11 @@ def find_split_groups(
     ]
 
 
-def _overlap(
-    one: ContainerRun, other: ContainerRun, now: float
-) -> StrictOverlap | None:
+def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> StrictOverlap | None:
     for a in _spans(one, now):
         for b in _spans(other, now):
             at, end = max(a[0], b[0]), min(a[1], b[1])
-            is_fenced = (a[2] and one.term < other.term) or (
-                b[2] and other.term < one.term
-            )
+            is_fenced = (a[2] and one.term < other.term) or (b[2] and other.term < one.term)
             if end > at and not is_fenced:
                 return StrictOverlap(
                     slot=one.slot, first=one, second=other, at=at, seconds=end - at
@@ -215,9 +203,7 @@ def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedSpan]
         yield (middle, end, False)
 
 
-def _workload(
-    run: ContainerRun, signed: Mapping[tuple[str, int], Deployment]
-) -> Workload | None:
+def _workload(run: ContainerRun, signed: Mapping[tuple[str, int], Deployment]) -> Workload | None:
     """Return the signed workload of a container run, or None."""
     deployment = signed.get((deployment_of(run.slot), run.version))
     workloads = deployment.workloads if deployment else ()

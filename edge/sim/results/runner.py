@@ -58,9 +58,7 @@ def _unsettled(simulation: Simulation) -> list[str]:
     problems = invariants.find_wrong_copy_counts(
         simulation.container_runs, simulation.slots, is_down=frozenset()
     )
-    problems += invariants.find_unstarted_jobs(
-        simulation.container_runs, simulation.jobs
-    )
+    problems += invariants.find_unstarted_jobs(simulation.container_runs, simulation.jobs)
     return problems + invariants.find_split_groups(
         simulation.container_runs, simulation.scenario.together
     )
@@ -69,20 +67,13 @@ def _unsettled(simulation: Simulation) -> list[str]:
 def check_invariants(simulation: Simulation) -> list[str]:
     """Return a message for each violated invariant."""
     now = simulation.kernel.now
-    problems = [
-        str(each)
-        for each in invariants.find_split_brain(simulation.container_runs, now)
-    ]
+    problems = [str(each) for each in invariants.find_split_brain(simulation.container_runs, now)]
     sites = {name: each.spec.site for name, each in simulation.nodes.items()}
     problems += invariants.find_unsigned_runs(
         simulation.container_runs, simulation.monitor.signed, sites
     )
-    problems += invariants.find_repeated_jobs(
-        simulation.container_runs, simulation.monitor.signed
-    )
-    problems += invariants.find_early_steps(
-        simulation.container_runs, simulation.monitor.signed
-    )
+    problems += invariants.find_repeated_jobs(simulation.container_runs, simulation.monitor.signed)
+    problems += invariants.find_early_steps(simulation.container_runs, simulation.monitor.signed)
     problems += simulation.monitor.violations
     return problems + _unsettled(simulation)
 

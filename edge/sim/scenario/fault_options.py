@@ -12,13 +12,7 @@ from edge.sim.network import BROKER, HUB
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import FaultKind, SimFault
 
-DEVICE_FAULT_KINDS: tuple[FaultKind, ...] = (
-    "kill",
-    "crash",
-    "pause",
-    "suspend",
-    "leave",
-)
+DEVICE_FAULT_KINDS: tuple[FaultKind, ...] = ("kill", "crash", "pause", "suspend", "leave")
 RESTART_DELAY = 1.0
 """Seconds until systemd restarts a crashed daemon."""
 ALL_LINKS = "all"
@@ -42,17 +36,13 @@ def parse_faults(
     return tuple(_shifted(_with_restart(each), settled) for each in parsed)
 
 
-def _device_faults(
-    args: Mapping[str, Iterable[str]], nodes: Sequence[str]
-) -> Iterable[SimFault]:
+def _device_faults(args: Mapping[str, Iterable[str]], nodes: Sequence[str]) -> Iterable[SimFault]:
     for kind in DEVICE_FAULT_KINDS:
         for text in args.get(kind, ()):
             yield faults.parse_device_fault(kind, text, nodes)
 
 
-def _cuts(
-    args: Mapping[str, Iterable[str]], nodes: Sequence[str]
-) -> Iterable[SimFault]:
+def _cuts(args: Mapping[str, Iterable[str]], nodes: Sequence[str]) -> Iterable[SimFault]:
     for text in args.get("cut", ()):
         yield faults.parse_cut(text, nodes)
     for text in args.get("partition", ()):

@@ -89,9 +89,7 @@ def parse_cut(text: str, nodes: Sequence[str]) -> SimFault:
     if not sign:
         pairs = network.links_of(one, hosts)
     else:
-        pairs = (
-            ((one, other),) if sign == ">" else network.both_directions([(one, other)])
-        )
+        pairs = ((one, other),) if sign == ">" else network.both_directions([(one, other)])
     return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=f"cut {subject}")
 
 
@@ -138,9 +136,7 @@ class RandomFaultConfig:
 
 def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...]:
     """Generate random faults that all end before the settling period."""
-    drawn = [
-        _random_fault(config, rng) for _ in range(rng.randint(2, config.max_faults))
-    ]
+    drawn = [_random_fault(config, rng) for _ in range(rng.randint(2, config.max_faults))]
     if config.has_voters:
         drawn += _voter_changes(config, rng)
     return tuple(sorted(drawn, key=lambda each: (each.at, each.kind, each.node)))
@@ -148,9 +144,7 @@ def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...
 
 def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
     at = rng.uniform(WARM_UP_SECONDS, config.faults_end_at - 1)
-    duration = rng.choice(
-        [rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)]
-    )
+    duration = rng.choice([rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)])
     until = min(at + duration, config.faults_end_at)
     at, until = round(at, 3), round(until, 3)
     kind = _kind(config.weights or GENERAL_WEIGHTS, rng)
@@ -160,9 +154,7 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
         return SimFault(kind=kind, at=at, until=until, node=node, value=value)
     if kind == "weather":
         value = rng.choice([0.05, 0.2, 0.4])
-        return SimFault(
-            kind=kind, at=at, until=until, value=value, text=f"loss {value}"
-        )
+        return SimFault(kind=kind, at=at, until=until, value=value, text=f"loss {value}")
     if kind == "cut":
         pairs, text = _random_cut(list(config.nodes), rng)
         return SimFault(kind=kind, at=at, until=until, pairs=pairs, text=text)
@@ -245,10 +237,7 @@ def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...]
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:
     """Yield random changes that each add or remove one voter."""
     for _ in range(rng.choice([0, 0, 1, 2, 3])):
-        at, name = (
-            rng.uniform(WARM_UP_SECONDS, config.faults_end_at),
-            rng.choice(config.nodes),
-        )
+        at, name = (rng.uniform(WARM_UP_SECONDS, config.faults_end_at), rng.choice(config.nodes))
         text = f"toggle voter {name}"
         yield SimFault(kind="voters", at=round(at, 3), names=(name,), text=text)
 

@@ -19,9 +19,7 @@ BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """20 % loss and 50 to 250 ms: the worst that must not cause a false failover."""
 
 
-def fake_workload(
-    name: str, failover: str, replicas: int = 0, **more: object
-) -> Workload:
+def fake_workload(name: str, failover: str, replicas: int = 0, **more: object) -> Workload:
     fields = {"name": name, "failover": failover, "replicas": replicas, **more}
     return Workload(image=fleet.fake_image("registry.example/app:1"), **fields)  # type: ignore[arg-type]
 
@@ -43,9 +41,7 @@ def general_scenario(seed: int) -> Scenario:
         link_quality=quality,
     )
     names = tuple(each.name for each in fleet.device_specs(sites))
-    config = RandomFaultConfig(
-        nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1
-    )
+    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1)
     return replace(scenario, faults=faults.random_faults(config, rng))
 
 
@@ -90,9 +86,7 @@ def strict_scenario(seed: int) -> Scenario:
     """Return one ``strict`` replica at a site of 2, 3 or 5, with many faults."""
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
-    quality = rng.choice(
-        [GOOD_LAN, GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.1), BAD_NETWORK]
-    )
+    quality = rng.choice([GOOD_LAN, GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.1), BAD_NETWORK])
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
@@ -103,10 +97,7 @@ def strict_scenario(seed: int) -> Scenario:
     )
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
-        nodes=names,
-        duration=STRICT_SECONDS,
-        max_faults=30,
-        weights=faults.STRICT_WEIGHTS,
+        nodes=names, duration=STRICT_SECONDS, max_faults=30, weights=faults.STRICT_WEIGHTS
     )
     return replace(scenario, faults=faults.random_faults(config, rng))
 
@@ -176,9 +167,7 @@ def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
     return (
         fake_workload("collect", failover, every="site", run=trigger),
         fake_workload("send", failover, every="site", run=step, needs=("collect",)),
-        fake_workload(
-            "alarm", failover, every="site", run=step, needs=("send:failed",)
-        ),
+        fake_workload("alarm", failover, every="site", run=step, needs=("send:failed",)),
     )
 
 

@@ -21,9 +21,7 @@ def rejection_reason(text: str, *, is_written: bool, is_private_meant: bool) -> 
         return f"{address} is not allowed: it is link-local, multicast or unspecified"
     if address.is_global or is_written or is_private_meant:
         return ""
-    return (
-        f"it resolves to {address}, in a private network; allow with `private = true`"
-    )
+    return f"it resolves to {address}, in a private network; allow with `private = true`"
 
 
 def _unwrap_ipv4(address: Address) -> Address:

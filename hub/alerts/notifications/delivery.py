@@ -52,13 +52,9 @@ class AlertNotifier(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
         try:
-            self.queue = msgspec.json.decode(
-                self.desk.get_meta(OUTBOX_KEY) or "{}", type=Outbox
-            )
+            self.queue = msgspec.json.decode(self.desk.get_meta(OUTBOX_KEY) or "{}", type=Outbox)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.emit_event(
-                "damaged", OUTBOX_KEY, "cannot read pending notifications"
-            )
+            self.desk.emit_event("damaged", OUTBOX_KEY, "cannot read pending notifications")
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue notifications; return the metadata to commit with the alerts."""
@@ -115,9 +111,7 @@ class AlertNotifier(Struct, kw_only=True):
     async def _notify(self, name: str, notification: AlertNotification) -> bool:
         try:
             fleet, now = self.desk.state.ledger.fleet, self.desk.clock()
-            await asyncio.to_thread(
-                send, self.receivers[name], notification, fleet, now
-            )
+            await asyncio.to_thread(send, self.receivers[name], notification, fleet, now)
         except Unreachable as error:
             failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
             until = self.desk.clock() + outbox.retry_delay(failures)
@@ -133,9 +127,7 @@ class AlertNotifier(Struct, kw_only=True):
         return {OUTBOX_KEY: msgspec.json.encode(self.queue).decode()}
 
 
-def send(
-    receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float
-) -> None:
+def send(receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float) -> None:
     """Send one notification; raise `Unreachable` unless it is accepted."""
     match receiver:
         case Webhook():
@@ -146,9 +138,7 @@ def send(
                 messages.webhook_headers(notification, content, receiver.key, now),
             )
         case Email():
-            transports.send_email(
-                receiver, messages.build_email(notification, fleet, receiver)
-            )
+            transports.send_email(receiver, messages.build_email(notification, fleet, receiver))
 
 
 def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:

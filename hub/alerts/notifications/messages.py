@@ -48,9 +48,7 @@ def webhook_headers(
     return fields
 
 
-def build_email(
-    notification: AlertNotification, fleet: str, receiver: Email
-) -> EmailMessage:
+def build_email(notification: AlertNotification, fleet: str, receiver: Email) -> EmailMessage:
     """Build an email. The one for an ended alert replies to that for its start."""
     row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"

@@ -66,24 +66,19 @@ def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
 def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
     """Start new receivers at the end of the queue, and forget removed ones."""
     positions = {
-        receiver: outbox.told.get(receiver, outbox.number)
-        for receiver in sorted(receivers)
+        receiver: outbox.told.get(receiver, outbox.number) for receiver in sorted(receivers)
     }
     return structs.replace(outbox, told=positions)
 
 
-def next_notification(
-    outbox: Outbox, receiver: str, now: float
-) -> AlertNotification | None:
+def next_notification(outbox: Outbox, receiver: str, now: float) -> AlertNotification | None:
     """Return a receiver's next notification, or None."""
     after = outbox.told.get(receiver, outbox.number)
     waiting = (e for e in outbox.notices if e.number > after and now - e.at < MAX_AGE)
     return next(waiting, None)
 
 
-def mark_delivered(
-    outbox: Outbox, receiver: str, notification: AlertNotification
-) -> Outbox:
+def mark_delivered(outbox: Outbox, receiver: str, notification: AlertNotification) -> Outbox:
     """Advance a receiver's position past a delivered notification."""
     return structs.replace(outbox, told={**outbox.told, receiver: notification.number})
 

@@ -52,11 +52,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class Email(
-    msgspec.Struct,
-    frozen=True,
-    kw_only=True,
-    forbid_unknown_fields=True,
-    rename={"sender": "from"},
+    msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename={"sender": "from"}
 ):
     """An SMTP server and the recipients of alert emails."""
 
@@ -86,16 +82,12 @@ def parse(content: bytes, source: str) -> dict[str, AlertReceiver]:
         text = decode_text(content)
         table = tomllib.loads(text)
     except ValueError as error:
-        raise ConfigError(
-            f"cannot use {source}: {explain_toml_error(text, error)}"
-        ) from error
+        raise ConfigError(f"cannot use {source}: {explain_toml_error(text, error)}") from error
     try:
         file = msgspec.convert(table, _File)
     except msgspec.ValidationError as error:
         raise ConfigError(f"cannot use {source}: {error}") from error
-    receivers: dict[str, AlertReceiver] = {
-        f"webhook.{key}": e for key, e in file.webhook.items()
-    }
+    receivers: dict[str, AlertReceiver] = {f"webhook.{key}": e for key, e in file.webhook.items()}
     receivers |= {f"email.{key}": each for key, each in file.email.items()}
     for name, receiver in receivers.items():
         for problem in _problems(receiver):

@@ -23,20 +23,13 @@ SUCCESS_STATUSES = range(200, 300)
 
 
 def post_webhook(
-    webhook: Webhook,
-    content: bytes,
-    headers: Mapping[str, str],
-    timeout: float = SEND_TIMEOUT,
+    webhook: Webhook, content: bytes, headers: Mapping[str, str], timeout: float = SEND_TIMEOUT
 ) -> None:
     """Post to a webhook; raise `Unreachable` unless it returns a 2xx status."""
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    with (
-        _errors(host),
-        _connect(host, port, webhook) as sock,
-        client.deadline(sock, timeout),
-    ):
+    with _errors(host), _connect(host, port, webhook) as sock, client.deadline(sock, timeout):
         connection = http.client.HTTPConnection(host, port)
         connection.sock = _wrap_tls(sock, host) if parts.scheme == "https" else sock
         try:

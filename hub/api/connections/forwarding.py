@@ -26,9 +26,7 @@ async def run(addresses: Sequence[HostPort], target: str, stop: asyncio.Event) -
 
 
 async def _serve(listen: HostPort, target: str) -> asyncio.Server:
-    async def forward(
-        reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 upstream = await asyncio.open_connection(target, listen.port)

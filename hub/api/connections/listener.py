@@ -47,9 +47,7 @@ class TlsListener:
         self._timeout = crowd.header_timeout
         self._counters = counters
 
-    async def run(
-        self, listening: socket.socket, make_protocol: ProtocolFactory
-    ) -> None:
+    async def run(self, listening: socket.socket, make_protocol: ProtocolFactory) -> None:
         """Accept connections until cancelled, then stop listening.
 
         Open connections stay open: the server closes them after responding.

@@ -17,20 +17,14 @@ def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
     source, target = normalise_address(client[0]), normalise_address(server[0])
     family = "TCP6" if ":" in source else "TCP4"
     return (
-        HEADER_START
-        + f" {family} {source} {target} {client[1]} {server[1]}".encode()
-        + HEADER_END
+        HEADER_START + f" {family} {source} {target} {client[1]} {server[1]}".encode() + HEADER_END
     )
 
 
 def parse_client_address(header: bytes) -> str:
     """Return the client address in a header; raise `ValueError` if it is invalid."""
     fields = header.split(b" ")
-    if (
-        len(fields) != HEADER_FIELDS
-        or fields[0] != HEADER_START
-        or not header.endswith(HEADER_END)
-    ):
+    if len(fields) != HEADER_FIELDS or fields[0] != HEADER_START or not header.endswith(HEADER_END):
         raise ValueError("invalid PROXY protocol header")
     return normalise_address(fields[2].decode())
 
@@ -38,6 +32,4 @@ def parse_client_address(header: bytes) -> str:
 def normalise_address(address: str) -> str:
     """Return an IP address without its zone, and an IPv4-mapped one as IPv4."""
     parsed = ip_address(address.partition("%")[0])
-    return str(
-        (parsed.ipv4_mapped or parsed) if isinstance(parsed, IPv6Address) else parsed
-    )
+    return str((parsed.ipv4_mapped or parsed) if isinstance(parsed, IPv6Address) else parsed)

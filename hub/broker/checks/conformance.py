@@ -28,9 +28,7 @@ from hub.keys.authority import PROBE_PREFIX
 PROBE_A, PROBE_B = NodeName(f"{PROBE_PREFIX}a"), NodeName(f"{PROBE_PREFIX}b")
 ANONYMOUS = NodeName(f"{PROBE_PREFIX}c")
 """The probe client without a certificate."""
-LARGE_MESSAGE_BYTES = (
-    1023 * 1024
-)  # with its topic, the largest packet that devices accept
+LARGE_MESSAGE_BYTES = 1023 * 1024  # with its topic, the largest packet that devices accept
 MESSAGES_MIN, RETAINED_MAX, QUEUED_MAX = 50, 1200, 6000
 """Two messages are sent per device, up to just above the brokers' usual limits."""
 PUBLISH_BATCH = 10  # half of the hub's in-flight limit
@@ -108,21 +106,14 @@ class CheckSuite(Struct, kw_only=True):
 
     async def _hub_receives(self, index: int) -> bool:
         async with self._connect(PROBE_A, index=index) as client:
-            await client.publish(
-                topics.report(self.fleet, PROBE_A), token := self._token()
-            )
+            await client.publish(topics.report(self.fleet, PROBE_A), token := self._token())
             return bool(await self.inbox.count(token))
 
     async def _other_topics(self) -> CheckOutcome:
-        return await self._on_every_address(
-            lambda index: self._hides_topics(PROBE_B, index)
-        )
+        return await self._on_every_address(lambda index: self._hides_topics(PROBE_B, index))
 
     async def _hides_topics(self, owner: NodeName, index: int) -> bool:
-        own, other = (
-            topics.desired(self.fleet, PROBE_A),
-            topics.desired(self.fleet, owner),
-        )
+        own, other = (topics.desired(self.fleet, PROBE_A), topics.desired(self.fleet, owner))
         async with self._connect(PROBE_A, own, other, index=index) as client:
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
@@ -134,9 +125,7 @@ class CheckSuite(Struct, kw_only=True):
 
     async def _drops_forgery(self, index: int) -> bool:
         async with self._connect(PROBE_B, index=index) as other:
-            await other.publish(
-                topics.report(self.fleet, PROBE_A), token := self._token()
-            )
+            await other.publish(topics.report(self.fleet, PROBE_A), token := self._token())
         if not await self._hub_receives(index):
             raise Unreachable("the hub receives no messages at all")
         return not await self.inbox.count(token, within=ABSENCE_TIMEOUT)
@@ -190,17 +179,13 @@ class CheckSuite(Struct, kw_only=True):
     async def _retained(self) -> CheckOutcome:
         tokens = self._tokens(RETAINED_MAX)
         wildcard = topics.mesh(self.fleet, PROBE_A, NodeName("+"))
-        messages = {
-            wildcard.replace("+", str(n)): each for n, each in enumerate(tokens)
-        }
+        messages = {wildcard.replace("+", str(n)): each for n, each in enumerate(tokens)}
         counts: list[int] = []
         try:
             await self._publish(list(messages.items()), retain=True)
             for index in range(len(self.addresses)):
                 async with self._connect(PROBE_A, wildcard, index=index) as client:
-                    counts.append(
-                        await client.inbox.count(*tokens, within=CLUSTER_SYNC_DELAY)
-                    )
+                    counts.append(await client.inbox.count(*tokens, within=CLUSTER_SYNC_DELAY))
         finally:
             await self._publish([(each, b"") for each in messages], retain=True)
         detail = f"{max(counts)} of {len(tokens)} arrived"
@@ -218,12 +203,8 @@ class CheckSuite(Struct, kw_only=True):
             count = await client.inbox.count(*tokens)
         return count == len(tokens), f"{count} of {len(tokens)} arrived"
 
-    async def _on_every_address(
-        self, check: Callable[[int], Awaitable[bool]]
-    ) -> CheckOutcome:
-        failed = [
-            each for index, each in enumerate(self.addresses) if not await check(index)
-        ]
+    async def _on_every_address(self, check: Callable[[int], Awaitable[bool]]) -> CheckOutcome:
+        failed = [each for index, each in enumerate(self.addresses) if not await check(index)]
         return not failed, f"at {', '.join(failed)}" if failed else ""
 
     async def _reaches(self, client: ProbeClient, topic: str) -> bool:
@@ -234,9 +215,7 @@ class CheckSuite(Struct, kw_only=True):
                 return True
         return False
 
-    async def _publish(
-        self, messages: list[tuple[str, bytes]], *, retain: bool
-    ) -> None:
+    async def _publish(self, messages: list[tuple[str, bytes]], *, retain: bool) -> None:
         for start in range(0, len(messages), PUBLISH_BATCH):
             batch = messages[start : start + PUBLISH_BATCH]
             await asyncio.gather(*(self.hub.publish(*e, retain=retain) for e in batch))
@@ -250,9 +229,7 @@ class CheckSuite(Struct, kw_only=True):
             await asyncio.sleep(RECONNECT_DELAY)
         self.last_address[name] = address
         login = replace(login, through=(address, login.port), **changes)
-        async with probe_clients.connect_probe(
-            login, self.inbox.expected, *filters
-        ) as client:
+        async with probe_clients.connect_probe(login, self.inbox.expected, *filters) as client:
             yield client
 
     def _token(self, size: int = TOKEN_BYTES) -> bytes:

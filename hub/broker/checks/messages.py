@@ -32,12 +32,8 @@ class CheckMessages(Struct, frozen=True):
 
 
 MESSAGES: Mapping[str, CheckMessages] = {
-    "hub-login": CheckMessages(
-        "the hub is logged in", "the hub is not logged in", LOGIN_ADVICE
-    ),
-    "device-login": CheckMessages(
-        "a device can log in", "a device cannot log in", LOGIN_ADVICE
-    ),
+    "hub-login": CheckMessages("the hub is logged in", "the hub is not logged in", LOGIN_ADVICE),
+    "device-login": CheckMessages("a device can log in", "a device cannot log in", LOGIN_ADVICE),
     "no-certificate": CheckMessages(
         "login requires a certificate",
         "clients can log in without a certificate",

@@ -61,9 +61,7 @@ class CheckRunner(Struct):
     async def _run_checks(self) -> AsyncIterator[BrokerCheck]:
         is_connected = self.broker.is_connected
         yield messages.check_result(
-            "hub-login",
-            "" if is_connected else self.disconnect_reason,
-            passed=is_connected,
+            "hub-login", "" if is_connected else self.disconnect_reason, passed=is_connected
         )
         if not is_connected:
             return
@@ -116,9 +114,7 @@ class CheckRunner(Struct):
                 records = await loop.getaddrinfo(host, None, family=family)
         except OSError:
             return [host]  # the first login will report the error
-        return sorted({str(address[0]) for *_, address in records})[
-            :MAX_BROKER_ADDRESSES
-        ]
+        return sorted({str(address[0]) for *_, address in records})[:MAX_BROKER_ADDRESSES]
 
     @property
     def _fleet(self) -> FleetName:

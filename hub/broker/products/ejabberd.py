@@ -76,6 +76,4 @@ def _rules(pairs: Iterable[tuple[str, str]]) -> str:
     for topic, user in pairs:
         subject = {"user": user.lower()} if user else "all"
         users.setdefault(topic, []).append({"allow": subject})
-    return "\n".join(
-        f'      "{t}": {json.dumps(subject)}' for t, subject in users.items()
-    )
+    return "\n".join(f'      "{t}": {json.dumps(subject)}' for t, subject in users.items())

@@ -8,11 +8,7 @@ from msgspec import Struct
 from edge import topics
 from edge.names import HUB_IDENTITY, FleetName
 from edge.trust.device_rules import VIEWER_PREFIX
-from hub.broker.mosquitto_config import (
-    DEVICE_READ_TOPICS,
-    DEVICE_WRITE_TOPICS,
-    VIEWER_READ_TOPICS,
-)
+from hub.broker.mosquitto_config import DEVICE_READ_TOPICS, DEVICE_WRITE_TOPICS, VIEWER_READ_TOPICS
 
 USERNAME_PLACEHOLDER = "%u"
 """Stands for the client's user name in a topic."""
@@ -51,16 +47,7 @@ def list_grants(
     discovery = f"{topics.HOME_ASSISTANT}/#"
     viewer_topics = (*under(*VIEWER_READ_TOPICS), discovery)
     return (
-        TopicGrant(
-            user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)
-        ),
-        *(
-            TopicGrant(user=VIEWER_PREFIX + each, reads=viewer_topics)
-            for each in broker.viewers
-        ),
-        TopicGrant(
-            user="",
-            reads=under(*DEVICE_READ_TOPICS),
-            writes=under(*DEVICE_WRITE_TOPICS),
-        ),
+        TopicGrant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
+        *(TopicGrant(user=VIEWER_PREFIX + each, reads=viewer_topics) for each in broker.viewers),
+        TopicGrant(user="", reads=under(*DEVICE_READ_TOPICS), writes=under(*DEVICE_WRITE_TOPICS)),
     )

@@ -9,13 +9,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from hub.broker.mosquitto_config import (
-    CA_FILE,
-    CERT_FILE,
-    CRL_FILE,
-    KEY_FILE,
-    BrokerLimits,
-)
+from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, CRL_FILE, KEY_FILE, BrokerLimits
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 

@@ -6,13 +6,7 @@ client id to the user name. A short Lua script does both.
 
 from collections.abc import Iterator, Mapping
 
-from hub.broker.mosquitto_config import (
-    CA_FILE,
-    CERT_FILE,
-    CRL_FILE,
-    KEY_FILE,
-    BrokerLimits,
-)
+from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, CRL_FILE, KEY_FILE, BrokerLimits
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 
@@ -72,11 +66,7 @@ def render_files(broker: ExternalBroker) -> Mapping[str, str]:
         script=SCRIPT_FILE,
         limits=BrokerLimits(),
     )
-    return {
-        CONFIG_FILE: config,
-        RULES_FILE: "".join(_rules(broker)),
-        SCRIPT_FILE: LOGIN_SCRIPT,
-    }
+    return {CONFIG_FILE: config, RULES_FILE: "".join(_rules(broker)), SCRIPT_FILE: LOGIN_SCRIPT}
 
 
 def _rules(broker: ExternalBroker) -> Iterator[str]:

@@ -8,9 +8,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Literal
 
-Badge = Literal[
-    "down", "warning", "offline", "isolated", "new", "inactive", "busy", "wait", "ok"
-]
+Badge = Literal["down", "warning", "offline", "isolated", "new", "inactive", "busy", "wait", "ok"]
 WORST_FIRST: tuple[Badge, ...] = (
     "down",
     "warning",

@@ -84,9 +84,7 @@ def _summarise(
         healthy=badges.pop("ok", 0),
         total=len(replicas),
         missing=badges,
-        failover=join_some(
-            dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)
-        ),
+        failover=join_some(dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)),
         badge=badge,
         state=state,
         issued_at=newest.issued_at,
@@ -99,16 +97,13 @@ def _rollout_state(
     """Return the badge and label for the newest revision's progress."""
     if rollout is None:
         is_behind = any(
-            each.row.revision < newest.version and each.badge in {"ok", "busy"}
-            for each in replicas
+            each.row.revision < newest.version and each.badge in {"ok", "busy"} for each in replicas
         )
         return ("busy", "updating") if is_behind else ("ok", "done")
     memory = rollout.step.memory
     badge, state = PHASE_LABELS[memory.phase]
     waves = len(rollout.spec.rollout.waves)
-    return badge, state.format(
-        wave=memory.wave + 1, waves=waves, version=newest.version
-    )
+    return badge, state.format(wave=memory.wave + 1, waves=waves, version=newest.version)
 
 
 def _where(workload: Workload) -> str:

@@ -60,9 +60,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.state in {"dead", "revoked"}:
             return ""
         revisions = {e.row.deployment: e.row.revision for e in self.replicas}
-        return join_some(
-            f"{name} {version}" for name, version in sorted(revisions.items())
-        )
+        return join_some(f"{name} {version}" for name, version in sorted(revisions.items()))
 
     @property
     def down_replicas(self) -> tuple[ReplicaSummary, ...]:
@@ -127,9 +125,7 @@ def short_name(name: str, site: str) -> str:
 def describe_failure(replica: ReplicaSummary) -> str:
     """Describe why a replica is down."""
     row = replica.row
-    ended = (
-        f" exited {format_times(row.restarts)}" if row.restarts else " is not running"
-    )
+    ended = f" exited {format_times(row.restarts)}" if row.restarts else " is not running"
     why = f": {row.reason}" if row.reason else ""
     return f"{replica.name}{ended}{why}"
 
@@ -176,11 +172,7 @@ def _moved(
 def _failover_summary(device: DeviceSummary) -> str:
     """Describe what happened to the replicas of a dead device."""
     down = join_some(each.name for each in device.down_replicas)
-    parts = (
-        [f"{down} {_is(len(device.down_replicas))} down until it is back"]
-        if down
-        else []
-    )
+    parts = [f"{down} {_is(len(device.down_replicas))} down until it is back"] if down else []
     if len(device.moved) == 1:
         (only,) = device.moved
         parts.append(f"{only.row.replica} moved to {only.row.node}")

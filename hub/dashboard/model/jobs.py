@@ -71,9 +71,7 @@ def summarise_jobs(
         if each.workload in places:
             places[each.workload].append(_on_device(each))
     return tuple(
-        line
-        for _, each in sorted(deployments.items())
-        for line in _summaries(each, places)
+        line for _, each in sorted(deployments.items()) for line in _summaries(each, places)
     )
 
 
@@ -100,9 +98,7 @@ def _summaries(
         yield JobSummary(
             deployment=document.name,
             name=name,
-            cause=_trigger(
-                runs[name], dependencies.job_dependencies(workloads[name], runs)
-            ),
+            cause=_trigger(runs[name], dependencies.job_dependencies(workloads[name], runs)),
             first=first[name],
             places=devices,
             badges=[
@@ -111,11 +107,7 @@ def _summaries(
             ]
             or [("wait", "on no device")],
             next_at=min((e.next_at for e in devices if e.next_at), default=0.0),
-            last=max(
-                (e.job for e in devices),
-                key=lambda e: e.ended_at,
-                default=NO_JOB_STATUS,
-            ),
+            last=max((e.job for e in devices), key=lambda e: e.ended_at, default=NO_JOB_STATUS),
         )
 
 
@@ -123,9 +115,7 @@ def _on_device(replica: ReplicaSummary) -> JobOnDevice:
     row, job = replica.row, replica.row.job or NO_JOB_STATUS
     badge, state = _run_state(replica, job)
     next_at = 0.0 if row.state == "unknown" else job.next_at
-    return JobOnDevice(
-        node=row.node, badge=badge, state=state, job=job, next_at=next_at
-    )
+    return JobOnDevice(node=row.node, badge=badge, state=state, job=job, next_at=next_at)
 
 
 def _run_state(replica: ReplicaSummary, job: JobRow) -> tuple[Badge, str]:
@@ -142,8 +132,7 @@ def _run_state(replica: ReplicaSummary, job: JobRow) -> tuple[Badge, str]:
 def _trigger(run: Run, before: Sequence[Dependency]) -> str:
     if before:
         return "after " + " and ".join(
-            f"{name} failed" if outcome == "failed" else name
-            for name, outcome in before
+            f"{name} failed" if outcome == "failed" else name for name, outcome in before
         )
     if run.at:
         return f"at {run.at}, {run.zone}"

@@ -77,9 +77,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
         return tuple(each for each in self.devices.values() if each.state == "pending")
 
 
-def take_snapshot(
-    state: HubState, extras: SnapshotExtras, now: float
-) -> DashboardSnapshot:
+def take_snapshot(state: HubState, extras: SnapshotExtras, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_snapshot(state, now)
     states = lines.device_states(view.fleet)

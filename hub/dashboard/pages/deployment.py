@@ -79,9 +79,7 @@ def build_page(
         (each.version for each in revisions if each.version < newest.version), default=0
     )
     replicas = [e for e in snapshot.replicas.values() if e.row.deployment == name]
-    pending = sorted(
-        _pending_replicas(row, replicas), key=lambda e: WORST_FIRST.index(e.badge)
-    )
+    pending = sorted(_pending_replicas(row, replicas), key=lambda e: WORST_FIRST.index(e.badge))
     lines = [each for each in snapshot.jobs if each.deployment == name]
     placed = [(line, place) for line in lines for place in line.places]
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
@@ -108,11 +106,7 @@ def build_page(
 
 
 def _title(
-    row: RolloutRow,
-    replicas: Sequence[ReplicaSummary],
-    clock: TimeFormatter,
-    *,
-    is_staged: bool,
+    row: RolloutRow, replicas: Sequence[ReplicaSummary], clock: TimeFormatter, *, is_staged: bool
 ) -> str:
     phase = row.phase
     if not is_staged:
@@ -131,9 +125,7 @@ def _title(
     )
 
 
-def _text(
-    row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool
-) -> str:
+def _text(row: RolloutRow, replicas: Sequence[ReplicaSummary], *, is_staged: bool) -> str:
     if not is_staged:
         healthy = sum(each.badge == "ok" for each in replicas)
         return f"{healthy} of {pluralise(len(replicas), 'replica')} healthy."
@@ -186,11 +178,7 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
         return unit.reason
     if unit.healthy and unit.version == row.version:
         return f"healthy on revision {row.version}, still in its bake time"
-    return (
-        f"{unit.state or 'serving'}, revision {unit.version}"
-        if unit.version
-        else unit.state
-    )
+    return f"{unit.state or 'serving'}, revision {unit.version}" if unit.version else unit.state
 
 
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
@@ -208,16 +196,10 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     if row.phase == "paused":
         text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
         hint = "continue the rollout"
-        yield SuggestedAction(
-            name="Resume", hint=hint, text=text, command=command.format("resume")
-        )
-    if row.phase in ACTIVE_PHASES and (
-        row.wave < row.waves or row.phase == "promotable"
-    ):
+        yield SuggestedAction(name="Resume", hint=hint, text=text, command=command.format("resume"))
+    if row.phase in ACTIVE_PHASES and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
-        text = (
-            f"Starts wave {row.wave + 1} now: {following} more update without waiting."
-        )
+        text = f"Starts wave {row.wave + 1} now: {following} more update without waiting."
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
         yield SuggestedAction(

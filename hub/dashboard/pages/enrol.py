@@ -65,12 +65,7 @@ def build_page(
         if waiting
         else "Devices that need approval appear here.",
         sites=tuple(
-            (
-                site,
-                tuple(
-                    _pending_device(snapshot, e.name, chosen, clock) for e in devices
-                ),
-            )
+            (site, tuple(_pending_device(snapshot, e.name, chosen, clock) for e in devices))
             for site, devices in group_by_site(shown)
         ),
         more=count - len(shown),
@@ -78,8 +73,7 @@ def build_page(
         tokens=tuple(
             _token(each, clock)
             for each in sorted(snapshot.tokens, key=lambda e: -e.opens_at)
-            if not each.revoked
-            and (each.closes_at > clock.now or clock.is_today(each.closes_at))
+            if not each.revoked and (each.closes_at > clock.now or clock.is_today(each.closes_at))
         )[:12],
     )
 
@@ -112,11 +106,7 @@ def _pending_device(
 def _token(token: VoucherRow, clock: TimeFormatter) -> TokenLine:
     labels = join_some(f"{key}={value}" for key, value in sorted(token.labels.items()))
     is_full, is_over = token.used >= token.uses, token.closes_at <= clock.now
-    status = (
-        "Used up."
-        if is_full
-        else f"Expires at {clock.exact_time(token.closes_at)[:-3]}."
-    )
+    status = "Used up." if is_full else f"Expires at {clock.exact_time(token.closes_at)[:-3]}."
     status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
     return TokenLine(

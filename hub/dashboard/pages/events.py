@@ -40,9 +40,7 @@ class EventGroup(Struct, frozen=True, kw_only=True):
         if self.first.kind != "dead":
             return self.first.text or self.first.kind
         has_moved = any(each.kind == "takeover" for each in self.events)
-        return (
-            f"{self.first.peer} went down{', its replicas moved' if has_moved else ''}"
-        )
+        return f"{self.first.peer} went down{', its replicas moved' if has_moved else ''}"
 
     @property
     def where(self) -> str:
@@ -73,32 +71,23 @@ class EventsPage(Struct, frozen=True, kw_only=True):
     text: str
 
 
-def build_page(
-    events: Sequence[Event], filters: PageFilters, clock: TimeFormatter
-) -> EventsPage:
+def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatter) -> EventsPage:
     """Build the page from the events that match the filters."""
     matching = [each for each in events if _matches(each, filters)]
-    until = [
-        each for each in matching if not filters.before or each.id < filters.before
-    ]
+    until = [each for each in matching if not filters.before or each.id < filters.before]
     grouped = list(groups(until))
     shown = grouped[:PAGE_SIZE]
     days = (
-        EventDay(
-            name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day)
-        )
+        EventDay(name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day))
         for date, of_day in _by_day(shown, clock)
     )
     return EventsPage(
         days=tuple(days),
         kinds=tuple(
-            (badge, text, badge in filters.badges)
-            for badge, text in FILTER_LABELS.items()
+            (badge, text, badge in filters.badges) for badge, text in FILTER_LABELS.items()
         ),
         newest=events[-1].id if events else 0,
-        new=0
-        if filters.after is None
-        else sum(each.id > filters.after for each in matching),
+        new=0 if filters.after is None else sum(each.id > filters.after for each in matching),
         before=shown[-1].first.id if len(grouped) > len(shown) else 0,
         text=filters.text,
     )
@@ -134,9 +123,7 @@ def _matches(event: Event, filters: PageFilters) -> bool:
 def _by_day(
     grouped: Iterable[EventGroup], clock: TimeFormatter
 ) -> Iterator[tuple[float, list[EventGroup]]]:
-    for _, same_day in groupby(
-        grouped, key=lambda each: clock.short_date(each.first.at)
-    ):
+    for _, same_day in groupby(grouped, key=lambda each: clock.short_date(each.first.at)):
         of_day = list(same_day)
         yield of_day[0].first.at, of_day
 

@@ -65,9 +65,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
 
     def query_after(self, event: int) -> str:
         """Return the query string for the events after an event ID."""
-        return replace(
-            self, after=event if self.after is None else self.after
-        ).query_string()
+        return replace(self, after=event if self.after is None else self.after).query_string()
 
     def query_string(self, page: int = 1) -> str:
         """Return the query string with the same filters for a page number."""

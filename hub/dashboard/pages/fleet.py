@@ -6,12 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.text_utils import pluralise
-from hub.dashboard.model.badges import (
-    DEVICE_FILTER_LABELS,
-    WORST_FIRST,
-    Badge,
-    count_badges,
-)
+from hub.dashboard.model.badges import DEVICE_FILTER_LABELS, WORST_FIRST, Badge, count_badges
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.model.devices import DeviceSummary, natural_sort_key
 from hub.dashboard.model.jobs import JobSummary
@@ -99,9 +94,7 @@ def build_page(
     devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
     matching = devices
     if filters.is_filtered:
-        matching = [
-            each for each in devices if filters.matches(each.search_text, each.badge)
-        ]
+        matching = [each for each in devices if filters.matches(each.search_text, each.badge)]
     sites = {each.site for each in matching}
     shown = (each for each in devices if each.site in sites)
     tiles = site_tiles(shown, snapshot.maintenance)
@@ -114,9 +107,7 @@ def build_page(
         headline=headline.fleet_headline(snapshot),
         attention=items[:ATTENTION_MAX],
         more_attention=len(items[ATTENTION_MAX:]),
-        recoveries=recoveries.todays_recoveries(
-            snapshot.failures, snapshot.extras.events, clock
-        ),
+        recoveries=recoveries.todays_recoveries(snapshot.failures, snapshot.extras.events, clock),
         count_text=f"{len(sites)} of {pluralise(site_count, 'site')}"
         if filters.is_filtered
         else f"{pluralise(site_count, 'site')}, {pluralise(len(devices), 'device')}",
@@ -124,9 +115,7 @@ def build_page(
         filters=filters,
         tiles=drawn[:SITES_MAX],
         more_sites=len(tiles) - len(drawn[:SITES_MAX]),
-        rows=filters.page_slice(
-            sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))
-        ),
+        rows=filters.page_slice(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
         row_count=len(matching),
         jobs=snapshot.jobs[:PAGE_SIZE],
         more_jobs=len(snapshot.jobs[PAGE_SIZE:]),
@@ -134,17 +123,13 @@ def build_page(
     )
 
 
-def site_tiles(
-    devices: Iterable[DeviceSummary], maintenance: Collection[str]
-) -> list[SiteTile]:
+def site_tiles(devices: Iterable[DeviceSummary], maintenance: Collection[str]) -> list[SiteTile]:
     """Return a tile per site, sorted by name so that tiles never move.
 
     Sites under maintenance are not highlighted.
     """
     tiles = (_tile(site, members) for site, members in _sites(devices))
-    return [
-        _under_maintenance(each) if each.name in maintenance else each for each in tiles
-    ]
+    return [_under_maintenance(each) if each.name in maintenance else each for each in tiles]
 
 
 def _under_maintenance(tile: SiteTile) -> SiteTile:
@@ -187,15 +172,11 @@ def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
     )
 
 
-def _facets(
-    devices: Iterable[DeviceSummary], filters: PageFilters
-) -> list[StateFilter]:
+def _facets(devices: Iterable[DeviceSummary], filters: PageFilters) -> list[StateFilter]:
     counts = count_badges(each.badge for each in devices)
     return [
         StateFilter(
-            badge=badge,
-            text=f"{label} {counts.get(badge, 0)}",
-            is_on=badge in filters.badges,
+            badge=badge, text=f"{label} {counts.get(badge, 0)}", is_on=badge in filters.badges
         )
         for badge, label in DEVICE_FILTER_LABELS.items()
         if badge in counts or badge in filters.badges

@@ -71,9 +71,7 @@ class NodePage(Struct, frozen=True, kw_only=True):
     fingerprint: str
 
 
-def build_page(
-    snapshot: DashboardSnapshot, name: str, clock: TimeFormatter
-) -> NodePage | None:
+def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> NodePage | None:
     """Build a device's page, or return None if it does not exist."""
     device = snapshot.devices.get(name)
     if device is None:
@@ -107,18 +105,14 @@ def _replica_counts(device: DeviceSummary) -> Iterator[tuple[Badge, str]]:
     labels = {"down": "down", "ok": "healthy"}
     badges = count_badges(each.badge for each in device.replicas)
     for badge, count in badges.items():
-        state = labels.get(badge) or next(
-            e.state for e in device.replicas if e.badge == badge
-        )
+        state = labels.get(badge) or next(e.state for e in device.replicas if e.badge == badge)
         verb = "is" if count == 1 else "are"
         yield badge, f"{pluralise(count, 'replica')} {verb} {state}"
     if device.moved:
         yield "ok", f"{len(device.moved)} moved to neighbours"
 
 
-def _downtimes(
-    snapshot: DashboardSnapshot, device: DeviceSummary
-) -> Mapping[str, float]:
+def _downtimes(snapshot: DashboardSnapshot, device: DeviceSummary) -> Mapping[str, float]:
     """Return each moved slot's downtime, as reported by its new device."""
     loss = next((each for each in snapshot.failures if each.peer == device.name), None)
     moves = loss.moves.values() if loss and device.state == "dead" else ()
@@ -164,9 +158,7 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
         yield SuggestedAction(name="Check", hint=hint, text=text)
     if row.scheduling != "active":
         command = f"edgectl node uncordon {name}"
-        yield SuggestedAction(
-            name="Uncordon", hint="allow new replicas", command=command
-        )
+        yield SuggestedAction(name="Uncordon", hint="allow new replicas", command=command)
     elif device.state != "pending":
         hint = "schedule no new replicas"
         command = f"edgectl node cordon {name}"
@@ -175,16 +167,12 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
         moving = sum(not each.is_bound for each in device.replicas)
         text = f"{pluralise(moving, 'replica')} can move; the others stop."
         command = f"edgectl node drain {name}"
-        yield SuggestedAction(
-            name="Drain", hint="before repairs", text=text, command=command
-        )
+        yield SuggestedAction(name="Drain", hint="before repairs", text=text, command=command)
     sealed = pluralise(len(row.sealed), "secret")
     them = f" Rotate the {sealed} that it can read." if row.sealed else ""
     text = f"The fleet stops trusting it.{them}"
     command = f"edgectl node revoke {name}"
-    yield SuggestedAction(
-        name="Revoke", hint="it is gone for good", text=text, command=command
-    )
+    yield SuggestedAction(name="Revoke", hint="it is gone for good", text=text, command=command)
 
 
 def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
@@ -208,10 +196,7 @@ def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
 
 def _hardware(facts: Facts) -> Iterator[tuple[str, str]]:
     yield "Model", ", ".join(filter(None, (facts.model, facts.architecture)))
-    yield (
-        "Size",
-        f"{pluralise(facts.cpus, 'core')}, {facts.memory / GIB:.1f} GiB memory",
-    )
+    yield ("Size", f"{pluralise(facts.cpus, 'core')}, {facts.memory / GIB:.1f} GiB memory")
     if facts.disk_total:
         free, total = facts.disk / GIB, facts.disk_total / GIB
         yield "Disk", f"{free:.1f} of {total:.0f} GiB free"

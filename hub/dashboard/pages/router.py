@@ -114,24 +114,18 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
     page = events.build_page(recent, request.filters, request.clock)
     title = f"Events · {request.snapshot.fleet}"
     stream = f"{LIVE_PREFIX}/events{request.filters.query_after(page.newest)}"
-    return _in_layout(
-        request, "events.html", "Events", title=title, page=page, stream=stream
-    )
+    return _in_layout(request, "events.html", "Events", title=title, page=page, stream=stream)
 
 
 def _enrol(request: PageRequest, _name: str) -> RenderedPage:
     page = enrol.build_page(request.snapshot, request.filters, request.clock)
-    title = (
-        f"{len(request.snapshot.pending_devices)} pending · {request.snapshot.fleet}"
-    )
+    title = f"{len(request.snapshot.pending_devices)} pending · {request.snapshot.fleet}"
     return _in_layout(request, "enrol.html", "New devices", title=title, page=page)
 
 
 def _wall(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
-    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][
-        :WALL_ROLLOUTS_MAX
-    ]
+    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][:WALL_ROLLOUTS_MAX]
     return _in_layout(
         request,
         "wall.html",
@@ -143,30 +137,16 @@ def _wall(request: PageRequest, _name: str) -> RenderedPage:
     )
 
 
-def _missing(
-    request: PageRequest, name: str, known: Iterable[str], kind: str
-) -> RenderedPage:
+def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -> RenderedPage:
     """Render the "not found" page, with the closest existing name."""
     name = one_line(name, at_most=UNKNOWN_NAME_MAX)
     suggestion = closest_match(name, known)
-    values = {
-        "name": name,
-        "suggestion": suggestion,
-        "kind": kind,
-        "title": f"{name} not found",
-    }
-    return _in_layout(
-        request, "not_found.html", "", status=NOT_FOUND, stream="", **values
-    )
+    values = {"name": name, "suggestion": suggestion, "kind": kind, "title": f"{name} not found"}
+    return _in_layout(request, "not_found.html", "", status=NOT_FOUND, stream="", **values)
 
 
 def _in_layout(
-    request: PageRequest,
-    template: str,
-    here: str,
-    *,
-    status: int = OK,
-    **values: object,
+    request: PageRequest, template: str, here: str, *, status: int = OK, **values: object
 ) -> RenderedPage:
     snapshot = request.snapshot
     layout = {
@@ -192,13 +172,10 @@ def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
     return (
         MenuEntry(name="Fleet", href="/"),
         MenuEntry(
-            name="Rollouts",
-            href=f"/deployments/{newest.name}" if newest else "/#deployments",
+            name="Rollouts", href=f"/deployments/{newest.name}" if newest else "/#deployments"
         ),
         MenuEntry(name="Events", href="/events"),
-        MenuEntry(
-            name="New devices", href="/enrol", count=len(snapshot.pending_devices)
-        ),
+        MenuEntry(name="New devices", href="/enrol", count=len(snapshot.pending_devices)),
         MenuEntry(name="Wall", href="/wall"),
     )
 

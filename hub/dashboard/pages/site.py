@@ -53,9 +53,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
     size: int
 
 
-def build_page(
-    snapshot: DashboardSnapshot, name: str, filters: PageFilters
-) -> SitePage | None:
+def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> SitePage | None:
     """Build a site's page, or return None if the site has no devices."""
     here = (each for each in snapshot.devices.values() if each.site == name)
     devices = [each for each in here if each.state != "revoked"]
@@ -69,9 +67,7 @@ def build_page(
         title=_title(name, devices),
         text=_text(devices),
         tab="healthy" if worst == "ok" else f"{count} {worst}",
-        attention=attention.site_notices(
-            snapshot, name, {each.name for each in devices}
-        ),
+        attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
         mesh=mesh.build_mesh(
             devices, snapshot.rollouts.fleet.statuses, _current_failure(snapshot, name)
         ),
@@ -97,9 +93,7 @@ def _timeline(snapshot: DashboardSnapshot, site: str) -> FailoverTimeline | None
     for loss in snapshot.failures:
         if loss.site == site and snapshot.taken_at - loss.at < DAY:
             line = snapshot.devices.get(loss.peer)
-            bound = (
-                [e.row.workload for e in line.replicas if e.is_bound] if line else []
-            )
+            bound = [e.row.workload for e in line.replicas if e.is_bound] if line else []
             if drawn := timeline.build_timeline(loss, bound):
                 return drawn
     return None
@@ -142,9 +136,7 @@ def _outlook(
     if not online or len(online) > OUTLOOK_DEVICES_MAX:
         return None
     inputs = TakeoverInput(
-        deployments=view.ledger.deployments,
-        assignments=view.assignments,
-        sealed=view.sealed,
+        deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     moving = {each.name: _movable_slots(each, inputs) for each in online}
     if not any(moving.values()):
@@ -163,17 +155,11 @@ def _movable_slots(device: DeviceStatus, inputs: TakeoverInput) -> list[Slot]:
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
     workloads = ((slot, moves.spec_for(inputs.deployments, slot)) for slot in slots)
-    return [
-        slot
-        for slot, owner in workloads
-        if owner and moves.can_fail_over(owner[1], slot)
-    ]
+    return [slot for slot, owner in workloads if owner and moves.can_fail_over(owner[1], slot)]
 
 
 def _failover_problems(
-    online: Sequence[DeviceStatus],
-    moving: Mapping[NodeName, list[Slot]],
-    inputs: TakeoverInput,
+    online: Sequence[DeviceStatus], moving: Mapping[NodeName, list[Slot]], inputs: TakeoverInput
 ) -> Iterator[str]:
     """Yield each slot that could not fail over if its device went down."""
     for lost in online:
@@ -182,9 +168,7 @@ def _failover_problems(
         for slot in moving[lost.name]:
             reasons = candidates.reasons(slot)
             if reasons or not others:
-                why = join_some(
-                    (f"{n}: {why}" for n, why in reasons.items()), separator="; "
-                )
+                why = join_some((f"{n}: {why}" for n, why in reasons.items()), separator="; ")
                 because = why or "it has no neighbour"
                 yield f"Without {lost.name} no device could run {slot}: {because}."
 

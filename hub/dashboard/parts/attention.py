@@ -16,12 +16,7 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from edge.text_utils import join_some, pluralise
 from hub.dashboard.model.badges import WORST_FIRST, Badge
-from hub.dashboard.model.devices import (
-    DeviceSummary,
-    as_sentence,
-    format_times,
-    natural_sort_key,
-)
+from hub.dashboard.model.devices import DeviceSummary, as_sentence, format_times, natural_sort_key
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import TimeFormatter
@@ -56,9 +51,7 @@ class AttentionItem(Struct, frozen=True, kw_only=True):
 
 def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
     """Return the snapshot's problems, except at sites under maintenance."""
-    devices = [
-        e for e in snapshot.devices.values() if e.site not in snapshot.maintenance
-    ]
+    devices = [e for e in snapshot.devices.values() if e.site not in snapshot.maintenance]
     items = [
         *_dead(devices),
         *_failing(devices),
@@ -85,9 +78,7 @@ def _names(devices: Iterable[DeviceSummary]) -> frozenset[str]:
     return frozenset(each.name for each in devices)
 
 
-def group_by_site(
-    devices: Iterable[DeviceSummary],
-) -> Iterator[tuple[str, list[DeviceSummary]]]:
+def group_by_site(devices: Iterable[DeviceSummary]) -> Iterator[tuple[str, list[DeviceSummary]]]:
     """Yield each site with its devices, in natural order."""
     in_order = sorted(devices, key=lambda each: natural_sort_key(each.site))
     for site, members in groupby(in_order, key=lambda each: each.site):
@@ -103,9 +94,7 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         subject = group[0].name if is_one else f"{len(group)} devices of {site}"
         back = "it is back" if is_one else "they are back"
         has_moved = f"{pluralise(moved, 'replica')} moved"
-        named = (
-            f"{join_some(dict.fromkeys(down))} {'is' if len(down) == 1 else 'are'} down"
-        )
+        named = f"{join_some(dict.fromkeys(down))} {'is' if len(down) == 1 else 'are'} down"
         also = f", {has_moved} to neighbours" if moved else ""
         covered = "a neighbour took over" if moved else "it had nothing to run"
         yield AttentionItem(
@@ -135,25 +124,20 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_one, row = len(failures) == 1, first.row
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
-        ended = (
-            f"exited {format_times(row.restarts)}" if row.restarts else "is not running"
-        )
+        ended = f"exited {format_times(row.restarts)}" if row.restarts else "is not running"
         ended = "failed" if row.job else ended
         why = f": {row.reason}" if row.reason else ""
         named = device.short_name if is_one_site else device.name
         yield AttentionItem(
             badge="down",
             title=f"{workload} is failing {place}",
-            href=f"/nodes/{device.name}"
-            if is_one
-            else f"/deployments/{row.deployment}",
+            href=f"/nodes/{device.name}" if is_one else f"/deployments/{row.deployment}",
             at=max(each.row.since for _, each in failures),
             text=f"On {named} it {ended}{why}.",
             brief=f"It {ended} on {named}.",
             devices=_names(each for each, _ in failures),
             covered_alerts=frozenset(
-                ("flapping", f"{each.row.slot} on {each.row.node}")
-                for _, each in failures
+                ("flapping", f"{each.row.slot} on {each.row.node}") for _, each in failures
             ),
         )
 
@@ -291,9 +275,7 @@ def merge_alerts(
         if alert.sites and snapshot.maintenance.keys() >= set(alert.sites):
             continue
         devices, keys = _devices(alert), {(alert.kind, each) for each in alert.subjects}
-        index = next(
-            (i for i, e in enumerate(items) if devices and devices <= e.devices), -1
-        )
+        index = next((i for i, e in enumerate(items) if devices and devices <= e.devices), -1)
         if any(keys <= each.covered_alerts for each in items):
             continue
         if index < 0:
@@ -309,11 +291,7 @@ def site_notices(
     snapshot: DashboardSnapshot, site: str, devices: Collection[str]
 ) -> Sequence[AttentionItem]:
     """Return a site's maintenance notice and the alerts for these devices."""
-    items = [
-        _alert_item(e, snapshot)
-        for e in _alerts(snapshot)
-        if _devices(e) & set(devices)
-    ]
+    items = [_alert_item(e, snapshot) for e in _alerts(snapshot) if _devices(e) & set(devices)]
     return (*_maintenance(snapshot, site), *sort_items(items))
 
 
@@ -331,9 +309,7 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
 
 
 def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
-    return (
-        each for each in snapshot.extras.alerts if each.kind not in COVERED_ALERT_KINDS
-    )
+    return (each for each in snapshot.extras.alerts if each.kind not in COVERED_ALERT_KINDS)
 
 
 def _devices(alert: AlertRow) -> set[str]:

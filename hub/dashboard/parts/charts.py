@@ -31,9 +31,7 @@ class Chart(Struct, frozen=True, kw_only=True):
     band: str
 
 
-def device_charts(
-    history: MetricsHistory | None, node: str, now: float
-) -> tuple[Chart, ...]:
+def device_charts(history: MetricsHistory | None, node: str, now: float) -> tuple[Chart, ...]:
     """Return a chart for each metric that the device has reported."""
     if history is None:
         return ()

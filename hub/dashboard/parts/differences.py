@@ -39,9 +39,7 @@ def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDif
     if (workload := old or new) is None or (old and new):
         return list(fields)
     defaults = Workload(name=workload.name, image=workload.image)
-    shown = {each.path for each in revision_diff.diff_fields(defaults, workload)} | {
-        "image"
-    }
+    shown = {each.path for each in revision_diff.diff_fields(defaults, workload)} | {"image"}
     return [field for field in fields if field.path in shown]
 
 

@@ -52,27 +52,17 @@ class DeviceLogEntry(Struct, frozen=True, kw_only=True):
     text: str
 
 
-def device_log(
-    events: Iterable[Event], node: str, at_most: int
-) -> tuple[DeviceLogEntry, ...]:
+def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[DeviceLogEntry, ...]:
     """Return a device's latest events, newest first."""
     groups: dict[tuple[str, str, int], list[Event]] = {}
     for event in events:
-        is_named = node in {event.node, event.peer} or node in NAME_PATTERN.findall(
-            event.subject
-        )
+        is_named = node in {event.node, event.peer} or node in NAME_PATTERN.findall(event.subject)
         if is_named:
-            key = (
-                event.kind,
-                event.slot or event.peer,
-                int(event.at // DEDUPLICATION_WINDOW),
-            )
+            key = (event.kind, event.slot or event.peer, int(event.at // DEDUPLICATION_WINDOW))
             groups.setdefault(key, []).append(event)
     newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
     return tuple(
-        DeviceLogEntry(
-            at=group[0].at, badge=badge(group[0]), text=_summarise(group, node)
-        )
+        DeviceLogEntry(at=group[0].at, badge=badge(group[0]), text=_summarise(group, node))
         for group in reversed(newest)
     )
 
@@ -81,11 +71,7 @@ def _summarise(group: Sequence[Event], node: str) -> str:
     """Return one sentence for equivalent events about a device."""
     first, reporters = group[0], {each.node for each in group}
     if first.kind == "dead" and first.peer == node:
-        who = (
-            "1 neighbour reports"
-            if len(reporters) == 1
-            else f"{len(reporters)} neighbours agree"
-        )
+        who = "1 neighbour reports" if len(reporters) == 1 else f"{len(reporters)} neighbours agree"
         return f"{who} that it is dead"
     if first.kind == "takeover" and first.peer == node and first.node:
         return f"{first.node} took over {first.slot}, in term {first.term}"

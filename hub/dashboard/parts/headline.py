@@ -43,30 +43,22 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
             tab="empty",
         )
     badges = count_badges(each.badge for each in snapshot.replicas.values())
-    expected = sum(
-        len(e.down_replicas) for e in devices if e.site in snapshot.maintenance
-    )
+    expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
     down, unreachable = (
         badges.get("down", 0),
         sum(badges.get(each, 0) for each in UNREACHABLE_BADGES),
     )
     text = _replica_summary(badges, unreachable, down, expected)
-    if isinf(snapshot.listens_since) or all(
-        each.badge == "offline" for each in devices
-    ):
+    if isinf(snapshot.listens_since) or all(each.badge == "offline" for each in devices):
         text = "The hub has no contact with any device. They may still be running."
-        return FleetHeadline(
-            title="All devices are offline.", text=text, tab="all offline"
-        )
+        return FleetHeadline(title="All devices are offline.", text=text, tab="all offline")
     if down > expected:
         left, total = down - expected, pluralise(len(snapshot.replicas), "replica")
         title = f"{left} of {total} {_plural(left, 'is', 'are')} down."
         return FleetHeadline(title=title, text=text, tab=f"{left} down")
     title = "No replicas are down."
     if snapshot.pending_devices:
-        title += (
-            f" {pluralise(len(snapshot.pending_devices), 'device')} awaiting approval."
-        )
+        title += f" {pluralise(len(snapshot.pending_devices), 'device')} awaiting approval."
     return FleetHeadline(title=title, text=text, tab="healthy")
 
 
@@ -94,33 +86,25 @@ def notices(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
     return tuple(banners)
 
 
-def _replica_summary(
-    badges: dict[Badge, int], unreachable: int, down: int, expected: int
-) -> str:
+def _replica_summary(badges: dict[Badge, int], unreachable: int, down: int, expected: int) -> str:
     """Summarise replica health; ``expected`` are down because of maintenance."""
     total, healthy = sum(badges.values()), badges.get("ok", 0)
     if not total:
         return "Nothing is deployed yet."
     if healthy == total:
-        return (
-            f"All {pluralise(total, 'replica')} {'are' if total > 1 else 'is'} healthy."
-        )
+        return f"All {pluralise(total, 'replica')} {'are' if total > 1 else 'is'} healthy."
     changing = total - healthy - unreachable - down
     parts = [
         f"{unreachable} {_plural(unreachable, 'is', 'are')} on unreachable devices"
         if unreachable
         else "",
-        f"{changing} {_plural(changing, 'is', 'are')} in transition"
-        if changing
-        else "",
+        f"{changing} {_plural(changing, 'is', 'are')} in transition" if changing else "",
         f"{down} {_plural(down, 'is', 'are')} down" if down else "",
         f"{expected} of them under maintenance" if expected else "",
     ]
     details = ", ".join(filter(None, parts))
     healthy_are = _plural(healthy, "is", "are")
-    return (
-        f"{healthy} of {pluralise(total, 'replica')} {healthy_are} healthy. {details}."
-    )
+    return f"{healthy} of {pluralise(total, 'replica')} {healthy_are} healthy. {details}."
 
 
 def _plural(count: int, one: str, many: str) -> str:

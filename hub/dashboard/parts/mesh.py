@@ -85,9 +85,7 @@ def build_mesh(
     unreachable = [each for each in devices if not _is_reachable(each.name, links)]
     first = devices.index(unreachable[0]) if unreachable else 0
     around = [*devices[first:], *devices[:first]]
-    dots = {
-        each.name: _dot(each, i, len(around), links) for i, each in enumerate(around)
-    }
+    dots = {each.name: _dot(each, i, len(around), links) for i, each in enumerate(around)}
     return MeshDiagram(
         description=_describe(len(devices), [each.short_name for each in unreachable]),
         dots=tuple(dots.values()),
@@ -150,9 +148,7 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     )
 
 
-def _arrows(
-    loss: DeviceFailure, dots: Mapping[str, MeshDot]
-) -> Iterator[FailoverArrow]:
+def _arrows(loss: DeviceFailure, dots: Mapping[str, MeshDot]) -> Iterator[FailoverArrow]:
     """Yield an arrow to each neighbour that took something over."""
     taken: dict[str, list[str]] = {}
     for move in loss.moves.values():
@@ -167,16 +163,12 @@ def _arrow(source: MeshDot, target: MeshDot, text: str) -> FailoverArrow:
     right, down = _unit(x - CENTRE[0], y - CENTRE[1])
     x, y = x + ARROW_BEND * right, y + ARROW_BEND * down
     begin, end = _unit(x - source.x, y - source.y), _unit(x - target.x, y - target.y)
-    from_x, from_y = (
-        source.x + ARROW_MARGIN * begin[0],
-        source.y + ARROW_MARGIN * begin[1],
-    )
+    from_x, from_y = (source.x + ARROW_MARGIN * begin[0], source.y + ARROW_MARGIN * begin[1])
     to_x, to_y = target.x + ARROW_MARGIN * end[0], target.y + ARROW_MARGIN * end[1]
     long, wide = ARROW_HEAD
     back = (to_x + long * end[0], to_y + long * end[1])
     sides = [
-        f"{back[0] + side * end[1]:.0f} {back[1] - side * end[0]:.0f}"
-        for side in (wide, -wide)
+        f"{back[0] + side * end[1]:.0f} {back[1] - side * end[0]:.0f}" for side in (wide, -wide)
     ]
     return FailoverArrow(
         text=text,
@@ -194,13 +186,8 @@ def _unit(x: float, y: float) -> tuple[float, float]:
     return (x / length, y / length) if length else (0.0, -1.0)
 
 
-def _row(
-    device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks
-) -> MeshRow:
-    cells = (
-        "" if each is device else links.get((device.name, each.name), "?")
-        for each in devices
-    )
+def _row(device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks) -> MeshRow:
+    cells = ("" if each is device else links.get((device.name, each.name), "?") for each in devices)
     return MeshRow(name=device.short_name, cells=tuple(cells))
 
 

@@ -42,9 +42,7 @@ def _losses(losses: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:
         if moved:
             where = "to a neighbour" if len(moved) == 1 else "to neighbours"
             text = f"{loss.site}: {pluralise(len(moved), 'replica')} moved {where}"
-            yield AutoRecovery(
-                at=loss.at, text=text, seconds=format_seconds(loss.downtime)
-            )
+            yield AutoRecovery(at=loss.at, text=text, seconds=format_seconds(loss.downtime))
         elif loss.back_at:
             text = f"{loss.peer} went down and came back"
             away = format_duration(max(0.0, loss.back_at - loss.at))

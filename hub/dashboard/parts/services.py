@@ -46,9 +46,7 @@ def tunnels(snapshot: DashboardSnapshot, site: str) -> Sequence[SiteTunnel]:
                 if each in ledger.members
             ),
             badge="ok" if gateway.port in snapshot.active_relay_ports else "down",
-            state="connected"
-            if gateway.port in snapshot.active_relay_ports
-            else "no traffic",
+            state="connected" if gateway.port in snapshot.active_relay_ports else "no traffic",
         )
         for gateway in (plan.doors if plan else ())
     )
@@ -69,9 +67,7 @@ def site_services(
         _service(item.deployment, item.name, callers, replicas[item.name])
         for item in served
         if item.name in replicas
-        for callers in [
-            policy.allowed_callers(deployments, item.deployment, item.workload)
-        ]
+        for callers in [policy.allowed_callers(deployments, item.deployment, item.workload)]
     )
 
 

@@ -81,9 +81,7 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
     steps: Sequence[TimelineStep]
 
 
-def build_timeline(
-    loss: DeviceFailure, bound: Sequence[str]
-) -> FailoverTimeline | None:
+def build_timeline(loss: DeviceFailure, bound: Sequence[str]) -> FailoverTimeline | None:
     """Return a failure's timeline, or None if its timings were not reported.
 
     ``bound`` are the replicas that are bound to the failed device and cannot move.
@@ -102,11 +100,7 @@ class _TimelineBuilder:
     """Lays out the tracks from top to bottom."""
 
     def __init__(
-        self,
-        loss: DeviceFailure,
-        moves: Sequence[ReplicaTakeover],
-        bound: str,
-        until: float,
+        self, loss: DeviceFailure, moves: Sequence[ReplicaTakeover], bound: str, until: float
     ) -> None:
         self._loss, self._moves, self._bound, self._until = loss, moves, bound, until
         self._y = 0
@@ -129,10 +123,7 @@ class _TimelineBuilder:
             moves = [each for each in self._moves if each.node == node]
             for move in moves:
                 since = move.served_after or move.taken_after
-                text, kind = (
-                    replica_of(move.slot),
-                    "movable" if move.served_after else "fixed",
-                )
+                text, kind = (replica_of(move.slot), "movable" if move.served_after else "fixed")
                 moved_y[text] = self._bar(text, kind, 100.0, since)
             self._end_track(node, len(moves))
         others = self._loss.reported_by - {each.node for each in self._moves}
@@ -151,22 +142,13 @@ class _TimelineBuilder:
             steps=tuple(self._steps()),
         )
 
-    def _bar(
-        self, text: str, kind: str, ends: float, since: float | None = None
-    ) -> int:
+    def _bar(self, text: str, kind: str, ends: float, since: float | None = None) -> int:
         """Draw a bar in the next lane and return its vertical centre."""
         begins = 0.0 if since is None else self._position(since)
         on_track = sum(each.y >= self._y for each in self._bars)
         y = self._y + TRACK_PADDING + LANE_HEIGHT * on_track
         self._bars.append(
-            TimelineBar(
-                text=text,
-                kind=kind,
-                y=y,
-                begins=begins,
-                width=ends - begins,
-                since=since,
-            )
+            TimelineBar(text=text, kind=kind, y=y, begins=begins, width=ends - begins, since=since)
         )
         return y + BAR_HEIGHT // 2
 
@@ -181,18 +163,14 @@ class _TimelineBuilder:
             )
         )
 
-    def _gaps(
-        self, failed_y: dict[str, int], moved_y: dict[str, int]
-    ) -> Iterator[TimelineGap]:
+    def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[TimelineGap]:
         for move in self._moves:
             text, since = replica_of(move.slot), move.served_after
             ends = self._position(since) if since else 100.0
             has_room = ends - self._position(0.0) > LABEL_WIDTH
             yield TimelineGap(
                 y=failed_y[text],
-                text=(format_seconds(since) if since else "still down")
-                if has_room
-                else "",
+                text=(format_seconds(since) if since else "still down") if has_room else "",
                 ends=ends,
                 hop_to=moved_y[text] - BAR_HEIGHT // 2 if since else None,
                 since=since,
@@ -214,17 +192,11 @@ class _TimelineBuilder:
             if move.served_after:
                 taken = format_seconds(move.taken_after)
                 detail = f"Taken over after {taken}, in term {move.term}."
-                yield self._step(
-                    move.served_after, f"{text} answers on {where}.", detail
-                )
+                yield self._step(move.served_after, f"{text} answers on {where}.", detail)
 
     def _step(self, second: float, title: str, text: str) -> TimelineStep:
-        return TimelineStep(
-            second=second, place=self._position(second), title=title, text=text
-        )
+        return TimelineStep(second=second, place=self._position(second), title=title, text=text)
 
     def _position(self, second: float) -> float:
         """Return the horizontal position of a time, in percent."""
-        return round(
-            100.0 * (second + SECONDS_BEFORE) / (self._until + SECONDS_BEFORE), 2
-        )
+        return round(100.0 * (second + SECONDS_BEFORE) / (self._until + SECONDS_BEFORE), 2)

@@ -48,9 +48,7 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
     wave = limits.waves[number - 1]
     share = f"{wave.share / 100:g}%" if wave.share else ""
     is_past = number < row.wave or row.phase == "done"
-    position: Literal["past", "here", "later"] = (
-        "here" if number == row.wave else "later"
-    )
+    position: Literal["past", "here", "later"] = "here" if number == row.wave else "later"
     verified, total = counts.get("ok", 0), len(badges)
     return WaveView(
         number=number,
@@ -68,9 +66,7 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
 BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 
-def _text(
-    row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool
-) -> str:
+def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool) -> str:
     busy, unreachable = counts.get("busy", 0), counts.get("offline", 0)
     offline = f"{unreachable} offline" if unreachable else ""
     if is_past:

@@ -104,19 +104,13 @@ class PostgresEngine:
     @contextmanager
     def transaction(self, verb: str) -> Iterator[Connection]:
         """Yield the connection and commit afterwards; failures raise `StoreAway`."""
-        with (
-            self._mutex,
-            self._translate_errors(verb),
-            self._engine.connect() as connection,
-        ):
+        with self._mutex, self._translate_errors(verb), self._engine.connect() as connection:
             yield connection
             connection.commit()
 
     def try_lock(self) -> bool:
         """Take the leader lock if it is free; return whether this hub holds it."""
-        return bool(
-            self._query("SELECT pg_try_advisory_lock(%s)", LEADER_LOCK_ID)[0][0]
-        )
+        return bool(self._query("SELECT pg_try_advisory_lock(%s)", LEADER_LOCK_ID)[0][0])
 
     @property
     def own_address(self) -> str:
@@ -126,8 +120,7 @@ class PostgresEngine:
     def register_hub(self, address: str) -> None:
         """Publish this hub's API address to the other hubs."""
         self._query(
-            "SELECT set_config('application_name', %s, false)",
-            APPLICATION_PREFIX + address,
+            "SELECT set_config('application_name', %s, false)", APPLICATION_PREFIX + address
         )
 
     def hub_sessions(self) -> tuple[HubSession, ...]:
@@ -209,8 +202,6 @@ class PostgresEngine:
         except (SQLAlchemyError, psycopg.Error) as error:
             full = str(error.orig if isinstance(error, DBAPIError) else error)
             cause = " ".join(full.partition("\n")[0].split())
-            matches = (
-                advice for pattern, advice in ERROR_ADVICE.items() if pattern in cause
-            )
+            matches = (advice for pattern, advice in ERROR_ADVICE.items() if pattern in cause)
             advice = next(matches, "check that PostgreSQL is running, and read its log")
             raise StoreAway(f"cannot {verb} {self.name}: {cause}; {advice}") from error

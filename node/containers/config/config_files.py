@@ -81,9 +81,7 @@ class ConfigFiles:
         existing, root = frozenset(containers), Path(self._root)
         with self._lock:
             if self._known is None:
-                self._known = frozenset(
-                    each.name for each in root.glob(f"{CONTAINER_PREFIX}*")
-                )
+                self._known = frozenset(each.name for each in root.glob(f"{CONTAINER_PREFIX}*"))
             for name in self._known - existing:
                 shutil.rmtree(root / name, ignore_errors=True)
                 self._loaded.pop(name, None)

@@ -6,10 +6,7 @@ from collections.abc import Iterable, Mapping
 
 def host_paths(root: str, container: str, targets: Iterable[str]) -> dict[str, str]:
     """Map each config file's path in the container to its path on the host."""
-    return {
-        target: f"{root}/{container}/{number}"
-        for number, target in enumerate(sorted(targets))
-    }
+    return {target: f"{root}/{container}/{number}" for number, target in enumerate(sorted(targets))}
 
 
 def digest(texts: Mapping[str, str]) -> str:

@@ -17,9 +17,7 @@ def host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
     if replica.attempt is None:
         return {}
     run = run_folder(root, replica.deployment, replica.attempt.run)
-    inputs = {
-        f"{INPUT_PATH}/{each}": (f"{run}/{each}", False) for each in replica.inputs
-    }
+    inputs = {f"{INPUT_PATH}/{each}": (f"{run}/{each}", False) for each in replica.inputs}
     if replica.message is not None:
         inputs |= {INPUT_PATH: (message_folder(run, replica.workload.name), False)}
     return {OUTPUT_PATH: (f"{run}/{replica.workload.name}", True), **inputs}

@@ -19,12 +19,7 @@ from netmesh.addresses import NetworkState
 from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
 
 NETWORK_NAME = "tutti"
-NETWORK = {
-    "name": NETWORK_NAME,
-    "driver": "bridge",
-    "ipv6_enabled": True,
-    "dns_enabled": False,
-}
+NETWORK = {"name": NETWORK_NAME, "driver": "bridge", "ipv6_enabled": True, "dns_enabled": False}
 LINK_LOCAL = "169.254."  # self-assigned when there is no IPv4 network
 IPV6_SYSCTLS = Path("/proc/sys/net/ipv6/conf")
 ACCEPT_RA_UNLESS_FORWARDING = "1"
@@ -49,9 +44,7 @@ class Ipv6Network(Struct, kw_only=True):
         if spec["netns"]["nsmode"] != "bridge" or self.is_unsupported:
             return spec
         machine = netlink.read_network_state()
-        if not is_ipv6_only(machine) or forwarding_drops_addresses(
-            machine, IPV6_SYSCTLS
-        ):
+        if not is_ipv6_only(machine) or forwarding_drops_addresses(machine, IPV6_SYSCTLS):
             return spec
         reply = self.api.call(
             PodmanCall("GET", f"/networks/{NETWORK_NAME}/exists"), missing_is_fine=True
@@ -84,10 +77,7 @@ def forwarding_drops_addresses(machine: NetworkState, sysctls: Path) -> bool:
     own = addresses.external_addresses(machine)
     indexes = {each.interface for each in machine.addresses if each.address in own}
     names = {name for index, name in socket.if_nameindex() if index in indexes}
-    return any(
-        _read(sysctls / name / "accept_ra") == ACCEPT_RA_UNLESS_FORWARDING
-        for name in names
-    )
+    return any(_read(sysctls / name / "accept_ra") == ACCEPT_RA_UNLESS_FORWARDING for name in names)
 
 
 def _read(path: Path) -> str:

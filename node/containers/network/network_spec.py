@@ -10,12 +10,7 @@ from edge.model import Port
 from edge.names import replica_of
 from edge.placement.ports import container_ports
 from node.containers.network import veth
-from node.containers.network.veth import (
-    ADDRESS_LABEL,
-    NAME_LABEL,
-    PORTS_LABEL,
-    ContainerEndpoint,
-)
+from node.containers.network.veth import ADDRESS_LABEL, NAME_LABEL, PORTS_LABEL, ContainerEndpoint
 from node.containers.replica import Replica
 
 HOST_NAME_MAX = 63  # RFC 1035: a DNS label
@@ -45,9 +40,7 @@ def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any
         # Without a hostname of its own, it uses the device's.
         if workload.hostname:
             network |= {"hostname": workload.hostname, "utsns": {"nsmode": "private"}}
-        return network | (
-            _managed_files(attachment, (HOSTS_FILE,)) if attachment else {}
-        )
+        return network | (_managed_files(attachment, (HOSTS_FILE,)) if attachment else {})
     network["hostname"] = host_name(replica)
     # Without capabilities a process cannot bind port 80. Allowing that is safe in a
     # private network namespace.

@@ -60,25 +60,17 @@ class AddressAllocator(Struct):
         self._seen = frozenset(current)
         self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
-            self._last = max(
-                (host_number(each.address) for each in current.values()), default=0
-            )
+            self._last = max((host_number(each.address) for each in current.values()), default=0)
         return gone
 
-    def allocate(
-        self, replica: Replica, name: str, host_name: str
-    ) -> ContainerEndpoint:
+    def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
         """Allocate a new container's address; raise `ConfigError` if none is left."""
         if replica.workload.network == "host":
             return self._register(replica, name, host_name, "")
         used = {host_number(e.address) for e in self.taken.values() if e.name != name}
         count = LAST_HOST - FIRST_HOST + 1
         later = range(max(self._last + 1, FIRST_HOST), LAST_HOST + 1)
-        free = (
-            each
-            for each in (*later, *range(FIRST_HOST, LAST_HOST + 1))
-            if each not in used
-        )
+        free = (each for each in (*later, *range(FIRST_HOST, LAST_HOST + 1)) if each not in used)
         number = next(free, 0)
         if not number:
             problem = f"cannot give {replica.slot} an address: all {count} container"

@@ -55,17 +55,13 @@ class VethManager:
         folder = self.folder / name
         try:
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
-            for (
-                file_name
-            ) in network_spec.ETC_FILES:  # Podman mounts no file that is not there
+            for file_name in network_spec.ETC_FILES:  # Podman mounts no file that is not there
                 (folder / file_name).touch()
                 (folder / file_name).chmod(0o644)  # for every user in the container
         except OSError as error:
             problem = f"cannot prepare the network of {replica.slot}: {error.strerror}"
             raise StoreError(problem) from error
-        endpoint = self._addresses.allocate(
-            replica, name, network_spec.host_name(replica)
-        )
+        endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
     def write_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
@@ -83,9 +79,7 @@ class VethManager:
 
 def interface_exists(endpoint: ContainerEndpoint) -> bool:
     """Return whether the host side of a container's veth pair exists."""
-    return Path(
-        f"/proc/sys/net/ipv4/conf/tt{veth.host_number(endpoint.address)}"
-    ).exists()
+    return Path(f"/proc/sys/net/ipv4/conf/tt{veth.host_number(endpoint.address)}").exists()
 
 
 def _remove(folder: Path) -> None:

@@ -75,9 +75,7 @@ class PeerEventTracker(Struct):
             parts = DeviceEventFields()
             if dead_after := _dead_after(peer):
                 parts["dead_after"] = dead_after
-            event = FailoverEvent(
-                kind=peer.state, subject=peer.name, text=peer.reason, parts=parts
-            )
+            event = FailoverEvent(kind=peer.state, subject=peer.name, text=peer.reason, parts=parts)
             events.append(event)
         return events
 

@@ -34,8 +34,7 @@ def with_faults(
 ) -> Mapping[str, NodeView]:
     """Return the site's devices with their faults; ``own`` is this device's."""
     gossiped = {
-        device: decode(entries.get(GOSSIP_KEY, b""))
-        for device, entries in view.gossip.items()
+        device: decode(entries.get(GOSSIP_KEY, b"")) for device, entries in view.gossip.items()
     }
     faults = {device: each for device, each in {**gossiped, **own}.items() if each}
     if not faults:

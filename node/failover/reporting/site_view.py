@@ -143,9 +143,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
         return bool(beats)
 
     def _is_forwarder(self, view: MeshView) -> bool:
-        connected = [
-            d for d, e in view.peers.items() if e.has_hub and e.state == "alive"
-        ]
+        connected = [d for d, e in view.peers.items() if e.has_hub and e.state == "alive"]
         return self.me in sorted([*connected, self.me])[:FORWARDERS_PER_SITE]
 
 
@@ -163,13 +161,9 @@ class RouteReporter(Struct, kw_only=True):
     _suspected: frozenset[str] = frozenset()
     _cleared: float = float("-inf")
 
-    def record_reported(
-        self, neighbours: tuple[Neighbour, ...]
-    ) -> tuple[Neighbour, ...]:
+    def record_reported(self, neighbours: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
         """Remember which neighbours a report lists as suspect; return them all."""
-        self._suspected = frozenset(
-            e.device for e in neighbours if e.state == "suspect"
-        )
+        self._suspected = frozenset(e.device for e in neighbours if e.state == "suspect")
         return neighbours
 
     def is_due(self, view: MeshView, now: float) -> bool:

@@ -57,9 +57,7 @@ def unpacked_size(tail: bytes, size: int) -> int:
 
 def disk_needed(layers: Iterable[ImageLayer], unpacked: Mapping[str, int]) -> int:
     """Return the peak disk use in bytes of downloading and unpacking layers."""
-    return sum(
-        each.size + unpacked.get(each.digest, _common(each.size)) for each in layers
-    )
+    return sum(each.size + unpacked.get(each.digest, _common(each.size)) for each in layers)
 
 
 def worst_case_disk(layers: Iterable[ImageLayer]) -> int:

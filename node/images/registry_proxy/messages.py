@@ -97,8 +97,5 @@ def pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError
         case TemporaryError():
             retry_after, is_locked_out = error.retry_after, False
     return PullError(
-        id=request_id,
-        problem=problem,
-        retry_after=retry_after,
-        is_locked_out=is_locked_out,
+        id=request_id, problem=problem, retry_after=retry_after, is_locked_out=is_locked_out
     )

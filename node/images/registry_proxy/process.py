@@ -21,9 +21,7 @@ INPUT, OUTPUT = 0, 1
 class RegistryProxyProcess:
     """One proxy subprocess shared by all pulls; it runs only while there are any."""
 
-    def __init__(
-        self, on_step: Callable[[], None], command: Sequence[str] = COMMAND
-    ) -> None:
+    def __init__(self, on_step: Callable[[], None], command: Sequence[str] = COMMAND) -> None:
         """``on_step`` is called whenever a slow pull reports progress."""
         self._on_step = on_step
         self._command = command
@@ -135,7 +133,5 @@ class _Subprocess(asyncio.SubprocessProtocol):
 
 async def _start(on_step: Callable[[], None], command: Sequence[str]) -> _Subprocess:
     loop = asyncio.get_running_loop()
-    _, run = await loop.subprocess_exec(
-        lambda: _Subprocess(on_step), *command, stderr=None
-    )
+    _, run = await loop.subprocess_exec(lambda: _Subprocess(on_step), *command, stderr=None)
     return run

@@ -56,10 +56,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
 
     def send(self, message: ProxyMessage) -> None:
         """Send a message to the daemon."""
-        with (
-            self._output_lock,
-            suppress(BrokenPipeError),
-        ):  # the daemon is gone, so we exit soon
+        with self._output_lock, suppress(BrokenPipeError):  # the daemon is gone, so we exit soon
             sys.stdout.buffer.write(messages.encode(message))
             sys.stdout.buffer.flush()
 
@@ -83,9 +80,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
             return
         self.sources[request.id] = source
         name = f"{HOST}:{self.server_port}/{request.id}"
-        offer = ImageReady(
-            id=request.id, source=name, needed=needed, image_id=source.image_id
-        )
+        offer = ImageReady(id=request.id, source=name, needed=needed, image_id=source.image_id)
         self.send(offer)
 
 

@@ -11,13 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.errors import (
-    EdgeError,
-    RuntimeFailure,
-    TemporaryError,
-    Unreachable,
-    WireError,
-)
+from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable, WireError
 from edge.registry import mirrors
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
@@ -113,18 +107,14 @@ class ImageSource:
         self.image_id = ""
         self.progress = ProgressReporter(0, clock())
         self._clock, self._sleep, self._on_progress = clock, sleep, on_progress
-        origins = mirrors.pull_sources(
-            request.registry, request.repository, request.access
-        )
+        origins = mirrors.pull_sources(request.registry, request.repository, request.access)
         self._origins = tuple((connect(each), each.repository) for each in origins)
         self._first = 0
         """The index of the first origin that has the image."""
         self._blobs: Mapping[str, ImageLayer] = {}
         self._unpacked: dict[str, int] = {}
         self._needed = 0
-        self._partial = PartialDownload(
-            Path(request.partial) if request.partial else None
-        )
+        self._partial = PartialDownload(Path(request.partial) if request.partial else None)
 
     def open(self) -> int:
         """Read the manifest; return the bytes of disk that the image will take."""
@@ -132,9 +122,7 @@ class ImageSource:
         self.image_id = parsed.config.digest
         self._blobs = {each.digest: each for each in (*parsed.layers, parsed.config)}
         present = podman_store.layer_digests(Path(self.request.store))
-        missing = {
-            each.digest: each for each in parsed.layers if each.digest not in present
-        }
+        missing = {each.digest: each for each in parsed.layers if each.digest not in present}
         if manifest.worst_case_disk(missing.values()) > self._free():
             for each in missing.values():
                 self._unpacked[each.digest] = self._footer(each)
@@ -223,9 +211,7 @@ class ImageSource:
     def _backoff(self, origin: int) -> DownloadBackoff:
         """Return the backoff for an origin; mirrors are given up sooner."""
         is_last = origin + 1 == len(self._origins)
-        return DownloadBackoff(
-            self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX
-        )
+        return DownloadBackoff(self._clock(), SILENCE_MAX if is_last else MIRROR_SILENCE_MAX)
 
     def _wait(self, backoff: DownloadBackoff, error: EdgeError) -> bool:
         """Wait before the next try; return whether there is one."""

@@ -29,10 +29,7 @@ def render_hosts(
     ``extra_hosts`` maps names to addresses, from the manifest, and overrides services
     of the same name.
     """
-    lines = [
-        f"{gateway}\t{' '.join(HOST_ALIASES)}",
-        *(["\t".join(own)] if own[0] else []),
-    ]
+    lines = [f"{gateway}\t{' '.join(HOST_ALIASES)}", *(["\t".join(own)] if own[0] else [])]
     lines += [f"{address}\t{name}" for name, address in sorted(extra_hosts.items())]
     lines += [f"{e.address}\t{e.name}" for e in services if e.name not in extra_hosts]
     taken = {word for line in lines for word in line.split()[1:]}
@@ -63,9 +60,7 @@ def render_resolv_conf(*texts: str, first: str = "") -> str:
         lines = [line for line in text.splitlines() if not _is_unreachable(line)]
         if any(line.split()[:1] == ["nameserver"] for line in lines):
             return "\n".join([*preferred, *lines]) + "\n"
-    options = [
-        line for line in (texts or ("",))[0].splitlines() if not _is_server(line)
-    ]
+    options = [line for line in (texts or ("",))[0].splitlines() if not _is_server(line)]
     fallback = (f"nameserver {each}" for each in FALLBACK_SERVERS)
     return "\n".join([*options, *preferred, *fallback]) + "\n"
 

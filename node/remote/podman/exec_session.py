@@ -127,9 +127,7 @@ class ExecSession:
         return await podman_api.run_in_thread(self._api.call, request)
 
 
-async def create_session(
-    podman: str, container: str, execute: ExecRequest
-) -> ExecSession:
+async def create_session(podman: str, container: str, execute: ExecRequest) -> ExecSession:
     """Return a session for a command in a running container."""
     body = {
         "Cmd": list(execute.command),

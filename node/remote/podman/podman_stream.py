@@ -43,9 +43,7 @@ class _ResetTolerantReader(asyncio.StreamReader):
 class PodmanStream:
     """A connection to Podman whose response is read incrementally."""
 
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Wrap an open connection."""
         self.reader = reader
         self.writer = writer
@@ -66,9 +64,7 @@ class PodmanStream:
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
         status = int(first.split(" ")[1])
         if status >= BAD_REQUEST and status != NOT_FOUND:
-            reply = podman_api.PodmanReply(
-                status, await self.reader.read(ERROR_BODY_MAX)
-            )
+            reply = podman_api.PodmanReply(status, await self.reader.read(ERROR_BODY_MAX))
             raise RuntimeFailure(f"cannot {action}: {podman_api.error_message(reply)}")
         return status
 
@@ -102,9 +98,7 @@ async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
     reader = _ResetTolerantReader(CHUNK_SIZE, loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
     try:
-        transport, _ = await loop.create_unix_connection(
-            lambda: protocol, urlsplit(podman).path
-        )
+        transport, _ = await loop.create_unix_connection(lambda: protocol, urlsplit(podman).path)
     except OSError as error:
         raise Unreachable(f"cannot reach Podman at {podman}: {error}") from error
     writer = asyncio.StreamWriter(transport, protocol, reader, loop)

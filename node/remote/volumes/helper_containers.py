@@ -14,13 +14,7 @@ import msgspec
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import VolumeRequest
 from node.containers import container_spec, podman_api
-from node.containers.podman_api import (
-    HELPER_SUFFIX,
-    NOT_FOUND,
-    PodmanApi,
-    PodmanCall,
-    PodmanReply,
-)
+from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
 from node.containers.stored_volumes import VolumeListing
 from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.remote import call as calls
@@ -62,9 +56,7 @@ async def call_podman(
 ) -> PodmanReply:
     """Send a request to Podman and return its response."""
     api = PodmanApi(context.podman)
-    return await podman_api.run_in_thread(
-        api.call, request, missing_is_fine=missing_is_fine
-    )
+    return await podman_api.run_in_thread(api.call, request, missing_is_fine=missing_is_fine)
 
 
 @asynccontextmanager
@@ -107,36 +99,26 @@ async def remove_stale(context: CallContext) -> None:
 
 async def volume_path(context: CallContext, volume: VolumeRequest) -> Path | None:
     """Return a volume's path on the device, or None if it does not exist."""
-    request = PodmanCall(
-        "GET", f"/volumes/{await podman_volume_name(context, volume)}/json"
-    )
+    request = PodmanCall("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
     response = await call_podman(context, request, missing_is_fine=True)
     return None if response.status == NOT_FOUND else Path(response.json()["Mountpoint"])
 
 
-async def _choose_helper(
-    context: CallContext, volume: VolumeRequest
-) -> HelperContainer:
+async def _choose_helper(context: CallContext, volume: VolumeRequest) -> HelperContainer:
     """Return a helper container with the user that will work with the files.
 
     That is the owner of the volume's folder. Before the first start there is none: the
     helper then mirrors the workload, and the volume is seeded from its image.
     """
-    helper_name = (
-        f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_SUFFIX}"
-    )
+    helper_name = f"{container_spec.PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_SUFFIX}"
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
-    for replica in (
-        () if owner and owner.st_uid else calls.volume_users(context, volume)
-    ):
+    for replica in () if owner and owner.st_uid else calls.volume_users(context, volume):
         image = container_spec.image_id(replica, context.host.architecture)
         if await _has_image(context, image := image.removeprefix("sha256:")):
             work = replica.workload
             at = next(e.target for e in work.volumes if e.source == volume.volume)
-            return HelperContainer(
-                name=helper_name, image=image, user=work.user, folder=at
-            )
+            return HelperContainer(name=helper_name, image=image, user=work.user, folder=at)
     if owner is None:
         raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
     await podman_api.run_in_thread(volume_store(context).import_empty_image)
@@ -145,9 +127,7 @@ async def _choose_helper(
 
 async def _has_image(context: CallContext, image: str) -> bool:
     request = PodmanCall("GET", f"/images/{image}/exists")
-    return (
-        await call_podman(context, request, missing_is_fine=True)
-    ).status != NOT_FOUND
+    return (await call_podman(context, request, missing_is_fine=True)).status != NOT_FOUND
 
 
 async def _remove(context: CallContext, helper: str) -> None:
@@ -157,13 +137,9 @@ async def _remove(context: CallContext, helper: str) -> None:
     """
     path, mounts = f"/containers/{helper}", []
     with suppress(EdgeError):  # one that a power cut damaged is removed anyway
-        mounts = (await call_podman(context, PodmanCall("GET", f"{path}/json"))).json()[
-            "Mounts"
-        ]
+        mounts = (await call_podman(context, PodmanCall("GET", f"{path}/json"))).json()["Mounts"]
     with suppress(EdgeError):  # `remove_stale` tries again later
         await call_podman(context, PodmanCall("DELETE", path, {"force": "true"}))
         for mount in mounts:
             if mount["Destination"] == STAGING_FOLDER:
-                await call_podman(
-                    context, PodmanCall("DELETE", f"/volumes/{mount['Name']}")
-                )
+                await call_podman(context, PodmanCall("DELETE", f"/volumes/{mount['Name']}"))

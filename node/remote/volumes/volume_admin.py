@@ -6,12 +6,7 @@ import msgspec
 
 from edge import image_volumes
 from edge.errors import ConfigError, EdgeError
-from edge.remote.bodies import (
-    ListedVolume,
-    ListVolumesRequest,
-    VolumeListing,
-    VolumeRequest,
-)
+from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.text_utils import join_some
 from edge.trust import host_access
 from node.containers import podman_api
@@ -36,9 +31,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
         VolumeRequest(deployment=e.deployment, volume=e.volume)
         for e in inventory.deployment_volumes()
     }
-    can_count = (
-        bool(existing) and not context.helper_containers
-    )  # copies would block Podman
+    can_count = bool(existing) and not context.helper_containers  # copies would block Podman
     sizes = await _sizes(context) if can_count and request.has_sizes else {}
     volumes = tuple(
         ListedVolume(
@@ -50,8 +43,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
             used_by=_slots(context, each, inventory),
         )
         for each in sorted(
-            existing | _declared_volumes(context),
-            key=lambda e: (e.deployment, e.volume),
+            existing | _declared_volumes(context), key=lambda e: (e.deployment, e.volume)
         )
         if call.may_access(calls.volume_subject(context, each))
     )
@@ -62,15 +54,11 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
     request, context = call.decode_body(VolumeRequest), call.context
     if slots := _slots(context, request, await helper_containers.inventory(context)):
-        raise ConfigError(
-            f"cannot remove {request.title}: it is in use by {join_some(slots)}"
-        )
+        raise ConfigError(f"cannot remove {request.title}: it is in use by {join_some(slots)}")
     await helper_containers.remove_stale(context)
     # Without force, so Podman also refuses while any container mounts it.
     await podman_api.run_in_thread(
-        helper_containers.volume_store(context).remove,
-        request.deployment,
-        request.volume,
+        helper_containers.volume_store(context).remove, request.deployment, request.volume
     )
 
 

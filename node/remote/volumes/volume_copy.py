@@ -26,9 +26,7 @@ async def copy_out(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the volume to the operator."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with helper_containers.mount_volume(context, request) as helper:
-        files = ContainerFiles(
-            context.podman, helper.name, request.title, helper.folder
-        )
+        files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         await copy_handler.send_archive(files, request.path, stream)
 
 
@@ -37,13 +35,9 @@ async def copy_in(call: RemoteCall, stream: CallStream) -> None:
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with (
         helper_containers.mount_volume(context, request) as helper,
-        helper_containers.mount_volume(
-            context, request
-        ) as other,  # Podman locks the one it reads
+        helper_containers.mount_volume(context, request) as other,  # Podman locks the one it reads
     ):
-        files = ContainerFiles(
-            context.podman, helper.name, request.title, helper.folder
-        )
+        files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         staging = ContainerFiles(context.podman, other.name, request.title)
         landing, folder = await files.resolve_target(request.path)
         await stream.send(msgspec.json.encode(landing))

@@ -63,9 +63,7 @@ class DocumentSync:
                 return False
             case CompareRequest():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
-                streams = sync_server.newer_streams(
-                    message.held, ledger, missing, device
-                )
+                streams = sync_server.newer_streams(message.held, ledger, missing, device)
                 answer = messages.encode(CompareReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
@@ -78,9 +76,7 @@ class DocumentSync:
         return True
 
     def _held(self) -> messages.StreamVersions:
-        return sync_server.wanted_streams(
-            self.agent.ledger, self.agent.device.store.missing
-        )
+        return sync_server.wanted_streams(self.agent.ledger, self.agent.device.store.missing)
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:
         """Return the requested bundle, or b"" if the neighbour may not have it."""
@@ -89,10 +85,7 @@ class DocumentSync:
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
             envelopes = self.agent.device.store.envelopes
-            self._served = (
-                key,
-                sync_server.build_bundle(request, self.agent.ledger, envelopes),
-            )
+            self._served = (key, sync_server.build_bundle(request, self.agent.ledger, envelopes))
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:

@@ -74,9 +74,7 @@ def decode(body: bytes) -> SyncMessage | None:
     return message
 
 
-def paginate(
-    versions: Iterable[tuple[str, DocumentCounter]],
-) -> Iterator[StreamVersions]:
+def paginate(versions: Iterable[tuple[str, DocumentCounter]]) -> Iterator[StreamVersions]:
     """Split the stream versions into pages that each fit into one request."""
     page: list[tuple[str, DocumentCounter]] = []
     room = PAGE_BYTES

@@ -68,9 +68,7 @@ class SyncClient(Struct, kw_only=True):
         Without a hub, having received new documents makes another round due at once.
         """
         candidates = sorted(neighbours)
-        is_due = now >= self._asked_at + (
-            SYNC_INTERVAL_WITH_HUB if has_hub else SYNC_INTERVAL
-        )
+        is_due = now >= self._asked_at + (SYNC_INTERVAL_WITH_HUB if has_hub else SYNC_INTERVAL)
         if self.is_busy or not candidates or (has_hub and not is_due):
             return None
         versions = self.held()
@@ -95,9 +93,7 @@ class SyncClient(Struct, kw_only=True):
             return None
         return self._send(now)
 
-    def receive(
-        self, device: str, answer: CompareReply | ChunkReply, now: float
-    ) -> bytes:
+    def receive(self, device: str, answer: CompareReply | ChunkReply, now: float) -> bytes:
         """Process a reply; return the bundle once it is complete, or else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):

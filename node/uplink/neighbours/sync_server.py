@@ -36,15 +36,8 @@ def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
     ``missing`` are streams whose newest document is damaged, and so is wanted again.
     """
     site = ledger.site_of(ledger.me)
-    streams = {
-        *FLEET_WIDE_STREAMS,
-        f"plan/{site}",
-        f"voters/{site}",
-        f"node/{ledger.me}",
-    }
-    streams |= {
-        each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS
-    }
+    streams = {*FLEET_WIDE_STREAMS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
+    streams |= {each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS}
     if ledger.plan is not None:
         streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
         streams |= set(_outdated_members(ledger.plan, ledger))
@@ -79,9 +72,7 @@ def may_fetch(neighbour: str, stream: str, ledger: Ledger) -> bool:
     return stream in FLEET_WIDE_STREAMS or kind in {"member", "node"}
 
 
-def build_bundle(
-    request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes
-) -> bytes:
+def build_bundle(request: ChunkRequest, ledger: Ledger, envelopes: ReadEnvelopes) -> bytes:
     """Bundle a stream's newer documents with those needed to verify them.
 
     The bundle is limited to one broker message; the rest comes in a later round.

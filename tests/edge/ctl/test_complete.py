@@ -58,10 +58,7 @@ def test_names_are_completed_without_asking_anybody(home, typed, found):
     """Neither hub nor passphrase; what is not known is nothing, not an error."""
     words = typed.split(" ")
     said = edgectl(
-        home,
-        COMP_WORDS=typed,
-        COMP_CWORD=str(len(words) - 1),
-        _EDGECTL_COMPLETE="bash_complete",
+        home, COMP_WORDS=typed, COMP_CWORD=str(len(words) - 1), _EDGECTL_COMPLETE="bash_complete"
     )
     assert said.split() == [f"plain,{name}" for name in found]
 

@@ -198,10 +198,7 @@ def test_a_revoked_device_that_still_calls_is_no_trouble():
 def test_who_has_no_fleet_is_told_how_to_begin():
     """The sentence names it already; a list of no contexts helps nobody."""
     said = "there is no context yet; begin with `edgectl fleet init NAME`"
-    assert (
-        diagnostics.extract_advice(said, "edgectl context list")
-        == "edgectl fleet init NAME"
-    )
+    assert diagnostics.extract_advice(said, "edgectl context list") == "edgectl fleet init NAME"
 
 
 def test_a_replica_without_a_device_is_told_as_such():
@@ -266,9 +263,7 @@ def test_what_would_be_refused_today_is_named_before_its_next_version():
 
 def test_what_the_hub_calls_wrong_is_passed_on():
     """With its command; a few of many, and where nobody would be told."""
-    one = AlertRow(
-        id="1", kind="device-gone", text="n1 is dead", advice="look", began_at=a.NOW
-    )
+    one = AlertRow(id="1", kind="device-gone", text="n1 is dead", advice="look", began_at=a.NOW)
     (found,) = trouble(alerts=(one,))
     assert found.text == "n1 is dead, since 2027-01-15 08:00:00"
     assert found.advice == "look"
@@ -279,9 +274,7 @@ def test_what_the_hub_calls_wrong_is_passed_on():
 
 def test_a_broker_without_mqtt_5_is_a_problem_until_the_hub_is_connected():
     """It answers TLS like any other: only the hub finds out."""
-    old = Event(
-        at=a.NOW, kind="disconnected", subject="broker", text=MQTT5_REQUIRED_MESSAGE
-    )
+    old = Event(at=a.NOW, kind="disconnected", subject="broker", text=MQTT5_REQUIRED_MESSAGE)
     new = Event(at=a.NOW, kind="connected", subject="broker", text="publishing")
     for events, level in (((old,), "problem"), ((old, new), "ok")):
         found = diagnostics.run_checks(replace(WELL, events=events))

@@ -47,12 +47,7 @@ def test_people_read_titles_once_and_then_what_changed(capsys):
     """A device that merely reported again is no news."""
     watched(GlobalOptions(), *ANSWERS)
     said = capsys.readouterr()
-    assert said.out.splitlines() == [
-        "NAME  STATE",
-        "n1  ready",
-        "n2  ready",
-        "n2  offline",
-    ]
+    assert said.out.splitlines() == ["NAME  STATE", "n1  ready", "n2  ready", "n2  offline"]
     assert said.err == "n2 was removed\n"
 
 

@@ -106,9 +106,7 @@ def test_help_imports_no_command():
         "'http.client', 'rich'}\n"
         "sys.exit(len(loaded & set(sys.modules)))"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, check=False, text=True
-    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=False, text=True)
     assert done.returncode == 0
     assert "Exit codes: 0 success" in done.stdout.replace("\n  ", " ")
 
@@ -151,9 +149,7 @@ def test_whoever_stands_by_has_loaded_all_that_a_deploy_needs():
         "print(*sys.modules)"
     )
     said = subprocess.check_output([sys.executable, "-c", code], text=True)
-    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.prefetch"} <= {
-        *said.split()
-    }
+    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.prefetch"} <= {*said.split()}
 
 
 def test_the_program_ends_without_what_a_thread_still_uses():
@@ -168,9 +164,7 @@ def test_the_program_ends_without_what_a_thread_still_uses():
         "sys.argv = ['edgectl', 'frobnicate']\n"
         "main.main()"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, check=False, text=True
-    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=False, text=True)
     assert done.returncode == ExitCode.USAGE
     assert "frobnicate" in done.stderr
 

@@ -54,8 +54,7 @@ def test_without_them_it_is_a_table_of_the_current_fleet():
 
 
 @pytest.mark.parametrize(
-    ("text", "seconds"),
-    [("90s", 90.0), ("15m", 900.0), ("24h", 86400.0), ("365d", 31536000.0)],
+    ("text", "seconds"), [("90s", 90.0), ("15m", 900.0), ("24h", 86400.0), ("365d", 31536000.0)]
 )
 def test_a_duration_is_seconds(text, seconds):
     """A unit is always written."""
@@ -89,13 +88,9 @@ def test_a_program_reads_yaml_as_it_reads_json():
     """With the same fields, and words that YAML would take for something else."""
     value = {"b": ("on", "1"), "a": None, "text": "x: y\nz"}
     text = GlobalOptions(output="yaml").format_data(value)
-    assert yaml.safe_load(text) == json.loads(
-        GlobalOptions(output="json").format_data(value)
-    )
+    assert yaml.safe_load(text) == json.loads(GlobalOptions(output="json").format_data(value))
     assert text.startswith("b:\n")
-    lines = [
-        GlobalOptions(output="yaml").format_line(each) for each in (value, {"a": 1})
-    ]
+    lines = [GlobalOptions(output="yaml").format_line(each) for each in (value, {"a": 1})]
     assert yaml.safe_load("\n".join(lines))[1] == {"a": 1}
 
 

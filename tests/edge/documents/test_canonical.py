@@ -19,12 +19,7 @@ def spelled(part) -> bytes:
 
 @pytest.mark.parametrize(
     "explicit",
-    [
-        b'{"cpus":0.0}',
-        b'{"cpus":-0.0}',
-        b'{"pids":256}',
-        b'{"memory":0,"cpus":0.0,"pids":256}',
-    ],
+    [b'{"cpus":0.0}', b'{"cpus":-0.0}', b'{"pids":256}', b'{"memory":0,"cpus":0.0,"pids":256}'],
 )
 def test_a_default_written_out_is_left_out(explicit):
     """Limits that say nothing are spelled as nothing."""

@@ -95,10 +95,7 @@ def test_what_the_first_release_says_it_reads_is_the_first_number():
 def test_a_report_says_which_edge_node_speaks():
     """In words that every hub passes over, so that no report needs a new schema."""
     assert schemas.reported_release(schemas.encode_capabilities(2, "0.3.1")) == "0.3.1"
-    assert (
-        schemas.reported_release(("application/vnd.tutti.deployment.v1+json", "2"))
-        == ""
-    )
+    assert schemas.reported_release(("application/vnd.tutti.deployment.v1+json", "2")) == ""
 
 
 @pytest.mark.parametrize("payload", [b"", b"[]", b'{"schema":"x"}', b'{"schema":-7}'])
@@ -110,9 +107,7 @@ def test_a_hub_that_says_nothing_readable_reads_what_every_release_does(payload)
 def test_a_hub_says_which_number_it_reads():
     """For all devices, and for itself. A later one may say more beside it."""
     here = schemas.newest_schema()
-    assert schemas.decode_notice(schemas.encode_notice(2)) == schemas.Notice(
-        schema=2, hub=here
-    )
+    assert schemas.decode_notice(schemas.encode_notice(2)) == schemas.Notice(schema=2, hub=here)
     older = schemas.decode_notice(b'{"schema":3,"name":"x"}')
     assert older == schemas.Notice(schema=3, hub=3)
 
@@ -125,26 +120,20 @@ def test_a_hub_hears_of_all_replicas_that_it_can_read():
     old = schemas.downgrade_report(report, schemas.Notice(schema=7, hub=7))
     assert old.replicas == (web,)
     usual = msgspec.structs.replace(report, replicas=(web,))
-    assert not schemas.downgrade_report(
-        usual, schemas.Notice(schema=1, hub=8)
-    ).passed_on
+    assert not schemas.downgrade_report(usual, schemas.Notice(schema=1, hub=8)).passed_on
 
 
 def test_a_report_leaves_out_what_the_hub_cannot_read(monkeypatch):
     """The hub would refuse all of it. A status without its state says nothing."""
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "restarts"), 2)
-    monkeypatch.setitem(
-        FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "state", ("failed",)), 3
-    )
+    monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(ReplicaStatus, "state", ("failed",)), 3)
     web, api = a.status("web/web.1"), a.status("api/api.1", state="failed")
     often = msgspec.structs.replace(web, restarts=4)
     report = a.report(Device("n1"), replicas=(often, api))
     assert schemas.downgrade(report, 3) == report
     assert schemas.downgrade(report, 2).replicas == (often,)
     assert schemas.downgrade(report, 1).replicas == (web,)
-    assert (
-        schemas.required_schema(schemas.downgrade(report, 1))[0] == schemas.FIRST_SCHEMA
-    )
+    assert schemas.required_schema(schemas.downgrade(report, 1))[0] == schemas.FIRST_SCHEMA
 
 
 def test_a_field_that_is_empty_by_default_is_used_when_it_is_not(monkeypatch):
@@ -158,9 +147,7 @@ def test_a_field_that_is_empty_by_default_is_used_when_it_is_not(monkeypatch):
 
 def test_older_devices_get_no_secret_in_a_variable():
     """They would look for a file of that name."""
-    file, variable = (
-        a.workload(secrets={"a": target}) for target in ("/run/s/a", "$A")
-    )
+    file, variable = (a.workload(secrets={"a": target}) for target in ("/run/s/a", "$A"))
     assert schemas.required_schema(file) == (1, "")
     assert schemas.required_schema(variable) == (8, "secrets")
 

@@ -48,9 +48,7 @@ def test_every_kind_that_is_told_has_its_row():
     by_device = told_in("node") | (set(get_args(PeerState)) - SUSPICION)
     tellers = {"device": by_device, "hub": told_in("hub")}
     for name, told in tellers.items():
-        known = {
-            kind for kind, row in EVENT_KINDS.items() if row.source in {name, "both"}
-        }
+        known = {kind for kind, row in EVENT_KINDS.items() if row.source in {name, "both"}}
         assert told == known, name
 
 

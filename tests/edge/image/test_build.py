@@ -45,11 +45,7 @@ def test_the_name_says_whether_it_is_packed(tmp_path, work, name):
     built = finish(tmp_path, name)
     assert compression.is_compressed(built.image) == name.endswith(".zst")
     found = {each.name: each.stat().st_mode & 0o777 for each in built.sidecar_files}
-    assert found == {
-        f"{name}.packages": 0o644,
-        f"{name}.spdx.json": 0o644,
-        f"{name}.sha256": 0o644,
-    }
+    assert found == {f"{name}.packages": 0o644, f"{name}.spdx.json": 0o644, f"{name}.sha256": 0o644}
     assert len(listed(tmp_path / "out")) == 4
     assert listed(work) == []
     assert built.image.stat().st_mode & 0o777 == 0o600
@@ -93,9 +89,7 @@ def test_a_build_that_fails_leaves_nothing(tmp_path, work):
         options="",
     )
     with pytest.raises(ImageError):
-        build.build(
-            nowhere, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent
-        )
+        build.build(nowhere, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent)
     assert listed(work) == []
 
 
@@ -110,9 +104,7 @@ def test_a_file_that_cannot_be_written_is_noticed_first(tmp_path):
 def test_the_progress_of_a_step_is_a_part_of_the_whole():
     """One bar from the first package to the last byte."""
     seen = []
-    report = build.scale_progress(
-        lambda what, share: seen.append((what, share)), 0.5, 1.0
-    )
+    report = build.scale_progress(lambda what, share: seen.append((what, share)), 0.5, 1.0)
     report("x", 0.0)
     report("x", 0.5)
     assert seen == [("x", 0.5), ("x", 0.75)]

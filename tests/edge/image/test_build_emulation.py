@@ -9,9 +9,7 @@ from edge.image import build
 from edge.image.content import tools
 
 
-def machine(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, *, runs_others: bool
-) -> None:
+def machine(folder: Path, monkeypatch: pytest.MonkeyPatch, *, runs_others: bool) -> None:
     """Make this an amd64 machine, with or without qemu-user."""
     scripts = {"dpkg": "echo amd64", "arch-test": f"exit {0 if runs_others else 1}"}
     for name, script in scripts.items():
@@ -45,9 +43,7 @@ def test_without_emulation_the_way_there_is_named(
         build.check_emulation("arm64")
 
 
-def test_without_arch_test_it_is_the_same(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_without_arch_test_it_is_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing can be tried then; the sentence names that package as well."""
     machine(tmp_path, monkeypatch, runs_others=True)
     (tmp_path / "arch-test").unlink()

@@ -18,9 +18,7 @@ NETWORK = 'hostname = "till-7"\n'
 def image(tmp_path, monkeypatch):
     """A raw image with a join file of fleet shop."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    monkeypatch.setattr(
-        gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP
-    )  # or packing takes seconds
+    monkeypatch.setattr(gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP)  # or packing takes seconds
     return images.image(tmp_path)[0]
 
 
@@ -84,9 +82,7 @@ def test_a_damaged_card_can_be_written_anew(image):
     with image.open("r+b") as file:
         file.seek(disk.read_partition_table(image)[gpt.CARD_NAME].start)
         file.write(b"\xff" * gpt.MIB)
-    with pytest.raises(
-        ImageError, match=r"partition TUTTI of .* is damaged; pass both"
-    ):
+    with pytest.raises(ImageError, match=r"partition TUTTI of .* is damaged; pass both"):
         configure(image, join=images.join_text())
     configure(image, join=images.join_text(), network=NETWORK)
     assert disk.read_card(image, disk.read_partition_table(image)).network == NETWORK
@@ -100,9 +96,7 @@ def test_a_card_that_is_full_is_written_anew(image):
     fat.write_files(volume, {"photo": b"x" * 60 * gpt.MIB})
     configure(image, join=images.join_text("other"))
     table = disk.read_partition_table(image)
-    assert "photo" not in fat.list_folder(
-        fat.partition_volume(image, table[gpt.CARD_NAME], 0)
-    )
+    assert "photo" not in fat.list_folder(fat.partition_volume(image, table[gpt.CARD_NAME], 0))
 
 
 def test_an_image_without_a_join_file_needs_one_for_a_hub(image, tmp_path):

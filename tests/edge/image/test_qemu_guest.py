@@ -52,9 +52,7 @@ def test_a_guest_that_ends_is_noticed(guest):
     """Not waited for until the time is over."""
     guest.start()
     os.kill(guest.pid, signal.SIGKILL)
-    with pytest.raises(
-        ImageError, match=r"'never said' on the console of g1 \(powered off"
-    ):
+    with pytest.raises(ImageError, match=r"'never said' on the console of g1 \(powered off"):
         guest.wait_for("never said", 30)
 
 
@@ -71,8 +69,6 @@ def test_another_image_is_another_device(guest, tmp_path):
 def test_what_qemu_refuses_is_repeated(guest, tmp_path):
     """A tap that is not there, for example."""
     hardware = VmHardware(architecture="amd64", serial="s", mac="52:54:00:00:00:01")
-    broken = QemuGuest(
-        tmp_path / "made.img", tmp_path / "g2", hardware, ("env", "-i", "PATH=/")
-    )
+    broken = QemuGuest(tmp_path / "made.img", tmp_path / "g2", hardware, ("env", "-i", "PATH=/"))
     with pytest.raises(ImageError, match=r"cannot power on g2: .*qemu"):
         broken.start()

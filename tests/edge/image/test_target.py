@@ -65,10 +65,7 @@ def test_the_disk_this_machine_runs_from_is_refused():
 
 def test_a_partition_is_no_disk():
     """The table would be inside of it, where no firmware looks."""
-    assert (
-        target.refusal_reason(seen(type="part"), GIB)
-        == "it is a part, not a whole disk"
-    )
+    assert target.refusal_reason(seen(type="part"), GIB) == "it is a part, not a whole disk"
 
 
 def test_a_locked_card_is_refused():
@@ -79,14 +76,10 @@ def test_a_locked_card_is_refused():
 def test_a_disk_with_larger_sectors_is_refused():
     """Its firmware would look for the partition table elsewhere, and start nothing."""
     assert target.refusal_reason(seen(**{"log-sec": 512}), GIB) == ""
-    assert "sectors have 4096 bytes" in target.refusal_reason(
-        seen(**{"log-sec": 4096}), GIB
-    )
+    assert "sectors have 4096 bytes" in target.refusal_reason(seen(**{"log-sec": 4096}), GIB)
 
 
 def test_a_disk_without_room_for_the_state_is_refused():
     """The image alone would fit, and the device never start."""
-    assert "too small" in target.refusal_reason(
-        seen(size=GIB + MIN_STATE_SIZE - 1), GIB
-    )
+    assert "too small" in target.refusal_reason(seen(size=GIB + MIN_STATE_SIZE - 1), GIB)
     assert target.refusal_reason(seen(size=GIB + MIN_STATE_SIZE), GIB) == ""

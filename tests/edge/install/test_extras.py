@@ -14,10 +14,7 @@ IMPORTED = {"paho-mqtt": "paho", "pyyaml": "yaml"}
 
 def begin(lacking: str, extra: str) -> str:
     """Return how a program ends that lacks a package."""
-    with (
-        pytest.raises(SystemExit) as ended,
-        extras.MissingExtraHandler("edge-x", extra),
-    ):
+    with pytest.raises(SystemExit) as ended, extras.MissingExtraHandler("edge-x", extra):
         raise ModuleNotFoundError(name=lacking)
     return str(ended.value)
 
@@ -73,9 +70,7 @@ def test_every_package_of_an_extra_is_known():
     """What pyproject.toml asks for is what is named when it is missing."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     for extra, known in extras.EXTRA_MODULES.items():
-        wanted = {
-            IMPORTED.get(each, each) for each in project["optional-dependencies"][extra]
-        }
+        wanted = {IMPORTED.get(each, each) for each in project["optional-dependencies"][extra]}
         assert wanted <= set(known)
 
 

@@ -14,7 +14,5 @@ def test_what_is_installed_is_found(needed):
 
 def test_what_is_not_there_is_missed():
     """By the name that apt knows."""
-    needs = Requirements(
-        packages={"iptables": ("no-such-program",), "podman": ("podman",)}
-    )
+    needs = Requirements(packages={"iptables": ("no-such-program",), "podman": ("podman",)})
     assert system.inspect(needs).missing_packages == ("iptables",)

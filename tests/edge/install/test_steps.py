@@ -66,9 +66,7 @@ def test_what_a_power_cut_left_out_is_made_good() -> None:
 
 def test_a_program_at_another_place_is_started_again() -> None:
     """A unit that runs goes on with what it was started from."""
-    old = replace(
-        COPY, text=steps.relocate_unit("ExecStart=/opt/tutti/bin/edge-node", "/x")
-    )
+    old = replace(COPY, text=steps.relocate_unit("ExecStart=/opt/tutti/bin/edge-node", "/x"))
     seen = replace(DONE, files={**DONE.files, COPY.path: old})
     assert steps.plan(NEEDS, seen) == (
         WriteFile(COPY),

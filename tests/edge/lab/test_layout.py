@@ -205,9 +205,7 @@ def test_a_loss_outside_all_and_nothing_is_refused(text: str) -> None:
         (("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"), "198.18.0.0/24"),
     ],
 )
-def test_a_lab_takes_the_first_network_that_is_nobody_s(
-    taken: tuple[str, ...], free: str
-) -> None:
+def test_a_lab_takes_the_first_network_that_is_nobody_s(taken: tuple[str, ...], free: str) -> None:
     """Another lab, a container's bridge, a company's network behind a VPN."""
     places = layout.parse_nodes(1, None)
     found = layout.free_subnet([IPv4Network(each) for each in taken])

@@ -45,9 +45,7 @@ def test_a_program_that_hangs_is_given_up() -> None:
         programs.run_command("sleep", "5", within=0.1)
 
 
-def test_a_program_is_found_on_the_lab_s_own_path(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_program_is_found_on_the_lab_s_own_path(monkeypatch: pytest.MonkeyPatch) -> None:
     """What the person's PATH says does not matter."""
     monkeypatch.setenv("PATH", "/nowhere")
     assert programs.find_program("sh") in {"/usr/bin/sh", "/bin/sh"}

@@ -14,9 +14,7 @@ NAME = "teststate"  # nobody's lab: claims and traces are looked up host-wide
 @pytest.fixture
 def lab(tmp_path: Path) -> LabLayout:
     """A lab of two sites that was recorded."""
-    planned = layout.plan_lab(
-        NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path
-    )
+    planned = layout.plan_lab(NAME, "10.91.33.0/24", layout.parse_nodes(None, "a:2,b:1"), tmp_path)
     state.save(planned)
     return planned
 
@@ -87,9 +85,7 @@ def test_a_claim_of_a_folder_that_is_gone_is_free(lab: LabLayout) -> None:
     state.claim_name(lab)
     try:
         lab.folder.rename(lab.home / "moved")
-        other = layout.plan_lab(
-            NAME, str(lab.subnet), lab.node_specs, lab.home / "other"
-        )
+        other = layout.plan_lab(NAME, str(lab.subnet), lab.node_specs, lab.home / "other")
         state.check_claim(other)
     finally:
         state.release_name(lab)

@@ -250,9 +250,7 @@ async def test_a_message_is_acknowledged_when_the_consumer_says_so(line):
     """Not when it arrives: what is not taken yet would be lost in a crash."""
     line.theirs.send(publish(b"hello", packet=5))
     await asyncio.sleep(0.01)
-    assert line.received[0].message == MqttMessage(
-        topic="t", payload=b"hello", retain=False
-    )
+    assert line.received[0].message == MqttMessage(topic="t", payload=b"hello", retain=False)
     assert line.heard() == b""
     line.connection.acknowledge(line.received[0])
     await asyncio.sleep(0.01)
@@ -314,8 +312,7 @@ async def test_a_takeover_is_named(line):
 
 
 @pytest.mark.parametrize(
-    ("will", "goodbye"),
-    [(None, "e00100"), (LastWill(topic="gone", payload=b""), "e00104")],
+    ("will", "goodbye"), [(None, "e00100"), (LastWill(topic="gone", payload=b""), "e00104")]
 )
 async def test_leaving_says_what_becomes_of_the_will(will, goodbye):
     """Reason 4 publishes it: whoever leaves is offline, whatever way it leaves."""
@@ -332,12 +329,8 @@ async def test_leaving_says_what_becomes_of_the_will(will, goodbye):
 async def met(script: bytes) -> list[dict[str, object]]:
     """Let a broker say this after its welcome; return what went wrong inside."""
     problems: list[dict[str, object]] = []
-    asyncio.get_running_loop().set_exception_handler(
-        lambda _, context: problems.append(context)
-    )
-    line = joined(
-        replace(SETTINGS, response_timeout=0.02)
-    )  # most say nothing we wait for
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context))
+    line = joined(replace(SETTINGS, response_timeout=0.02))  # most say nothing we wait for
     line.theirs.send(WELCOME + script)
     await line.connection.connect()
     publishing = line.connection.publish("t", b"x", 1, retain=False)
@@ -352,9 +345,7 @@ async def met(script: bytes) -> list[dict[str, object]]:
 
 
 PACKETS = st.builds(
-    lambda kind, body: bytes([kind, len(body)]) + body,
-    st.integers(0, 255),
-    st.binary(max_size=100),
+    lambda kind, body: bytes([kind, len(body)]) + body, st.integers(0, 255), st.binary(max_size=100)
 )
 
 

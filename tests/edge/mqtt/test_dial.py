@@ -35,11 +35,7 @@ def server_context(tmp_path, *hosts: str) -> ssl.SSLContext:
 async def opened(port: int, context=None, judge=None, host="127.0.0.1", within=5.0):
     """Open as the broker does."""
     return await dial.open_socket(
-        host,
-        dial.DialTarget(host, port),
-        tls=context,
-        check_certificate=judge,
-        within=within,
+        host, dial.DialTarget(host, port), tls=context, check_certificate=judge, within=within
     )
 
 
@@ -88,9 +84,7 @@ async def test_a_peer_the_judge_refuses_gets_no_byte(tmp_path):
     context = server_context(tmp_path, "127.0.0.1")
     trusting = tls.client_context(CA_PEM)
     with listening(context) as port, pytest.raises(TrustError) as caught:
-        await opened(
-            port, trusting, lambda peer: tls.check_validity(peer, NOW + 5000, 0.0)
-        )
+        await opened(port, trusting, lambda peer: tls.check_validity(peer, NOW + 5000, 0.0))
     assert caught.value.reason == "certificate-late"
 
 

@@ -17,14 +17,10 @@ def test_what_was_encoded_is_decoded():
 
 def test_a_field_of_a_later_release_is_ignored():
     """Who logs in with a new edgectl has old devices too."""
-    assert access.decode(b'{"username":"a","colour":"red"}') == RegistryAccess(
-        username="a"
-    )
+    assert access.decode(b'{"username":"a","colour":"red"}') == RegistryAccess(username="a")
 
 
-@pytest.mark.parametrize(
-    "content", [b"", b"[]", b'{"username":7}', b"\xff", b"[" * 9999]
-)
+@pytest.mark.parametrize("content", [b"", b"[]", b'{"username":7}', b"\xff", b"[" * 9999])
 def test_nonsense_is_refused_without_being_quoted(content):
     """It may be half a password."""
     with pytest.raises(WireError, match="damaged") as caught:
@@ -47,20 +43,12 @@ def test_docker_hub_answers_under_another_name():
 
 @pytest.mark.parametrize(
     "registry",
-    [
-        "docker.io",
-        "registry.shop.example:5000",
-        "[fd00::1]:5000",
-        "ghcr.io/team-a",
-        "x" * 200,
-    ],
+    ["docker.io", "registry.shop.example:5000", "[fd00::1]:5000", "ghcr.io/team-a", "x" * 200],
 )
 def test_a_fleets_login_has_a_name_that_every_release_takes(registry):
     """And that no deployment can have."""
     name = access.secret_name(registry)
-    made = Secret(
-        fleet="f", name=name, version=1, recipient="d-1", box="b", issued_at=0.0
-    )
+    made = Secret(fleet="f", name=name, version=1, recipient="d-1", box="b", issued_at=0.0)
     assert documents.parse(documents.type_of(made), documents.encode(made)) == made
     assert access.is_secret_name(name)
     assert not names.is_name(name.partition("/")[0])

@@ -46,9 +46,7 @@ def test_a_password_is_given_only_by_who_has_one():
     assert chosen(TOKEN, has_login=False) == "bearer"
 
 
-@pytest.mark.parametrize(
-    "header", ["", ",,", 'realm="x"', "Bearer", "Negotiate abc==", '"']
-)
+@pytest.mark.parametrize("header", ["", ",,", 'realm="x"', "Bearer", "Negotiate abc==", '"'])
 def test_what_nobody_can_meet_is_no_challenge(header):
     """Neither a token without an address, nor noise."""
     assert chosen(header) == ""
@@ -57,7 +55,4 @@ def test_what_nobody_can_meet_is_no_challenge(header):
 def test_spelling_is_free():
     """Case, blanks, missing quotes and escapes (RFC 9110)."""
     (found,) = challenges.parse([r'BEARER Realm = "a\"b" , SERVICE=x'])
-    assert (found.scheme, found.parameters) == (
-        "bearer",
-        {"realm": 'a"b', "service": "x"},
-    )
+    assert (found.scheme, found.parameters) == ("bearer", {"realm": 'a"b', "service": "x"})

@@ -37,9 +37,7 @@ def test_a_password_is_given_when_it_is_asked_for():
             asked(server)
         assert caught.value.reason == "login-needed"
         with pytest.raises(RequestError) as caught:
-            asked(
-                server, RegistryAccess(username="till", password="old", is_plain=True)
-            )
+            asked(server, RegistryAccess(username="till", password="old", is_plain=True))
         assert caught.value.reason == "login-refused"
 
 
@@ -81,9 +79,7 @@ def test_a_token_that_ended_is_fetched_anew():
 
     def rule(question):
         if question.path.startswith("/token"):
-            return Said(
-                body=b'{"token":"%s"}' % good[0].removeprefix("Bearer ").encode()
-            )
+            return Said(body=b'{"token":"%s"}' % good[0].removeprefix("Bearer ").encode())
         if question.headers["Authorization"] == good[0]:
             return Said(body=b"there")
         return Said(401, headers=(("WWW-Authenticate", 'Bearer realm="/token"'),))
@@ -112,9 +108,7 @@ def test_a_login_does_not_follow_to_another_host():
         assert [each.headers["Authorization"] for each in other.asked] == [None]
 
 
-@pytest.mark.parametrize(
-    "location", ["", "ftp://x/", "https://[", "/v2/web/manifests/1"]
-)
+@pytest.mark.parametrize("location", ["", "ftp://x/", "https://[", "/v2/web/manifests/1"])
 def test_a_redirect_to_nowhere_ends(location):
     """Also one that leads to itself."""
     headers = (("Location", location),) if location else ()

@@ -7,9 +7,7 @@ from edge.registry import error_responses
 from edge.registry.error_responses import RegistryErrorResponse
 
 NOW = 1_800_000_000.0
-LIMIT = (
-    b'{"errors":[{"code":"TOOMANYREQUESTS","message":"You have reached your limit."}]}'
-)
+LIMIT = b'{"errors":[{"code":"TOOMANYREQUESTS","message":"You have reached your limit."}]}'
 
 
 def error(status, **more):

@@ -16,39 +16,27 @@ def test_a_registry_without_a_mirror_is_asked_itself():
 
 def test_a_mirror_comes_first_with_its_own_login():
     """Never with the registry's; a folder of it stands before the name."""
-    hub = mirrors.with_mirror(
-        RegistryAccess(password="hidden"), "cache.lan:5000/hub", CACHE
-    )
+    hub = mirrors.with_mirror(RegistryAccess(password="hidden"), "cache.lan:5000/hub", CACHE)
     first, second = mirrors.pull_sources("docker.io", "nginx", hub)
     assert first[:2] == ("cache.lan:5000", "hub/library/nginx")
     assert (first.access.username, first.access.password) == ("till", "")
     assert second[:2] == ("docker.io", "library/nginx")
     bare = mirrors.with_mirror(RegistryAccess(), "cache.lan:5000", CACHE)
-    assert (
-        mirrors.pull_sources("docker.io", "nginx", bare)[0].repository
-        == "library/nginx"
-    )
+    assert mirrors.pull_sources("docker.io", "nginx", bare)[0].repository == "library/nginx"
 
 
 def test_devices_open_what_was_sealed():
     """Mirror and all."""
-    hub = mirrors.with_mirror(
-        RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE
-    )
+    hub = mirrors.with_mirror(RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE)
     assert access.decode(access.encode(hub)) == hub
     assert not hub.is_logged_out
 
 
 def test_a_new_login_reaches_the_registries_behind_a_mirror():
     """And no others."""
-    hub = mirrors.with_mirror(
-        RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE
-    )
+    hub = mirrors.with_mirror(RegistryAccess(registry="docker.io"), "cache.lan:5000/hub", CACHE)
     new = RegistryAccess(registry="cache.lan:5000", username="new", mirror=CACHE)
     changed = mirrors.with_mirror_login(hub, new).mirror
     assert changed == RegistryAccess(registry="cache.lan:5000/hub", username="new")
     for other in (RegistryAccess(registry="quay.io"), hub):
-        assert (
-            mirrors.with_mirror_login(other, RegistryAccess(registry="else.lan"))
-            == other
-        )
+        assert mirrors.with_mirror_login(other, RegistryAccess(registry="else.lan")) == other

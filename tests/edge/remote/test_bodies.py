@@ -7,9 +7,7 @@ from edge.errors import WireError
 from edge.remote import bodies
 from edge.remote.bodies import ExecRequest, RestartRequest, TerminalSize
 
-ASKED = ExecRequest(
-    slot="web/web.1", command=("ls", "-l"), terminal=TerminalSize(columns=9)
-)
+ASKED = ExecRequest(slot="web/web.1", command=("ls", "-l"), terminal=TerminalSize(columns=9))
 
 
 def test_a_body_comes_out_as_it_went_in():

@@ -6,13 +6,7 @@ from hypothesis import strategies as st
 
 from edge.errors import WireError
 from edge.remote import channel
-from edge.remote.channel import (
-    CallChannel,
-    CallEnd,
-    CreditGranted,
-    DataChunk,
-    EndOfStream,
-)
+from edge.remote.channel import CallChannel, CallEnd, CreditGranted, DataChunk, EndOfStream
 from edge.remote.handshake import EphemeralKey
 from tests.support import builders as a
 

@@ -36,13 +36,7 @@ def ledger(scope=ALL, owner="shop", also=(), **trust):
 
 def command(**changes):
     """Return a command for n1."""
-    said = {
-        "fleet": a.FLEET,
-        "device": N1.id,
-        "nonce": NONCE,
-        "key": KEY,
-        "issued_at": a.NOW,
-    }
+    said = {"fleet": a.FLEET, "device": N1.id, "nonce": NONCE, "key": KEY, "issued_at": a.NOW}
     return Command(call="exec", **{**said, **changes})
 
 
@@ -80,9 +74,7 @@ def test_everything_else_is_refused(changes):
 def test_other_documents_are_no_commands():
     """Though an operator signed them."""
     with pytest.raises(TrustError, match="not a command"):
-        permission.verify_command(
-            a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY
-        )
+        permission.verify_command(a.signed(a.deployment()), ledger(), a.NOW, nonce=NONCE, key=KEY)
 
 
 def test_bytes_are_no_command():
@@ -142,7 +134,5 @@ def test_where_two_have_to_sign_one_is_not_enough():
 def test_a_volume_without_a_workload_is_its_deployments(owner):
     """Where nobody knows whose that was, no scope reaches it."""
     left = CallTarget(deployment="web", workload=None)
-    assert permission.is_authorised(read(ledger(SHOP, owner)), left) == (
-        owner == "shop"
-    )
+    assert permission.is_authorised(read(ledger(SHOP, owner)), left) == (owner == "shop")
     assert permission.is_authorised(read(ledger(ALL, owner)), left)

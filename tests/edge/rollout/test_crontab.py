@@ -25,9 +25,7 @@ def days(text: str) -> list[str]:
         ("59 23 * * *", [1439]),
     ],
 )
-def test_minutes_and_hours_make_the_times_of_a_day(
-    text: str, expected: list[int]
-) -> None:
+def test_minutes_and_hours_make_the_times_of_a_day(text: str, expected: list[int]) -> None:
     """In minutes since midnight."""
     assert list(read(text).times) == expected
 
@@ -39,9 +37,7 @@ def test_months_and_days_choose_the_days() -> None:
 
 def test_sunday_has_two_numbers() -> None:
     """As in crontab(5)."""
-    assert (
-        days("0 0 * 1 0") == days("0 0 * 1 7") == ["1-2", "1-9", "1-16", "1-23", "1-30"]
-    )
+    assert days("0 0 * 1 0") == days("0 0 * 1 7") == ["1-2", "1-9", "1-16", "1-23", "1-30"]
     assert days("0 0 * 1 1") == ["1-3", "1-10", "1-17", "1-24", "1-31"]
 
 

@@ -41,18 +41,13 @@ def test_the_operator_may_say_stop_first():
     assert stops_first(a.workload(), "stop-first") == "the manifest sets stop-first"
 
 
-@pytest.mark.parametrize(
-    "workload",
-    [a.workload(volumes=WRITTEN), a.workload(network="host")],
-)
+@pytest.mark.parametrize("workload", [a.workload(volumes=WRITTEN), a.workload(network="host")])
 def test_start_first_vouches_for_volumes_and_the_network(workload: Workload):
     """The operator knows whether two may write there."""
     assert stops_first(workload, "start-first") == ""
 
 
-@pytest.mark.parametrize(
-    "workload", [a.workload(failover="strict"), a.workload(ports=PORTS)]
-)
+@pytest.mark.parametrize("workload", [a.workload(failover="strict"), a.workload(ports=PORTS)])
 def test_start_first_does_not_make_the_impossible(workload: Workload):
     """Neither two holders of one lease nor two of one port."""
     assert stops_first(workload, "start-first")

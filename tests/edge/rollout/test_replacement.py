@@ -21,9 +21,7 @@ def test_a_limit_that_the_device_counts_replaces_nothing():
     """Its container is known by what the kernel holds, as before there was one."""
     web = a_workload()
     more, other = Resources(ephemeral_storage=2**30), Resources(pids=9)
-    assert replacement.container_spec(
-        a_workload(resources=more)
-    ) == replacement.container_spec(web)
+    assert replacement.container_spec(a_workload(resources=more)) == replacement.container_spec(web)
     written = [
         msgspec.json.encode(replacement.container_spec(each))
         for each in (web, a_workload(resources=more))
@@ -48,9 +46,7 @@ def test_an_image_whose_id_was_not_signed_before_is_the_same():
     one = msgspec.structs.replace(a_workload().image, platforms=(later,))
     assert replacement.keeps_container(a_workload(image=one), a_workload())
     assert replacement.keeps_container(a_workload(), a_workload(image=one))
-    assert not replacement.keeps_container(
-        a_workload(image=one), a_workload(image=image(2))
-    )
+    assert not replacement.keeps_container(a_workload(image=one), a_workload(image=image(2)))
 
 
 def test_an_image_for_one_more_architecture_replaces_nothing():

@@ -26,17 +26,13 @@ def test_lots_are_spread_over_the_whole_range() -> None:
 
 def test_the_first_wave_that_holds_a_device_is_its_own() -> None:
     """By name, by share, and by being somebody at all."""
-    rollout = a.rollout(
-        waves=(Wave(nodes=("n2",)), Wave(share=5000), Wave(nodes=("n3",)), ALL)
-    )
+    rollout = a.rollout(waves=(Wave(nodes=("n2",)), Wave(share=5000), Wave(nodes=("n3",)), ALL))
     waves = {name: wave_of("web", rollout, name) for name in ("n1", "n2", "n3", "n4")}
     assert waves == {"n1": 1, "n2": 0, "n3": 2, "n4": 1}
 
 
 @given(st.lists(st.integers(1, WHOLE - 1), max_size=5, unique=True), st.text())
-def test_a_device_of_a_share_is_in_every_larger_one(
-    shares: list[int], node: str
-) -> None:
+def test_a_device_of_a_share_is_in_every_larger_one(shares: list[int], node: str) -> None:
     """Its wave is the first whose share is above its lot."""
     waves = [Wave(share=share) for share in sorted(shares)]
     own = wave_of("web", a.rollout(waves=(*waves, ALL)), node)
@@ -45,9 +41,7 @@ def test_a_device_of_a_share_is_in_every_larger_one(
 
 
 @given(st.lists(st.tuples(st.sets(st.integers(1, 9)), st.integers(0, WHOLE))))
-def test_many_devices_are_found_in_the_same_waves(
-    told: list[tuple[set[int], int]],
-) -> None:
+def test_many_devices_are_found_in_the_same_waves(told: list[tuple[set[int], int]]) -> None:
     """Whatever the waves are."""
     made = [Wave(nodes=tuple(f"n{n}" for n in names), share=s) for names, s in told]
     rollout = a.rollout(waves=(*made, ALL))
@@ -91,10 +85,7 @@ def test_a_sound_rollout_has_no_problem() -> None:
         ),
         ({"waves": (ALL, ALL)}, "wave 1 is the whole fleet, nothing is left for 2"),
         ({"waves": (Wave(), ALL)}, "wave 1 adds no device"),
-        (
-            {"waves": (Wave(nodes=("n1",)), Wave(nodes=("n1",)), ALL)},
-            "wave 2 adds no device",
-        ),
+        ({"waves": (Wave(nodes=("n1",)), Wave(nodes=("n1",)), ALL)}, "wave 2 adds no device"),
         (
             {"max_unavailable": Limit(count=1, share=1000)},
             "max_unavailable is a count and a share at once",

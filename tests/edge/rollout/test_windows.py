@@ -8,15 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.rollout.shapes import Window
-from edge.rollout.windows import (
-    DAY,
-    began_at,
-    is_open,
-    malformed,
-    opens_next,
-    own_delay,
-    problem,
-)
+from edge.rollout.windows import DAY, began_at, is_open, malformed, opens_next, own_delay, problem
 
 HOUR = 3600.0
 NODES = [f"n{index}" for index in range(1, 21)]
@@ -134,9 +126,7 @@ def test_an_unknown_zone_is_closed() -> None:
         ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than the window"),
     ],
 )
-def test_a_window_that_cannot_be_used_says_why(
-    changes: dict[str, Any], expected: str
-) -> None:
+def test_a_window_that_cannot_be_used_says_why(changes: dict[str, Any], expected: str) -> None:
     """The same sentence wherever it is read."""
     made = window(**changes)
     assert malformed(made).startswith(expected)

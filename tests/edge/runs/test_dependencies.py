@@ -45,9 +45,7 @@ def test_a_circle_is_named_whole(needed, found):
 def test_what_has_no_circle_can_be_put_in_order(drawn):
     """And what has one cannot."""
     needed = {str(key): [str(each) for each in found] for key, found in drawn.items()}
-    left = {
-        key: {each for each in found if each in needed} for key, found in needed.items()
-    }
+    left = {key: {each for each in found if each in needed} for key, found in needed.items()}
     while ready := [key for key, found in left.items() if not found & left.keys()]:
         for key in ready:
             del left[key]
@@ -59,9 +57,7 @@ def test_workloads_share_their_devices_where_both_are_on_all_of_them():
     one = builders.workload(every="role=till")
     assert dependencies.is_colocated(one, replace(one, name="other"))
     assert not dependencies.is_colocated(one, replace(one, sites=("a",)))
-    assert not dependencies.is_colocated(
-        replace(one, every="site"), replace(one, every="site")
-    )
+    assert not dependencies.is_colocated(replace(one, every="site"), replace(one, every="site"))
     assert not dependencies.is_colocated(builders.workload(), builders.workload())
 
 
@@ -74,9 +70,7 @@ def test_whoever_waits_for_others_comes_after_them():
 
 def faults(*workloads, **changes):
     """Return what is wrong between workloads."""
-    found = dependencies.find_problem(
-        {each.name: each for each in workloads}, **changes
-    )
+    found = dependencies.find_problem({each.name: each for each in workloads}, **changes)
     return found.problem if found else ""
 
 
@@ -94,10 +88,7 @@ def a_job(name, *wanted, **changes):
         ([a_job("a", run=None), a_job("b", "a:failed")], "it is not a job"),
         ([a_job("a"), a_job("b", "a:failed", run=None)], "wait for a failure"),
         ([a_job("a"), a_job("b", "a", run=Run(called=True))], "remove `called`"),
-        (
-            [a_job("a", run=Run(at="0 2 * * *")), a_job("b", "a", run=None)],
-            "has a trigger",
-        ),
+        ([a_job("a", run=Run(at="0 2 * * *")), a_job("b", "a", run=None)], "has a trigger"),
         ([a_job("a", "b"), a_job("b", "a")], "a needs b, which needs a"),
         (
             [a_job("a", run=Run(called=True)), a_job("b"), a_job("c", "a", "b")],

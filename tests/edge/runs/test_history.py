@@ -41,7 +41,5 @@ def test_the_last_word_on_a_run_counts():
 def test_missed_times_stand_each_for_themselves():
     """They have no name; other events are passed over."""
     other = Event(id=3, at=3.0, kind="action", subject="n1", text="x")
-    found = history.runs_from_events(
-        [event(1, "", "missed"), event(2, "", "missed"), other]
-    )
+    found = history.runs_from_events([event(1, "", "missed"), event(2, "", "missed"), other])
     assert [each.run for each in found] == ["night/backup.1", "night/backup.1"]

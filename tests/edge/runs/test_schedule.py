@@ -109,6 +109,4 @@ def test_a_zone_that_was_abolished_is_refused_and_never_due():
     """No other zone's time is guessed for it."""
     run = Run(at="0 2 * * *", zone="US/Pacific-New")
     assert "unknown time zone 'US/Pacific-New'" in schedule.schedule_problem(run)
-    assert schedule.check_schedule(run, 1.0, 1e9, "n1") == schedule.ScheduleStatus(
-        handled=1.0
-    )
+    assert schedule.check_schedule(run, 1.0, 1e9, "n1") == schedule.ScheduleStatus(handled=1.0)

@@ -63,7 +63,5 @@ def test_literal_addresses_are_checked_before_signing(fields, scoped, unscoped):
     """Names are left to the device, which resolves them."""
     deployment = a.deployment(workloads=(a.workload(**fields),))
     for has_host_access, count in ((False, scoped), (True, unscoped)):
-        problems = list(
-            egress.denied_destinations(deployment, has_host_access=has_host_access)
-        )
+        problems = list(egress.denied_destinations(deployment, has_host_access=has_host_access))
         assert len(problems) == count

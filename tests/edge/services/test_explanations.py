@@ -46,7 +46,5 @@ def test_there_is_a_reason_exactly_where_a_way_is_closed(written):
     for caller in everybody:
         for service in everybody:
             is_open = caller in policy.allowed_callers(deployments, *service)
-            why = explanations.explain_denied(
-                deployments, "/".join(caller), "/".join(service)
-            )
+            why = explanations.explain_denied(deployments, "/".join(caller), "/".join(service))
             assert is_open == (not why)

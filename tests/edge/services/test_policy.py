@@ -23,11 +23,7 @@ def test_a_deployment_calls_what_it_serves_by_name():
 def test_other_deployments_need_the_word_of_both_sides():
     """Each of them is signed by somebody; who says nothing has not agreed."""
     calls, accepts = {"calls": ("shop/db",)}, {"accepts": ("reports/daily",)}
-    for said, agreed, is_open in (
-        (calls, accepts, True),
-        (calls, {}, False),
-        ({}, accepts, False),
-    ):
+    for said, agreed, is_open in ((calls, accepts, True), (calls, {}, False), ({}, accepts, False)):
         both = fleet(shop={"db": {"serves": SQL} | agreed}, reports={"daily": said})
         assert ("db" in names(both, "reports", "daily")) == is_open
 
@@ -36,8 +32,7 @@ def test_its_own_deployment_has_the_short_name():
     """Otherwise somebody else's word could draw a program to another database."""
     taken = {"serves": SQL, "accepts": ("reports/daily",)}
     both = fleet(
-        shop={"db": taken},
-        reports={"daily": {"calls": ("shop/db",)}, "db": {"serves": SQL}},
+        shop={"db": taken}, reports={"daily": {"calls": ("shop/db",)}, "db": {"serves": SQL}}
     )
     assert names(both, "reports", "daily") == {
         "db": "reports/db",
@@ -50,9 +45,7 @@ def test_of_two_others_the_first_in_calls_has_the_short_name():
     """Even while it does not agree: a name never comes to mean something else."""
     caller = {"calls": ("till/db", "shop/db")}
     open_db = {"serves": SQL, "accepts": ("reports/daily",)}
-    fleets = fleet(
-        shop={"db": open_db}, till={"db": {"serves": SQL}}, reports={"daily": caller}
-    )
+    fleets = fleet(shop={"db": open_db}, till={"db": {"serves": SQL}}, reports={"daily": caller})
     assert names(fleets, "reports", "daily") == {"db.shop.internal": "shop/db"}
     fleets |= fleet(till={"db": open_db})
     assert names(fleets, "reports", "daily")["db"] == "till/db"
@@ -98,9 +91,7 @@ def test_both_sides_see_the_same(written):
             for each in policy.reachable_services(deployments, *caller)
         }
         assert found == {
-            each
-            for each in everybody
-            if caller in policy.allowed_callers(deployments, *each)
+            each for each in everybody if caller in policy.allowed_callers(deployments, *each)
         }
 
 
@@ -108,8 +99,7 @@ def test_a_workload_has_further_names_in_its_own_deployment():
     """None of them takes another workload's; others know it by its own alone."""
     db = {"serves": SQL, "aliases": ("sql", "web"), "accepts": ("reports/daily",)}
     both = fleet(
-        shop={"db": db, "web": {"serves": SQL}},
-        reports={"daily": {"calls": ("shop/db",)}},
+        shop={"db": db, "web": {"serves": SQL}}, reports={"daily": {"calls": ("shop/db",)}}
     )
     found = names(both, "shop", "web")
     assert (found["sql"], found["web"]) == ("shop/db", "shop/web")
@@ -125,10 +115,5 @@ def test_a_function_is_called_as_what_serves():
     )
     (service,) = policy.list_services(made)
     assert (service.name, [e.port for e in service.serves]) == ("shop/hook", [8095])
-    assert policy.allowed_callers(made, "shop", "hook") == (
-        ("shop", "old"),
-        ("till", "till"),
-    )
-    assert not policy.reachable_services(
-        fleet(shop={"hook": {"run": POSTED}}), "shop", "hook"
-    )
+    assert policy.allowed_callers(made, "shop", "hook") == (("shop", "old"), ("till", "till"))
+    assert not policy.reachable_services(fleet(shop={"hook": {"run": POSTED}}), "shop", "hook")

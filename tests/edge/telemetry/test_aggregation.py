@@ -21,11 +21,7 @@ def over(key, values):
 @given(VALUES)
 def test_no_extreme_is_ever_lost(values):
     """The one hot minute of a week is what somebody looks for."""
-    assert over("temp_c", values).series["temp_c"] == (
-        min(values),
-        values[-1],
-        max(values),
-    )
+    assert over("temp_c", values).series["temp_c"] == (min(values), values[-1], max(values))
 
 
 @given(VALUES)
@@ -54,15 +50,10 @@ def test_a_series_that_begins_or_ends_is_kept():
     first = aggregation.window_from_sample({"temp_c": 40.0}, 1.0, 1.0)
     then = aggregation.window_from_sample({"restarts": 1.0}, 2.0, 1.0)
     found = aggregation.merge(first, then)
-    assert found.series == {
-        "temp_c": SeriesSummary(40, 40, 40),
-        "restarts": SeriesSummary(1, 1, 1),
-    }
+    assert found.series == {"temp_c": SeriesSummary(40, 40, 40), "restarts": SeriesSummary(1, 1, 1)}
 
 
 def test_what_only_the_present_needs_is_not_kept():
     """How much memory a device has is told again as soon as it is back."""
-    found = aggregation.window_from_sample(
-        {"mem_total_bytes": 1.0, "temp_c": 40.0}, 1.0, 1.0
-    )
+    found = aggregation.window_from_sample({"mem_total_bytes": 1.0, "temp_c": 40.0}, 1.0, 1.0)
     assert set(aggregation.without_droppable(found).series) == {"temp_c"}

@@ -37,9 +37,7 @@ def test_what_is_told_is_read():
     assert told.window.series == WARM.series
 
 
-@pytest.mark.parametrize(
-    "leaf", [SYSTEM_LEAF, PAST_LEAF, "telemetry/workload/web/proxy"]
-)
+@pytest.mark.parametrize("leaf", [SYSTEM_LEAF, PAST_LEAF, "telemetry/workload/web/proxy"])
 def test_every_leaf_has_its_topic(leaf):
     """The hub takes it apart again."""
     topic = messages.topic("shop", "n1", leaf)
@@ -92,18 +90,14 @@ def test_what_is_no_json_or_too_much_says_nothing(payload):
 def test_odd_series_are_passed_over():
     """Huge numbers, markup, and keys that nobody of ours tells."""
     payload = b'{"temp_c":1e300,"<b>":1,"app_x y":1,"uptime_s":"=1+1","load_1m":1}'
-    assert set(messages.decode(SYSTEM_LEAF, payload, now=1.0).window.series) == {
-        "load_1m"
-    }
+    assert set(messages.decode(SYSTEM_LEAF, payload, now=1.0).window.series) == {"load_1m"}
 
 
 @pytest.mark.parametrize("key", ["later", "temp_c"])
 @pytest.mark.parametrize("value", [True, None, [1], {"a": [1]}, 10**30])
 def test_a_newer_device_may_tell_more_than_numbers(key, value):
     """The figures beside it count."""
-    told = messages.decode(
-        SYSTEM_LEAF, msgspec.json.encode({key: value, "load_1m": 1}), 1.0
-    )
+    told = messages.decode(SYSTEM_LEAF, msgspec.json.encode({key: value, "load_1m": 1}), 1.0)
     assert told.window.series == {"load_1m": SeriesSummary(1.0, 1.0, 1.0)}
 
 

@@ -6,12 +6,7 @@ from hypothesis import strategies as st
 
 from edge.documents import KeySet, Scope
 from edge.trust import Head, authority
-from edge.trust.authority import (
-    authorise,
-    covers_name,
-    covers_workload,
-    meets_threshold,
-)
+from edge.trust.authority import authorise, covers_name, covers_workload, meets_threshold
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused
 from tests.support import builders as a
@@ -31,9 +26,7 @@ labels = st.dictionaries(st.sampled_from("abc"), st.sampled_from("12"), max_size
 sites = st.lists(st.sampled_from(["x", "y", "z"]), unique=True, max_size=3).map(tuple)
 
 
-def claim(
-    *who: str, threshold=1, now: float | None = a.NOW, version=1
-) -> VerificationInput:
+def claim(*who: str, threshold=1, now: float | None = a.NOW, version=1) -> VerificationInput:
     """Return a deployment's claim in a fleet with four operators."""
     trusted = a.trusted(operators=OPERATORS, operator_threshold=threshold)
     document = a.deployment("web", version)
@@ -74,9 +67,7 @@ def test_nobody_is_not_enough():
 
 def test_two_operators_are_two_keys():
     """At threshold two, one is too few."""
-    assert answer(authorise(claim("wide", threshold=2), lambda _: True, "")) == (
-        "not-authorised"
-    )
+    assert answer(authorise(claim("wide", threshold=2), lambda _: True, "")) == ("not-authorised")
     both = claim("wide", "other", threshold=2)
     assert answer(authorise(both, lambda _: True, "")) == ""
 
@@ -202,9 +193,7 @@ def spoken(*keys, now: float | None = a.NOW, **changes) -> bool:
         ledger = a.ledger_of([a.signed(a.trusted(**changes))])
     signers = frozenset(key.public for key in keys)
     return authority.is_signed_by_hub(
-        VerificationInput(
-            document=document, digest="", signers=signers, ledger=ledger, now=now
-        )
+        VerificationInput(document=document, digest="", signers=signers, ledger=ledger, now=now)
     )
 
 

@@ -40,8 +40,7 @@ def test_the_chain_makes_a_member():
 
 
 @pytest.mark.parametrize(
-    "signers",
-    [(a.JOIN,), (N1.sign,), (a.HUB, N1.sign), (a.OPERATOR, N1.sign), (a.JOIN, N2.sign)],
+    "signers", [(a.JOIN,), (N1.sign,), (a.HUB, N1.sign), (a.OPERATOR, N1.sign), (a.JOIN, N2.sign)]
 )
 def test_half_a_chain_does_not(signers):
     """The hub has no seed, and a seed alone speaks for no device."""
@@ -73,9 +72,7 @@ def test_a_device_whose_voucher_was_damaged_is_still_itself():
 def test_one_vouchers_seed_does_not_open_anothers_site():
     """The document names the voucher whose key must sign."""
     ledger = took(fleet(), a.voucher("v2", site="vault"))
-    assert (
-        reason(a.member(N1, voucher="v2"), ledger, a.JOIN, N1.sign) == "not-authorised"
-    )
+    assert reason(a.member(N1, voucher="v2"), ledger, a.JOIN, N1.sign) == "not-authorised"
 
 
 def test_an_id_is_not_chosen():
@@ -148,9 +145,7 @@ def test_a_hub_in_1970_judges_windows_by_the_floor():
 
 def test_a_removed_operators_token_lets_nobody_in():
     """Its thief made it; whoever joined by it before is judged as ever."""
-    ledger = took(
-        a.empty_ledger(), a.trusted(operators=(a.operator(), a.operator("x")))
-    )
+    ledger = took(a.empty_ledger(), a.trusted(operators=(a.operator(), a.operator("x"))))
     took(ledger, a.voucher(), a.signing_key("x"))
     took(ledger, a.member(N1))
     took(ledger, a.trusted(2))
@@ -217,10 +212,7 @@ def test_a_rotated_member_comes_again_as_known():
     rotated = a.member(N1, 2, keys=keys(N1, sign=new.public))
     ledger = took(fleet(N1), rotated, N1.sign, new)
     assert reason(rotated, ledger, N1.sign, new) == "known"
-    assert (
-        reason(rotated, took(fleet(), a.revocation()), N1.sign, new, now=None)
-        == "accepted"
-    )
+    assert reason(rotated, took(fleet(), a.revocation()), N1.sign, new, now=None) == "accepted"
 
 
 def test_a_rotated_member_is_not_believed_from_nowhere():
@@ -314,9 +306,7 @@ def test_who_is_no_member_is_unknown():
 
 def viewer(serial=1):
     """Return a request for a dashboard's certificate."""
-    return msgspec.structs.replace(
-        a.certificate_request(N1, serial), subject="view.wall"
-    )
+    return msgspec.structs.replace(a.certificate_request(N1, serial), subject="view.wall")
 
 
 def test_a_viewer_is_let_in_by_an_operator():

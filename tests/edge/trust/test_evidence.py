@@ -8,15 +8,7 @@ from edge.model import Failure
 from edge.rollout import waves
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 from edge.rollout.waves import lot, wave_of
-from edge.trust.evidence import (
-    BAD_MAX,
-    PROOFS_MAX,
-    Seen,
-    is_enough,
-    needed,
-    pick,
-    seen,
-)
+from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen, is_enough, needed, pick, seen
 from tests.support import builders as a
 
 ALL = Wave(share=WHOLE)
@@ -36,9 +28,7 @@ def canary(count: int) -> Rollout:
 
 def test_a_report_proves_the_version_it_runs() -> None:
     """And says nothing of others."""
-    report = a.report(
-        a.Device("n1"), replicas=(a.status("web/web.1", version=2, proved=True),)
-    )
+    report = a.report(a.Device("n1"), replicas=(a.status("web/web.1", version=2, proved=True),))
     assert seen(report, "web", 2) == Seen("n1", proved=True)
     assert seen(report, "web", 3) is None
     assert seen(report, "api", 2) is None
@@ -58,9 +48,7 @@ def test_a_version_is_bad_on_a_device_where_one_replica_failed() -> None:
     assert seen(report, "web", 1) is None
 
 
-@pytest.mark.parametrize(
-    ("named", "expected"), [(1, 1), (2, 1), (3, 2), (9, 5), (30, 5)]
-)
+@pytest.mark.parametrize(("named", "expected"), [(1, 1), (2, 1), (3, 2), (9, 5), (30, 5)])
 def test_half_of_a_named_wave_opens_the_next(named: int, expected: int) -> None:
     """Five are enough however many there are."""
     rollout = canary(named)
@@ -132,9 +120,7 @@ def test_what_a_hub_sends_is_enough_whenever_what_it_has_is(
     for wave in range(len(waves)):
         sent = pick("web", rollout, wave, told)
         chosen = [each for each in told if each.node in sent]
-        assert is_enough("web", rollout, wave, chosen) == is_enough(
-            "web", rollout, wave, told
-        )
+        assert is_enough("web", rollout, wave, chosen) == is_enough("web", rollout, wave, told)
         assert sum(each.proved for each in chosen) <= PROOFS_MAX
         assert sum(each.bad for each in chosen) <= BAD_MAX
         assert pick("web", rollout, wave, reversed(told)) == sent

@@ -54,9 +54,7 @@ PRIVATE = [
 
 def fleet(*envelopes: bytes, **changes) -> Ledger:
     """Return a ledger with a fleet-wide operator and two of one scope."""
-    return a.ledger_of(
-        (a.signed(a.trusted(operators=OPERATORS)), *envelopes), **changes
-    )
+    return a.ledger_of((a.signed(a.trusted(operators=OPERATORS)), *envelopes), **changes)
 
 
 def peek(version: int = 1, scope: str = "bobs", **asked):

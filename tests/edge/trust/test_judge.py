@@ -137,11 +137,7 @@ def test_what_never_stands_alone_is_refused(document):
 
 def test_every_other_kind_has_a_rule():
     """A new kind is refused until somebody decided who may say it."""
-    assert set(documents.SHAPES.values()) - set(RULES) == {
-        Command,
-        SecretValue,
-        Session,
-    }
+    assert set(documents.SHAPES.values()) - set(RULES) == {Command, SecretValue, Session}
 
 
 @pytest.mark.parametrize("word", documents.RESERVED)

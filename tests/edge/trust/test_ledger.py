@@ -156,9 +156,7 @@ def test_a_ledger_can_become_what_the_disk_holds():
     assert ledger.revision > before, "what was computed from it holds no more"
 
 
-@pytest.mark.parametrize(
-    "stream", ["trust", "revocation", f"member/{N1.id}", f"node/{N1.id}"]
-)
+@pytest.mark.parametrize("stream", ["trust", "revocation", f"member/{N1.id}", f"node/{N1.id}"])
 def test_what_decides_who_is_trusted_is_missed_when_it_is_hidden(stream):
     """By its remembered counter, whether something older is at hand or nothing."""
     for ledger in (book(a.signed(a.node(N1)), a.signed(a.revocation())), book()):

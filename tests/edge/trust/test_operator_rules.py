@@ -37,9 +37,7 @@ def fleet(*envelopes: bytes, **changes) -> Ledger:
 
 def limited(version=1, site="store-7", **changes):
     """Return a deployment that stays at one site."""
-    return a.deployment(
-        "web", version, workloads=(a.workload("web", sites=(site,)),), **changes
-    )
+    return a.deployment("web", version, workloads=(a.workload("web", sites=(site,)),), **changes)
 
 
 def node(device, version=1, **changes):
@@ -48,19 +46,10 @@ def node(device, version=1, **changes):
     member = a.digest(a.member(device, voucher=voucher))
     site = "store-7" if device == N1 else "store-8"
     labels = {"team": "a"} if device == N1 else {}
-    return a.node(
-        device, version, **{"member": member, "site": site, "labels": labels, **changes}
-    )
+    return a.node(device, version, **{"member": member, "site": site, "labels": labels, **changes})
 
 
-EACH = [
-    a.deployment(),
-    a.tombstone(),
-    a.voucher(),
-    a.revocation(),
-    node(N1),
-    a.secret("web/t", N1),
-]
+EACH = [a.deployment(), a.tombstone(), a.voucher(), a.revocation(), node(N1), a.secret("web/t", N1)]
 ids = [type(each).__name__ for each in EACH]
 
 
@@ -129,12 +118,9 @@ def test_a_scope_deploys_inside_itself():
     [
         limited(site="store-8", scope="seven"),
         a.deployment(scope="seven"),
+        a.deployment(workloads=(a.workload("web", sites=("store-7", "store-8")),), scope="seven"),
         a.deployment(
-            workloads=(a.workload("web", sites=("store-7", "store-8")),), scope="seven"
-        ),
-        a.deployment(
-            workloads=(a.workload("web", sites=("store-7",)), a.workload("more")),
-            scope="seven",
+            workloads=(a.workload("web", sites=("store-7",)), a.workload("more")), scope="seven"
         ),
         limited(),
         limited(scope="eight"),
@@ -148,10 +134,7 @@ def test_a_scope_does_not_reach_beyond(document):
 def test_two_scopes_do_not_add_up():
     """Each reaches half of it, so nobody reaches all of it."""
     both = a.deployment(
-        workloads=(
-            a.workload("x", sites=("store-7",)),
-            a.workload("y", sites=("store-8",)),
-        ),
+        workloads=(a.workload("x", sites=("store-7",)), a.workload("y", sites=("store-8",))),
         scope="seven",
     )
     assert reason(both, fleet(), SEVEN, EIGHT) == "out-of-scope"
@@ -171,9 +154,7 @@ def test_a_name_stays_with_its_scope_after_the_end():
     ledger = took(fleet(), limited(site="store-8", scope="eight"), EIGHT)
     took(ledger, a.tombstone(scope="eight"), EIGHT)
     assert reason(limited(3, scope="seven"), ledger, SEVEN) == "out-of-scope"
-    assert (
-        reason(limited(3, site="store-8", scope="eight"), ledger, EIGHT) == "accepted"
-    )
+    assert reason(limited(3, site="store-8", scope="eight"), ledger, EIGHT) == "accepted"
 
 
 def test_the_fleets_operator_may_hand_a_name_over():
@@ -377,9 +358,7 @@ def test_voters_that_were_damaged_here_are_replaced_by_any_later_ones():
     assert reason(at_7(N1, N2, version=3), ledger) == "accepted"
 
 
-@pytest.mark.parametrize(
-    "label", [("fact.arch", "arm64"), ("", "x"), ("a", "x\ny"), ("A", "b")]
-)
+@pytest.mark.parametrize("label", [("fact.arch", "arm64"), ("", "x"), ("a", "x\ny"), ("A", "b")])
 def test_operators_give_no_labels_that_look_like_facts(label):
     """Facts are the device's own word and never select secrets."""
     labels = dict([label])

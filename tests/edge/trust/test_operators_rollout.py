@@ -22,8 +22,7 @@ FLEET = (a.signed(a.trusted()),)
 def test_a_rollout_that_nobody_could_follow_is_refused(changes, said):
     """A device that took it would wait for ever, and hold the newest number."""
     verdict = judged(
-        a.deployment(version=2, rollout=a.rollout(**changes), fallback=1),
-        a.ledger_of(FLEET),
+        a.deployment(version=2, rollout=a.rollout(**changes), fallback=1), a.ledger_of(FLEET)
     )
     assert isinstance(verdict, Refused)
     assert verdict.reason == "malformed"

@@ -57,9 +57,7 @@ def test_an_old_root_is_nobody():
 
 def test_thresholds_count_distinct_keys():
     """Two signatures by one key are one, a key listed twice is one."""
-    two = took(
-        founded(), a.trusted(2, root=keys(*ROOTS[:3], threshold=2)), a.ROOT, *ROOTS[:2]
-    )
+    two = took(founded(), a.trusted(2, root=keys(*ROOTS[:3], threshold=2)), a.ROOT, *ROOTS[:2])
     third = a.trusted(3, root=keys(*ROOTS[:3], threshold=2))
     assert reason(third, two, ROOTS[0], ROOTS[0]) == "not-authorised"
     assert reason(third, two, ROOTS[0], a.ROOT) == "not-authorised"
@@ -140,14 +138,8 @@ def test_the_generation_never_goes_back():
 def test_the_generation_does_not_leap(held):
     """Further than a newcomer would believe the hub's counters."""
     leap = held + VERSION_JUMP_MAX + 1
-    assert (
-        reason(a.trusted(2, generation=leap), founded(generation=held))
-        == "counter-jump"
-    )
-    assert (
-        reason(a.trusted(generation=VERSION_JUMP_MAX + 1), a.empty_ledger())
-        == "counter-jump"
-    )
+    assert reason(a.trusted(2, generation=leap), founded(generation=held)) == "counter-jump"
+    assert reason(a.trusted(generation=VERSION_JUMP_MAX + 1), a.empty_ledger()) == "counter-jump"
 
 
 def test_a_trust_document_dated_after_all_its_operators_is_a_wrong_clock():

@@ -68,8 +68,7 @@ def test_a_box_can_be_made_by_anyone_and_counts_for_nothing(key):
 
 
 @pytest.mark.parametrize(
-    "changes",
-    [{"recipient": N2.id}, {"name": "db/token"}, {"version": 2}, {"fleet": "other"}],
+    "changes", [{"recipient": N2.id}, {"name": "db/token"}, {"version": 2}, {"fleet": "other"}]
 )
 def test_a_value_meant_for_something_else_is_re_wrapped(changes):
     """Another device, name, version or fleet."""

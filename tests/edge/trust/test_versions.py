@@ -105,6 +105,4 @@ def test_what_is_taken_is_newer(place, held):
 def test_nobody_is_led_where_the_next_number_is_not(held, newcomer):
     """Law: what a newcomer believes, every holder of anything can step beyond."""
     if not name(a.deployment("web", newcomer), None):
-        assert (
-            name(a.deployment("web", newcomer + 1), (max(held, 1),)) != "counter-jump"
-        )
+        assert name(a.deployment("web", newcomer + 1), (max(held, 1),)) != "counter-jump"

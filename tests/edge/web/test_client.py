@@ -112,9 +112,7 @@ def answered(content):
 
 def test_all_that_was_promised_is_the_body():
     """With a length, in chunks, or up to the end of the connection."""
-    chunks = (
-        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
-    )
+    chunks = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
     assert answered(TEN + b"0123456789") == b"0123456789"
     assert answered(chunks + b"3\r\nabc\r\n0\r\n\r\n") == b"abc"
     assert answered(b"HTTP/1.0 200 OK\r\n\r\nabc") == b"abc"

@@ -24,17 +24,7 @@ def test_a_scheme_has_its_own_variable():
 
 
 @pytest.mark.parametrize(
-    "name",
-    [
-        "localhost",
-        "127.0.0.1",
-        "::1",
-        "10.1.2.3",
-        "fd00::5",
-        "fe80::1",
-        "nas",
-        "a.local",
-    ],
+    "name", ["localhost", "127.0.0.1", "::1", "10.1.2.3", "fd00::5", "fe80::1", "nas", "a.local"]
 )
 def test_the_own_network_is_asked_directly(name):
     """A proxy leads out of it, and rarely back."""

@@ -81,10 +81,7 @@ def test_a_disk_is_low_before_it_is_full() -> None:
 
     def low(free: int) -> list[bool]:
         facts = builders.facts(disk=free * MIB, disk_total=8000 * MIB)
-        return [
-            e.only_sustains
-            for e in found(conditions.check_disk_space, hub(facts=facts))
-        ]
+        return [e.only_sustains for e in found(conditions.check_disk_space, hub(facts=facts))]
 
     assert (low(799), low(801), low(1201)) == ([False], [True], [])
 
@@ -114,7 +111,5 @@ def test_a_wrong_clock_is_found() -> None:
     (one,) = found(conditions.check_clock_skew, hub(), clock_skews=clocks)
     assert one.text == "the clock of n1 is 90 s behind"
     assert "timedatectl" in one.advice
-    (far,) = found(
-        conditions.check_clock_skew, hub(), clock_skews={"n1": -builders.NOW}
-    )
+    (far,) = found(conditions.check_clock_skew, hub(), clock_skews={"n1": -builders.NOW})
     assert far.text == "the clock of n1 is 20833 days behind"

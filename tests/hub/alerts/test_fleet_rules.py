@@ -17,12 +17,7 @@ def issued(subject: str, left: float) -> IssuedCertificate:
     """A certificate of 90 days, with so many left."""
     ends = NOW + left * DAY
     return IssuedCertificate(
-        serial=1,
-        subject=subject,
-        key="k",
-        issued_at=ends - 90 * DAY,
-        not_after=ends,
-        pem=b"",
+        serial=1, subject=subject, key="k", issued_at=ends - 90 * DAY, not_after=ends, pem=b""
     )
 
 
@@ -44,9 +39,7 @@ def test_a_silent_device_renews_when_it_is_back() -> None:
     """Nobody has to do anything."""
     made = certified("n1", 3)
     made.presence[N1.id] = Presence(is_online=False, at=NOW)
-    assert [e.only_sustains for e in found(conditions.check_certificates, made)] == [
-        True
-    ]
+    assert [e.only_sustains for e in found(conditions.check_certificates, made)] == [True]
 
 
 def test_a_dashboard_that_will_see_nothing_is_found() -> None:
@@ -69,9 +62,7 @@ def test_an_operator_whose_key_ends_is_found() -> None:
 def stuck(made: staged.Hub, **changes: Any) -> list[str]:
     """What is said of rollouts."""
     courses = made.decide().rollout_states
-    return [
-        e.text for e in found(conditions.check_rollouts, made.state, rollouts=courses)
-    ]
+    return [e.text for e in found(conditions.check_rollouts, made.state, rollouts=courses)]
 
 
 def test_a_rollout_that_failed_is_found() -> None:

@@ -23,6 +23,4 @@ def test_a_counter_that_fell_began_anew() -> None:
 
 def test_only_the_last_hour_counts() -> None:
     """A device that fell over in spring is well in summer."""
-    assert counted((0, 0), (1, 5), (COUNT_WINDOW, 6), (COUNT_WINDOW + 2, 6)) == {
-        "n1": 1
-    }
+    assert counted((0, 0), (1, 5), (COUNT_WINDOW, 6), (COUNT_WINDOW + 2, 6)) == {"n1": 1}

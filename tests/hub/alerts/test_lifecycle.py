@@ -15,15 +15,11 @@ from hub.alerts.models import Alert, AlertFinding, AlertKind
 def gone(name: str, **changes: object) -> AlertFinding:
     """A device that is away."""
     text, advice = f"{name} is gone", f"look at {name}"
-    made = AlertFinding(
-        kind="device-gone", subject=name, text=text, advice=advice, site="a"
-    )
+    made = AlertFinding(kind="device-gone", subject=name, text=text, advice=advice, site="a")
     return structs.replace(made, **changes)
 
 
-def run(
-    steps: Iterable[tuple[float, list[AlertFinding]]], watch: AlertState | None = None
-):
+def run(steps: Iterable[tuple[float, list[AlertFinding]]], watch: AlertState | None = None):
     """The watch after looks at these times."""
     watch = watch or AlertState()
     for now, findings in steps:

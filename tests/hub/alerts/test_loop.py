@@ -47,11 +47,7 @@ async def test_an_alert_is_shown_told_and_there_after_a_restart(tmp_path: Path) 
         lookout.load()
         await look_for(lookout, clock, 600)
         (row,) = desk.alerts.alerts
-        assert (row.kind, row.subjects, row.sites) == (
-            "device-gone",
-            ("n1",),
-            ("home",),
-        )
+        assert (row.kind, row.subjects, row.sites) == ("device-gone", ("n1",), ("home",))
         (event,) = [each for each in desk.backlog.events if each.kind == "alert"]
         assert event.text.startswith("device-gone began: n1 is unreachable")
         assert (event.node, event.site) == ("n1", "home")
@@ -74,9 +70,7 @@ async def test_a_hub_that_knows_nobody_yet_calls_nothing_wrong(tmp_path: Path) -
         await prepared(desk)
         for since in (math.inf, clock.now):
             desk.state.subscribed_since = since
-            assert not loop.is_ready_to_evaluate(
-                desk.state, clock.now + STARTUP_GRACE - 1
-            )
+            assert not loop.is_ready_to_evaluate(desk.state, clock.now + STARTUP_GRACE - 1)
         assert loop.is_ready_to_evaluate(desk.state, clock.now + STARTUP_GRACE)
 
 
@@ -113,9 +107,7 @@ async def test_a_device_that_measures_a_wrong_clock_is_named(tmp_path: Path) -> 
     async with desks.open_desk(tmp_path, clock) as desk:
         await desks.founded(desk, N1)
         desks.report(desk, N1)
-        desk.history.record(
-            "n1", figures.told({CLOCK_OFFSET_METRIC: 3600.0}, clock.now), clock.now
-        )
+        desk.history.record("n1", figures.told({CLOCK_OFFSET_METRIC: 3600.0}, clock.now), clock.now)
         lookout = AlertEvaluator(desk=desk)
         lookout.load()
         await look_for(lookout, clock, 900)

@@ -11,7 +11,5 @@ def test_nothing_begins_where_somebody_works() -> None:
     assert rules.evaluate(AlertInput(view=made.view(NOW), now=NOW)) == ()
     leave(made, N1)
     for quiet, is_lasting in ((frozenset(), False), (frozenset({"home"}), True)):
-        (one,) = rules.evaluate(
-            AlertInput(view=made.view(NOW), now=NOW, maintenance_sites=quiet)
-        )
+        (one,) = rules.evaluate(AlertInput(view=made.view(NOW), now=NOW, maintenance_sites=quiet))
         assert one.only_sustains is is_lasting

@@ -18,9 +18,7 @@ WISH = b'{"name": "kitchen", "lasts": 3600}'
 
 async def operator(desk: StateWriter, at: str = HERE) -> Operator:
     """Log in at a hub that shows its pages at an address."""
-    found = Operator(
-        desk, Api(desk, ApiInfo(url="", broker="", version="1", dashboard=at))
-    )
+    found = Operator(desk, Api(desk, ApiInfo(url="", broker="", version="1", dashboard=at)))
     await found.log_in()
     return found
 
@@ -51,19 +49,14 @@ async def test_a_link_is_made_listed_and_revoked(client: Operator) -> None:
     assert (row["name"], row["shows"]) == ("kitchen", "wall")
     assert secret not in str(row)
     assert (await client.ask("DELETE", "/v1/links/kitchen")).json == {"links": []}
-    assert problem(await client.ask("DELETE", "/v1/links/kitchen")) == (
-        404,
-        "not-found",
-    )
+    assert problem(await client.ask("DELETE", "/v1/links/kitchen")) == (404, "not-found")
 
 
 async def test_links_outlive_the_hubs_process(client: Operator, tmp_path: Path) -> None:
     """A wall hangs for years."""
     await client.ask("POST", "/v1/links", WISH)
     async with desks.open_desk(tmp_path) as again:
-        assert [each.name for each in links.parse(again.get_meta(links.LINKS_KEY))] == [
-            "kitchen"
-        ]
+        assert [each.name for each in links.parse(again.get_meta(links.LINKS_KEY))] == ["kitchen"]
 
 
 async def test_a_name_is_used_once(client: Operator) -> None:
@@ -77,19 +70,13 @@ async def test_only_an_operator_makes_links(client: Operator) -> None:
     client.token = ""
     for verb, path in (("POST", "/v1/links"), ("GET", "/v1/links")):
         assert problem(await client.ask(verb, path, WISH)) == (401, "no-session")
-    assert problem(await client.ask("DELETE", "/v1/links/kitchen")) == (
-        401,
-        "no-session",
-    )
+    assert problem(await client.ask("DELETE", "/v1/links/kitchen")) == (401, "no-session")
 
 
 @pytest.mark.parametrize(
-    "wish",
-    [b"", b"{", b"{}", b'{"name": "a b", "lasts": 1}', b'{"name": "a", "lasts": 0}'],
+    "wish", [b"", b"{", b"{}", b'{"name": "a b", "lasts": 1}', b'{"name": "a", "lasts": 0}']
 )
-async def test_a_wish_that_makes_no_sense_is_refused(
-    client: Operator, wish: bytes
-) -> None:
+async def test_a_wish_that_makes_no_sense_is_refused(client: Operator, wish: bytes) -> None:
     """With what is wrong in it."""
     assert problem(await client.ask("POST", "/v1/links", wish)) == (400, "malformed")
 
@@ -123,9 +110,7 @@ async def test_a_scoped_operator_cannot_make_or_revoke_links(client: Operator) -
     made = await bob.ask("POST", "/v1/links", b'{"name": "mine", "lasts": 60}')
     revoked = await bob.ask("DELETE", "/v1/links/kitchen")
     assert problem(made) == problem(revoked) == (403, "out-of-scope")
-    assert [row["name"] for row in (await bob.get("/v1/links")).json["links"]] == [
-        "kitchen"
-    ]
+    assert [row["name"] for row in (await bob.get("/v1/links")).json["links"]] == ["kitchen"]
 
 
 async def test_a_stored_link_of_a_scoped_operator_is_invalid(client: Operator) -> None:

@@ -35,9 +35,7 @@ async def set_operators(desk: StateWriter, *operators) -> None:
 async def request(desk: StateWriter, operator: str, serial: int) -> int:
     """Request a certificate for the viewer ``wall``; return the HTTP status."""
     key = builders.signing_key(f"wall-{serial}").public
-    document = CertificateRequest(
-        fleet=builders.FLEET, subject="view.wall", key=key, serial=serial
-    )
+    document = CertificateRequest(fleet=builders.FLEET, subject="view.wall", key=key, serial=serial)
     envelope = signed(document, builders.signing_key(operator))
     return (await desks.post(desk, envelope)).status
 

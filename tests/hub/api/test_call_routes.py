@@ -86,9 +86,7 @@ async def test_a_device_that_went_away_is_said_to_be(desk, ask):
     """At once, not after a minute."""
     await ask("POST", AT_N1, frame())
     topic = f"edge/v1/{FLEET}/nodes/n1/status"
-    desk.handle_message(
-        MqttMessage(topic=topic, payload=b'{"state":"offline"}', retain=False)
-    )
+    desk.handle_message(MqttMessage(topic=topic, payload=b'{"state":"offline"}', retain=False))
     for verb, path, *sent in (
         ("POST", AT_N1, frame(frames.SEALED)),
         ("GET", f"{AT_N1}/{CALL.hex()}?wait=30"),

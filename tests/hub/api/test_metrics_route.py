@@ -40,9 +40,7 @@ async def test_prometheus_reads_the_fleet_with_its_token(desk: StateWriter) -> N
 
 
 @pytest.mark.parametrize("shown", ["", "Bearer", "Bearer other", "Basic prometheus"])
-async def test_without_the_token_there_is_nothing(
-    desk: StateWriter, shown: str
-) -> None:
+async def test_without_the_token_there_is_nothing(desk: StateWriter, shown: str) -> None:
     """An operator's session is no token either: it is good for an hour."""
     headers = {"Authorization": shown} if shown else {}
     answer = await asgi.ask(Api(desk, WORD).app, "GET", "/metrics", **headers)

@@ -35,9 +35,7 @@ WORDS = st.one_of(st.sampled_from(KNOWN), ODD, st.integers().map(str))
 WAITS = st.sampled_from(("0", "-1", "nan", "inf", "1e400", "x", "1e-9"))
 BODIES = st.one_of(
     st.binary(max_size=200),
-    st.sampled_from(
-        (signed(builders.revocation()), signed(builders.report(Device("n1"))))
-    ),
+    st.sampled_from((signed(builders.revocation()), signed(builders.report(Device("n1"))))),
     st.lists(st.sampled_from((signed(builders.voucher()), b"{}"))).map(envelope.bundle),
     st.recursive(
         st.none() | st.booleans() | st.floats() | st.text(),
@@ -72,9 +70,7 @@ async def _founded(folder: Path, runner: asyncio.Runner, stack: AsyncExitStack) 
     desk = await stack.enter_async_context(desks.open_desk(folder))
     n1 = Device("n1")
     await desks.founded(desk, n1)
-    await desks.post(
-        desk, signed(builders.deployment()), signed(builders.integration())
-    )
+    await desks.post(desk, signed(builders.deployment()), signed(builders.integration()))
     desks.report(desk, n1)
     now = desk.clock()
     desk.history.record("n1", told({"cpu_percent": 1.0}, now), now)

@@ -13,9 +13,7 @@ from hub.intake.work_queue import ChangeNotifier
 def test_the_same_answer_has_the_same_tag() -> None:
     """And another one has another."""
     assert polling.encode_with_etag({"a": 1}) == polling.encode_with_etag({"a": 1})
-    assert (
-        polling.encode_with_etag({"a": 1}).tag != polling.encode_with_etag({"a": 2}).tag
-    )
+    assert polling.encode_with_etag({"a": 1}).tag != polling.encode_with_etag({"a": 2}).tag
 
 
 async def test_an_answer_that_is_new_does_not_wait() -> None:
@@ -86,9 +84,7 @@ async def test_followers_of_a_slow_look_take_turns() -> None:
     for _ in range(3):
         await poll.wait_for_change(look, '"other"', 60.0)
     await poll.wait_for_change(look, "", 0.0)  # a first question waits for nobody
-    first, second, third = (
-        after - before for before, after in itertools.pairwise(looks)
-    )
+    first, second, third = (after - before for before, after in itertools.pairwise(looks))
     assert min(first, second) >= 0.1
     assert third < 0.1
 

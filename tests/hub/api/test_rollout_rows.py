@@ -10,9 +10,7 @@ from tests.support.staged import LIMITS, N1, N2, N3, Hub, version
 
 def row(hub: Hub, name: str = "web") -> RolloutRow:
     """How the hub tells a rollout."""
-    found = rollout_rows.rollout_row(
-        rollout_rows.take_snapshot(hub.state, hub.now), name
-    )
+    found = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), name)
     assert found is not None
     return found
 
@@ -92,10 +90,7 @@ def test_what_waits_for_its_turn_is_told() -> None:
     assert [each.slot for each in waiting] == ["web/extra@n2", "web/extra@n3"]
 
 
-@pytest.mark.parametrize(
-    ("changes", "phase"),
-    [({}, "idle"), ({"rollout": LIMITS}, "rolling")],
-)
+@pytest.mark.parametrize(("changes", "phase"), [({}, "idle"), ({"rollout": LIMITS}, "rolling")])
 def test_a_deployment_without_a_way_back_goes_everywhere_at_once(
     changes: dict[str, Any], phase: str
 ) -> None:

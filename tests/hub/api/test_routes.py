@@ -145,10 +145,7 @@ async def test_a_session_is_an_operators(client: Client) -> None:
     me = client.desk.identity.key.public
     answer = Session(fleet=builders.FLEET, nonce=nonce, hub=me)
     forged = documents.sign(answer, builders.STRANGER)
-    assert problem(await client.submit("/v1/sessions", forged)) == (
-        403,
-        "not-authorised",
-    )
+    assert problem(await client.submit("/v1/sessions", forged)) == (403, "not-authorised")
     assert client.desk.backlog.counters["message: not-authorised"] == 1
 
 
@@ -157,10 +154,7 @@ async def test_a_bundle_is_answered_document_by_document(client: Client) -> None
     forged = signed(builders.deployment("x"), builders.STRANGER)
     answer = await client.recover_documents(signed(builders.deployment()), forged)
     assert answer.status == 403
-    assert [each["result"] for each in answer.json["results"]] == [
-        "accepted",
-        "refused",
-    ]
+    assert [each["result"] for each in answer.json["results"]] == ["accepted", "refused"]
 
 
 async def test_a_member_is_answered_with_its_certificate(client: Client) -> None:
@@ -180,18 +174,12 @@ async def test_nodes_are_listed_page_by_page(client: Client) -> None:
     assert (first["next"], second["next"]) == ("n1", "")
 
 
-async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(
-    client: Client,
-) -> None:
+async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(client: Client) -> None:
     """Also of one that told nothing; `edgectl top` asks once for a thousand."""
     now = client.desk.clock()
-    client.desk.history.record(
-        "n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now
-    )
+    client.desk.history.record("n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now)
     first = (await client.get("/v1/telemetry?limit=1&keys=temp_c,none")).json
-    assert [(each["node"], each["latest"]) for each in first["nodes"]] == [
-        ("n1", {"temp_c": 40.0})
-    ]
+    assert [(each["node"], each["latest"]) for each in first["nodes"]] == [("n1", {"temp_c": 40.0})]
     second = (await client.get(f"/v1/telemetry?after={first['next']}")).json
     assert [(each["node"], each["at"]) for each in second["nodes"]] == [("n2", 0.0)]
     assert second["next"] == ""
@@ -240,9 +228,7 @@ async def test_a_long_poll_ends_with_the_change(client: Client) -> None:
     first = await client.get("/v1/deployments/web")
     tag = first.headers["etag"]
     async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(
-            client.get("/v1/deployments/web?wait=30", If_None_Match=tag)
-        )
+        asked = tasks.create_task(client.get("/v1/deployments/web?wait=30", If_None_Match=tag))
         await asyncio.sleep(0.01)
         running = builders.status("web/web.1")
         desks.report(client.desk, N1, 2, replicas=(running,))
@@ -279,9 +265,7 @@ async def test_a_long_list_of_documents_has_pages(client: Client) -> None:
     for number in range(6):
         name = f"d{number}"
         work = builders.workload(name, **big)
-        await client.recover_documents(
-            signed(builders.deployment(name, workloads=(work,)))
-        )
+        await client.recover_documents(signed(builders.deployment(name, workloads=(work,))))
     seen: list[str] = []
     after = ""
     while True:
@@ -359,9 +343,7 @@ async def test_a_flood_of_forgeries_is_stopped_at_its_address(client: Client) ->
     assert statuses == {403}
     assert problem(answer) == (429, "too-many")
     body = envelope.bundle([signed(builders.deployment())])
-    other = await asgi.ask(
-        client.api.app, "POST", "/v1/documents", body, address="10.0.0.2"
-    )
+    other = await asgi.ask(client.api.app, "POST", "/v1/documents", body, address="10.0.0.2")
     assert other.status == 200
 
 
@@ -369,9 +351,7 @@ async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> Non
     """Those of one address; what a device joins with passes all the same."""
     client.api = Api(client.desk, WORD, rate_limit=RateLimit(burst=99, per_second=0))
     app, large, rest = client.api.app, b" " * envelope.BUNDLE_MAX, asyncio.Event()
-    most = routes.BODIES_PER_CLIENT_MAX // (
-        envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES
-    )
+    most = routes.BODIES_PER_CLIENT_MAX // (envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES)
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         slow = [
             tasks.create_task(asgi.ask(app, "POST", "/v1/documents", large, rest=rest))
@@ -379,12 +359,8 @@ async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> Non
         ]
         while sum(not each.done() for each in slow) > most:  # noqa: ASYNC110
             await asyncio.sleep(0)
-        assert {problem(each.result()) for each in slow if each.done()} == {
-            (503, "busy")
-        }
-        assert (
-            await client.recover_documents(signed(builders.member(N1)))
-        ).status == 200
+        assert {problem(each.result()) for each in slow if each.done()} == {(503, "busy")}
+        assert (await client.recover_documents(signed(builders.member(N1)))).status == 200
         other = await asgi.ask(app, "POST", "/v1/documents", large, address="10.0.0.2")
         assert other.status == 400
         rest.set()
@@ -398,10 +374,7 @@ async def test_reads_without_a_session_are_limited(client: Client) -> None:
     right = {"Authorization": f"Bearer {client.token}"}
     for number, path in enumerate(PRIVATE):
         mine, other = f"10.0.1.{number}", f"10.0.2.{number}"
-        seen = [
-            (await asgi.ask(app, "GET", path, address=mine, **guess)).status
-            for _ in range(30)
-        ]
+        seen = [(await asgi.ask(app, "GET", path, address=mine, **guess)).status for _ in range(30)]
         assert set(seen) == {401, 429}, path
         assert seen == sorted(seen)
         known = await asgi.ask(app, "GET", "/v1/nodes", address=mine, **right)
@@ -438,9 +411,7 @@ async def test_a_rollout_is_followed_like_a_deployment(client: Client) -> None:
         assert problem(await client.get(f"/v1/rollouts/{name}")) == (404, "not-found")
 
 
-async def test_versions_are_listed_and_served_as_they_were_signed(
-    client: Client,
-) -> None:
+async def test_versions_are_listed_and_served_as_they_were_signed(client: Client) -> None:
     """For whoever undoes a change."""
     first = signed(builders.deployment())
     await client.recover_documents(first, signed(builders.deployment(version=2)))

@@ -39,11 +39,7 @@ def reporting(*slots: str, **changes: object) -> dict[str, object]:
     ledger = ledger_of(enrolled(N1, N2))
     replicas = tuple(builders.status(slot, **changes) for slot in slots)
     said = {N1.id: heard(N1, replicas=replicas, address="10.0.0.1")}
-    return {
-        "statuses": devices.device_statuses(
-            ledger, devices.DeviceSignals(reports=said), NOW
-        )
-    }
+    return {"statuses": devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)}
 
 
 def assigned(*slots: str) -> dict[str, object]:
@@ -135,9 +131,7 @@ def test_what_a_silent_device_said_is_not_what_is() -> None:
         reports={N1.id: told["standings"]["n1"].latest},
         presence={N1.id: devices.Presence(is_online=False, at=NOW)},
     )
-    (row,) = rows.replica_rows(
-        view(statuses=devices.device_statuses(ledger, silent, NOW))
-    )
+    (row,) = rows.replica_rows(view(statuses=devices.device_statuses(ledger, silent, NOW)))
     assert (row.state, row.healthy) == ("unknown", False)
     assert "running when last heard from" in row.reason
 
@@ -152,11 +146,7 @@ def test_replicas_are_listed_by_number_and_by_deployment() -> None:
     """web.10 comes after web.2."""
     slots = ("web/web.10", "web/web.2", "db/db.1")
     here = view(**assigned(*slots))
-    assert [row.replica for row in rows.replica_rows(here)] == [
-        "db.1",
-        "web.2",
-        "web.10",
-    ]
+    assert [row.replica for row in rows.replica_rows(here)] == ["db.1", "web.2", "web.10"]
     assert [row.replica for row in rows.replica_rows(here, "db")] == ["db.1"]
 
 
@@ -175,9 +165,7 @@ def test_a_deployment_says_where_its_newest_version_fails() -> None:
     """With the sealed last lines; what failed before is history."""
     deployment = signed(builders.deployment(version=2))
     failures = tuple(
-        Failure(
-            slot="web/web.1", deployment="web", version=number, reason=f"exit {number}"
-        )
+        Failure(slot="web/web.1", deployment="web", version=number, reason=f"exit {number}")
         for number in (1, 2)
     )
     said = {N1.id: heard(N1, failures=failures)}
@@ -191,9 +179,7 @@ def test_a_workload_that_no_device_carries_the_label_for_is_told() -> None:
     """It has no slots, and would otherwise look finished."""
     sensor = builders.workload("sensor", every="role=sensor")
     document = builders.deployment("sensor", workloads=(sensor,))
-    status = rows.deployment_status(
-        view(signed(document), **unplaced(document)), "sensor"
-    )
+    status = rows.deployment_status(view(signed(document), **unplaced(document)), "sensor")
     (why,) = status.unplaced
     assert (why.slot, why.workload) == ("", "sensor")
     assert why.problem.startswith("cannot place sensor/sensor")
@@ -261,17 +247,12 @@ def both(*envelopes: bytes, **changes: object) -> FleetView:
     """Both run a replica of web."""
     ledger = ledger_of((*enrolled(N1, N2), *envelopes))
     slots = {N1: "web/web.1", N2: "web/web.2"}
-    said = {
-        each.id: heard(each, replicas=(builders.status(slot),))
-        for each, slot in slots.items()
-    }
+    said = {each.id: heard(each, replicas=(builders.status(slot),)) for each, slot in slots.items()}
     now = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
     return view(*envelopes, statuses=now, **changes)
 
 
-def test_a_replica_of_a_dead_device_is_not_healthy_while_its_connection_stands() -> (
-    None
-):
+def test_a_replica_of_a_dead_device_is_not_healthy_while_its_connection_stands() -> None:
     """What a device without power said last is not what is."""
     first, second = rows.replica_rows(lost(signed(builders.deployment())))
     assert (first.state, first.healthy) == ("unknown", False)
@@ -304,9 +285,7 @@ def test_a_large_site_names_a_few_that_cannot_take_a_replica_over() -> None:
     """Each row would hold hundreds of sentences, and the answer none of the rows."""
     members = [Device(f"n{number}") for number in range(1, 7)]
     web = builders.workload(replicas=6, require={"role": "web"}, failover="available")
-    ledger = ledger_of(
-        (*enrolled(*members), signed(builders.deployment(workloads=(web,))))
-    )
+    ledger = ledger_of((*enrolled(*members), signed(builders.deployment(workloads=(web,)))))
     said = {
         each.id: heard(each, replicas=(builders.status(f"web/web.{number}"),))
         for number, each in enumerate(members, 1)

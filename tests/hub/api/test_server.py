@@ -45,9 +45,7 @@ class Hub:
         await send({"type": "http.response.start", "status": 200, "headers": [length]})
         await send({"type": "http.response.body"})
 
-    async def connect(
-        self, address: str = "127.0.0.1", *, is_plain: bool = False
-    ) -> Stream:
+    async def connect(self, address: str = "127.0.0.1", *, is_plain: bool = False) -> Stream:
         """Open a connection that comes from ``address``."""
         context: ssl.SSLContext | None = None if is_plain else tls.unverified_context()
         async with asyncio.timeout(PATIENCE):
@@ -73,12 +71,7 @@ async def serving(folder: Path, **crowd: Any) -> AsyncIterator[Hub]:
     hub.port = listening.getsockname()[1]
     limits = ConnectionLimits(**crowd)
     async with server.serving(
-        hub.application,
-        listening,
-        context,
-        hub.counters,
-        limits,
-        is_hub=FOLLOWER.__eq__,
+        hub.application, listening, context, hub.counters, limits, is_hub=FOLLOWER.__eq__
     ):
         yield hub
         await hub.close()

@@ -29,9 +29,7 @@ def answer(nonce: str, key: SigningKey = OPERATOR, **changes: str) -> bytes:
     return documents.sign(Session(**fields), key)
 
 
-def test_an_answered_challenge_lets_the_token_read(
-    sessions: Sessions, ledger: Ledger
-) -> None:
+def test_an_answered_challenge_lets_the_token_read(sessions: Sessions, ledger: Ledger) -> None:
     """For a quarter of an hour."""
     nonce = sessions.challenge(RANDOM, NOW)
     assert sessions.open(answer(nonce), "token", ledger, NOW + 1) is None
@@ -73,9 +71,7 @@ def test_a_challenge_of_someone_else_is_refused(
     assert sessions.open(answer(theirs), "token", ledger, NOW) is not None
 
 
-def test_an_answer_for_another_hub_is_refused(
-    sessions: Sessions, ledger: Ledger
-) -> None:
+def test_an_answer_for_another_hub_is_refused(sessions: Sessions, ledger: Ledger) -> None:
     """A hub in the middle cannot pass it on."""
     data = answer(sessions.challenge(RANDOM, NOW), hub=STRANGER.public)
     refused = sessions.open(data, "token", ledger, NOW)

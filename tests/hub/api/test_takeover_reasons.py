@@ -27,20 +27,15 @@ def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, s
     ledger = ledger_of((*enrolled(N1, N2), signed(document), *envelopes))
     said = {
         each.id: heard(
-            each,
-            replicas=(builders.status(runs[each.name]),) if each.name in runs else (),
+            each, replicas=(builders.status(runs[each.name]),) if each.name in runs else ()
         )
         for each in (N1, N2)
     }
-    standings = devices.device_statuses(
-        ledger, devices.DeviceSignals(reports=said), NOW
-    )
+    standings = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
     known = takeover_reasons.TakeoverInput(
         deployments=ledger.deployments, assignments={}, sealed={}
     )
-    return dict(
-        takeover_reasons.TakeoverCandidates(standings.values(), known).reasons(SLOT)
-    )
+    return dict(takeover_reasons.TakeoverCandidates(standings.values(), known).reasons(SLOT))
 
 
 def test_each_neighbour_has_its_own_reason() -> None:

@@ -23,10 +23,7 @@ def shop(devices: int = 2, failover: str = "available", **more) -> Simulation:
     more |= {"scale": Scale(max=3, cpu=70), "resources": Resources(cpus=0.5)}
     web = generators.fake_workload("web", failover, 1, **more)
     quiet = replace(
-        generators.quiet_scenario(3),
-        sites={"a": devices},
-        busy=(),
-        link_quality=GOOD_LAN,
+        generators.quiet_scenario(3), sites={"a": devices}, busy=(), link_quality=GOOD_LAN
     )
     return Simulation(replace(quiet, deployments={"shop": (web,)})).run(30.0)
 
@@ -43,9 +40,7 @@ def load(world: Simulation, cores: float, minutes: int) -> None:
         for name, count in nodes.items():
             daemon = world.nodes[name].daemon
             used = 100 * cores * count / nodes.total() / daemon.agent.facts.cpus
-            topic = (
-                f"edge/v1/{fleet.FLEET_NAME}/nodes/{name}/telemetry/workload/shop/web"
-            )
+            topic = f"edge/v1/{fleet.FLEET_NAME}/nodes/{name}/telemetry/workload/shop/web"
             said = b'{"cpu_percent":%f}' % used
             world.broker.publish(daemon.uplink.session, topic, said, retain=False)
         world.run(world.kernel.now + 60)
@@ -97,9 +92,7 @@ def test_the_number_outlives_the_memory_of_the_hub_and_a_version() -> None:
     world.hub.state.scales = {}
     world.hub.restart()
     workloads = world.scenario.deployments["shop"]
-    assert not world.hub.submit(
-        fleet.signed_deployment("shop", workloads, version=2)[1]
-    )
+    assert not world.hub.submit(fleet.signed_deployment("shop", workloads, version=2)[1])
     world.run(world.kernel.now + 30)
     assert running(world) == ["1", "2"]
 

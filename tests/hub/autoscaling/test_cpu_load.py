@@ -7,9 +7,7 @@ from hub.autoscaling.cpu_load import SAMPLE_MAX_AGE, LoadTracker
 
 def after(shares: list[float], count: int = 2) -> int:
     """The wish after so many minutes in which each replica was that busy."""
-    gauge = LoadTracker(
-        replicas={f"n{n}": 1 for n in range(count)}, cpus=0.5, target=0.7
-    )
+    gauge = LoadTracker(replicas={f"n{n}": 1 for n in range(count)}, cpus=0.5, target=0.7)
     for minute, share in enumerate(shares):
         for node in gauge.replicas:
             gauge.record(node, share * 0.5, minute * 60.0)

@@ -34,9 +34,7 @@ def sleeper() -> subprocess.Popen[bytes]:
 
 async def started(*argv: str) -> asyncio.subprocess.Process:
     """A child that has said that it is ready."""
-    process = await asyncio.create_subprocess_exec(
-        *argv, stdout=asyncio.subprocess.PIPE
-    )
+    process = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE)
     assert process.stdout is not None
     await process.stdout.readline()
     return process
@@ -63,12 +61,7 @@ def test_a_child_is_tied_and_less_than_root():
 
 def test_without_an_account_nothing_else_changes():
     """A hub that is not root stays who it is."""
-    assert child_process.tie_to_parent(("prog",))[1:] == (
-        "--pdeathsig",
-        "KILL",
-        "--",
-        "prog",
-    )
+    assert child_process.tie_to_parent(("prog",))[1:] == ("--pdeathsig", "KILL", "--", "prog")
 
 
 @pytest.mark.parametrize(
@@ -82,9 +75,7 @@ def test_an_account_must_exist_and_reach_the_folder(account, mode, expected):
     try:
         above.chmod(mode)
         can = os.geteuid() == 0  # who is not root stays who it is
-        assert child_process.can_use_account(account, above / "broker") is (
-            expected and can
-        )
+        assert child_process.can_use_account(account, above / "broker") is (expected and can)
     finally:
         above.rmdir()
 
@@ -132,9 +123,7 @@ async def test_a_number_that_was_given_away_is_left_alone(tmp_path):
         other.wait()
 
 
-@pytest.mark.parametrize(
-    "written", [b"", b"1", b"x y", b"-1 5", b"999999999 1", b"1 0"]
-)
+@pytest.mark.parametrize("written", [b"", b"1", b"x y", b"-1 5", b"999999999 1", b"1 0"])
 async def test_a_record_that_names_nobody_ends_nobody(tmp_path, written):
     """A torn or invented record is not an order to kill."""
     (tmp_path / "pid").write_bytes(written)

@@ -40,9 +40,7 @@ def n1(*held: str, **changes: object) -> DeviceStatus:
     return replace(standing, latest=heard(N1, **{"held": listed, **changes}))
 
 
-def wanted(
-    standing: DeviceStatus, shelf: DocumentCache = SHELF
-) -> tuple[list[str], list[str]]:
+def wanted(standing: DeviceStatus, shelf: DocumentCache = SHELF) -> tuple[list[str], list[str]]:
     """Streams in n1's desired and secrets messages."""
     secrets, desired = messages.for_node(FLEET, shelf, standing, ASSIGNED)
     return streams(desired), streams(secrets)
@@ -116,9 +114,7 @@ def test_secrets_of_an_ended_deployment_stay_here() -> None:
 
 def test_who_holds_secrets_of_an_ended_deployment_hears_of_the_end() -> None:
     """It removes them then; the broker keeps no copy for its next connection."""
-    shelf = shelf_of(
-        signed(builders.secret("web/token", N1)), signed(builders.tombstone())
-    )
+    shelf = shelf_of(signed(builders.secret("web/token", N1)), signed(builders.tombstone()))
     holder = n1(f"secret/web/token/{N1.id}")
     secrets, desired = messages.for_node(FLEET, shelf, holder, None)
     assert streams(desired) == ["deployment/web"]
@@ -129,9 +125,7 @@ def test_too_much_for_one_message_is_sent_in_parts() -> None:
     """The assignment is always in it; the rest follows the next report."""
     big = {"env": {f"k{n}": "x" * 4096 for n in range(40)}}
     names = [f"d{n}" for n in range(6)]
-    deployments = [
-        builders.deployment(n, workloads=(builders.workload(n, **big),)) for n in names
-    ]
+    deployments = [builders.deployment(n, workloads=(builders.workload(n, **big),)) for n in names]
     places = tuple(builders.place(f"{n}/{n}.1") for n in names)
     assigned = builders.assignment(N1, replicas=places)
     shelf = shelf_of(*(signed(each) for each in deployments), signed(assigned))
@@ -191,9 +185,7 @@ def test_what_a_rollout_brings_comes_right_before_the_assignment() -> None:
     assert "before" in desired.surplus
 
 
-def test_a_device_is_given_no_order_that_it_cannot_read(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_device_is_given_no_order_that_it_cannot_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would refuse it; the version it can read goes on."""
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     newer = builders.deployment("web", workloads=(builders.workload(stop_after=3.0),))

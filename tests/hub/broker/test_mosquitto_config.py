@@ -67,9 +67,7 @@ def test_every_limit_and_every_check_is_set(option):
 
 def test_limits_are_settings():
     """A bigger machine may serve more."""
-    changed = BrokerSettings(
-        folder="/x", limits=BrokerLimits(connections_max=7, save_interval=9)
-    )
+    changed = BrokerSettings(folder="/x", limits=BrokerLimits(connections_max=7, save_interval=9))
     found = options(changed)
     assert (found["max_connections"], found["autosave_interval"]) == ("7", "9")
 
@@ -168,9 +166,7 @@ def test_another_fleet_is_another_world():
 
 def test_the_hub_writes_everything_under_its_root():
     """And nothing above it."""
-    assert "user Hub\ntopic readwrite edge/v1/shop/#\n" in mosquitto_config.render_acl(
-        SHOP
-    )
+    assert "user Hub\ntopic readwrite edge/v1/shop/#\n" in mosquitto_config.render_acl(SHOP)
 
 
 def test_a_dashboard_is_a_user_of_its_own():

@@ -91,9 +91,7 @@ async def test_what_could_not_be_sent_is_unknown(folder: Path) -> None:
         assert kinds(outlet, "fleet/trust") == ["Trust"]
 
 
-async def test_what_the_broker_refuses_is_told_and_not_tried_in_a_loop(
-    folder: Path,
-) -> None:
+async def test_what_the_broker_refuses_is_told_and_not_tried_in_a_loop(folder: Path) -> None:
     """Its rules do not change by asking."""
     async with desks.open_desk(folder) as desk:
         await desks.founded(desk, N1)
@@ -102,9 +100,7 @@ async def test_what_the_broker_refuses_is_told_and_not_tried_in_a_loop(
         publisher = Publisher(desk, outlet)
         await publisher.publish_due()
         told = desk.backlog.take_batch().events
-        assert f"{ROOT}/fleet/trust" in {
-            e.subject for e in told if e.kind == "unpublished"
-        }
+        assert f"{ROOT}/fleet/trust" in {e.subject for e in told if e.kind == "unpublished"}
         outlet.sent.clear()
         desk.queue.publish_fleet()
         await publisher.publish_due()
@@ -158,9 +154,7 @@ async def test_what_the_broker_did_not_keep_is_sent_to_who_connects_again(
         assert outlet.sent == [topic, topic]
 
 
-async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(
-    folder: Path,
-) -> None:
+async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(folder: Path) -> None:
     """At its own topics: no other device pays for it."""
     async with desks.open_desk(folder) as desk:
         await desks.founded(desk, N1, N2)

@@ -54,17 +54,11 @@ def wanted(
 ) -> RetainedMessage:
     """What a device should find that lists these streams in its report."""
     listed = tuple(
-        Held(stream=each, version=kept(each).counter[0], digest=kept(each).digest)
-        for each in held
+        Held(stream=each, version=kept(each).counter[0], digest=kept(each).digest) for each in held
     )
-    standing = replace(
-        standings(LEDGER)[device.name], latest=heard(device, held=listed)
-    )
+    standing = replace(standings(LEDGER)[device.name], latest=heard(device, held=listed))
     library = PlanDocuments(
-        fleet=FleetName(builders.FLEET),
-        ledger=LEDGER,
-        cache=SHELF,
-        dependencies=bases or {},
+        fleet=FleetName(builders.FLEET), ledger=LEDGER, cache=SHELF, dependencies=bases or {}
     )
     return site_messages.plan_message(library, standing, LEDGER.plans.get("home"))
 

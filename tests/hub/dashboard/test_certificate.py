@@ -64,9 +64,7 @@ async def test_browsers_are_shown_it(tmp_path: Path) -> None:
     certificate.install(tmp_path, chain, key, 0.0)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    settings = Settings(
-        state=tmp_path, listen="127.0.0.1", dashboard=f"https://localhost:{port}"
-    )
+    settings = Settings(state=tmp_path, listen="127.0.0.1", dashboard=f"https://localhost:{port}")
     said: asyncio.Queue[str] = asyncio.Queue()
 
     async def nothing(_scope: object, _receive: object, _send: object) -> None:

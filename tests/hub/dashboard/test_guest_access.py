@@ -55,11 +55,7 @@ def link(name: str, **changes: object) -> GuestLink:
     """A link whose secret is its name."""
     fields = {"shows": "wall", "ends_at": NOW + 60, **changes}
     return GuestLink(
-        name=name,
-        digest=links.digest(name),
-        key=builders.OPERATOR.public,
-        made_at=NOW,
-        **fields,
+        name=name, digest=links.digest(name), key=builders.OPERATOR.public, made_at=NOW, **fields
     )
 
 
@@ -100,10 +96,7 @@ async def test_a_revoked_link_shows_nothing_more(browser: Browser) -> None:
     await browser.get("/enter/phone")
     await browser.desk.update_meta(links.LINKS_KEY, lambda _: "[]")
     answer = await browser.get("/")
-    assert (answer.status, answer.headers["content-type"]) == (
-        401,
-        "text/html; charset=utf-8",
-    )
+    assert (answer.status, answer.headers["content-type"]) == (401, "text/html; charset=utf-8")
     assert b"edgectl dashboard --wall" in answer.body
 
 
@@ -159,9 +152,7 @@ async def test_a_secret_counts_only_where_it_is_for(browser: Browser) -> None:
 
 async def test_who_guesses_is_not_heard_for_long(browser: Browser) -> None:
     """Links that are good go on meanwhile."""
-    found = [
-        (await browser.get(f"/enter/{guess}")).status for guess in range(TRIES + 1)
-    ]
+    found = [(await browser.get(f"/enter/{guess}")).status for guess in range(TRIES + 1)]
     assert found == [401] * TRIES + [429]
     assert (await browser.get("/enter/old")).status == 429
     assert (await browser.get("/enter/wall")).status == 200

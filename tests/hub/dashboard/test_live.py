@@ -104,9 +104,7 @@ async def test_who_looks_at_a_page_that_is_gone_is_told() -> None:
     await news(told)
     fleet.parts.clear()
     fleet.poll.changes.notify()
-    assert [each async for each in told if each != live.KEEPALIVE_EVENT] == [
-        live.GONE_EVENT
-    ]
+    assert [each async for each in told if each != live.KEEPALIVE_EVENT] == [live.GONE_EVENT]
 
 
 def test_only_what_changed_is_told() -> None:
@@ -114,9 +112,7 @@ def test_only_what_changed_is_told() -> None:
     view = LivePage()
     view.update({"a": "<i>1</i>", "b": "<i>2</i>"})
     view.update({"a": "<i>1</i>", "b": "<i>3</i>"})
-    assert view.events_since(0) == live.format_sse("<i>1</i>") + live.format_sse(
-        "<i>3</i>"
-    )
+    assert view.events_since(0) == live.format_sse("<i>1</i>") + live.format_sse("<i>3</i>")
     assert view.events_since(1) == live.format_sse("<i>3</i>")
     assert view.events_since(2) == live.KEEPALIVE_EVENT
 

@@ -131,10 +131,7 @@ async def test_styles_are_everybodys_and_sent_once(client: Operator) -> None:
     """There is nothing of the fleet in them."""
     client.token = ""
     answer = await client.get("/static/tutti.css")
-    assert (answer.status, answer.headers["content-type"]) == (
-        200,
-        "text/css; charset=utf-8",
-    )
+    assert (answer.status, answer.headers["content-type"]) == (200, "text/css; charset=utf-8")
     again = await client.get("/static/tutti.css", If_None_Match=answer.headers["etag"])
     assert (again.status, again.body) == (304, b"")
 

@@ -27,6 +27,4 @@ async def test_a_running_hub_shows_its_fleet(tmp_path: Path) -> None:
             assert (await operator.get(f"/static/{name}")).status == 200
         operator.api.poll.close()
         assert b"event: part" in (await operator.get("/live/")).body
-        await front.serve_shared(
-            Settings(), print
-        )  # without an address there is no more
+        await front.serve_shared(Settings(), print)  # without an address there is no more

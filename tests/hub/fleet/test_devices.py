@@ -4,12 +4,7 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import Facts, Neighbour
 from hub.fleet import devices
-from hub.fleet.devices import (
-    OFFLINE_TIMEOUT,
-    RECONNECT_TIMEOUT,
-    DeviceSignals,
-    Presence,
-)
+from hub.fleet.devices import OFFLINE_TIMEOUT, RECONNECT_TIMEOUT, DeviceSignals, Presence
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import heard, signals, standings
@@ -52,9 +47,7 @@ def test_a_device_waits_for_approval_where_its_voucher_says_so() -> None:
     envelopes = [signed(builders.trusted()), signed(builders.voucher(approve=True))]
     ledger = ledger_of([*envelopes, signed(builders.member(N1))])
     assert standings(ledger, N1)["n1"].state == "pending"
-    approved = ledger_of(
-        [*envelopes, signed(builders.member(N1)), signed(builders.node(N1))]
-    )
+    approved = ledger_of([*envelopes, signed(builders.member(N1)), signed(builders.node(N1))])
     assert standings(approved, N1)["n1"].state == "ready"
 
 
@@ -73,10 +66,7 @@ def test_who_is_there_is_known_when_all_were_heard_or_had_time_to_return() -> No
     assert devices.presence_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
-            devices.presence_known_at(
-                ledger, replace(listening, presence={N1.id: presence})
-            )
-            == 0
+            devices.presence_known_at(ledger, replace(listening, presence={N1.id: presence})) == 0
         )
     before = replace(listening, presence={N1.id: replace(online, at=NOW - 1)})
     assert devices.presence_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
@@ -158,9 +148,7 @@ def test_devices_report_in_what_all_of_them_read() -> None:
     old, new = N1, Device("n2")
     told = {
         old.id: heard(old),
-        new.id: heard(
-            new, schemas=schemas.encode_capabilities(schemas.newest_schema())
-        ),
+        new.id: heard(new, schemas=schemas.encode_capabilities(schemas.newest_schema())),
     }
     ledger = ledger_of(enrolled(old, new))
     assert devices.common_schema(ledger, told) == schemas.FIRST_SCHEMA
@@ -173,13 +161,9 @@ def test_devices_report_in_what_all_of_them_read() -> None:
 def test_what_reports_say_alike_is_kept_once() -> None:
     """Nineteen neighbours are most of a report, and facts seldom change."""
 
-    def said(
-        facts: Facts, before: devices.ReceivedReport | None = None
-    ) -> devices.ReceivedReport:
+    def said(facts: Facts, before: devices.ReceivedReport | None = None) -> devices.ReceivedReport:
         seen = (Neighbour(device="d-2", name="n2", state="alive"),)
-        return devices.record_report(
-            builders.report(N1, neighbours=seen), NOW, facts, before
-        )
+        return devices.record_report(builders.report(N1, neighbours=seen), NOW, facts, before)
 
     first = said(builders.facts())
     second = said(builders.facts(), first)

@@ -40,15 +40,11 @@ def links(
     signals = DeviceSignals(
         reports={
             each.id: heard(
-                each,
-                at=spoke.get(each.name, NOW),
-                neighbours=_said(each, words.get(each.name, {})),
+                each, at=spoke.get(each.name, NOW), neighbours=_said(each, words.get(each.name, {}))
             )
             for each in DEVICES
         },
-        presence={
-            BY_NAME[name].id: Presence(is_online=False, at=NOW) for name in silent
-        },
+        presence={BY_NAME[name].id: Presence(is_online=False, at=NOW) for name in silent},
     )
     standings = devices.device_statuses(ledger, signals, NOW)
     return neighbours.connectivity(standings, beats or {}, NOW)
@@ -83,20 +79,14 @@ def test_a_silent_device_that_neighbours_call_dead_is_dead() -> None:
     everyone = {name: {"n1": "dead"} for name in ("n2", "n3", "n4")}
     found = links(everyone, silent=("n1",))
     assert words_of(found) == ["dead", "heard", "heard", "heard"]
-    assert (
-        found[NodeName("n1")].reason
-        == "dead according to n2, n3 and n4 (silent on every path)"
-    )
+    assert found[NodeName("n1")].reason == "dead according to n2, n3 and n4 (silent on every path)"
 
 
 def test_one_that_says_otherwise_is_enough_not_to_be_dead() -> None:
     """It is reached by somebody."""
     found = links({"n2": {"n1": "dead"}, "n3": {"n1": "dead"}}, silent=("n1",))
     assert found[NodeName("n1")].state == "cut from hub"
-    assert (
-        found[NodeName("n1")].reason
-        == "alive according to n4, but it cannot reach the hub"
-    )
+    assert found[NodeName("n1")].reason == "alive according to n4, but it cannot reach the hub"
 
 
 def test_a_silent_device_with_signs_of_life_is_relayed() -> None:
@@ -109,10 +99,7 @@ def test_a_silent_device_with_signs_of_life_is_relayed() -> None:
 def test_signs_of_life_grow_old() -> None:
     """Then only words are left."""
     old = ForwardedHeartbeat(sequence=2, text="", at=NOW - 60)
-    assert (
-        links({}, silent=("n1",), beats={N1.id: old})[NodeName("n1")].state
-        == "cut from hub"
-    )
+    assert links({}, silent=("n1",), beats={N1.id: old})[NodeName("n1")].state == "cut from hub"
 
 
 def test_a_device_that_said_goodbye_is_leaving() -> None:
@@ -136,9 +123,7 @@ def test_a_device_the_others_cannot_reach_is_partitioned(state: str) -> None:
     apart = {name: {"n1": state} for name in ("n2", "n3", "n4")}
     found = links({**apart, "n1": dict.fromkeys(("n2", "n3", "n4"), state)})
     assert words_of(found) == ["partitioned", "heard", "heard", "heard"]
-    assert found[NodeName("n1")].reason.startswith(
-        "n2, n3 and n4 cannot reach it, but the hub can"
-    )
+    assert found[NodeName("n1")].reason.startswith("n2, n3 and n4 cannot reach it, but the hub can")
 
 
 EARLIER = {"n1": NOW - 3}
@@ -186,9 +171,7 @@ def test_one_alone_that_reaches_nobody_is_partitioned_though_none_says_so() -> N
     """A line that carries in one direction only."""
     found = links({"n1": dict.fromkeys(("n2", "n3", "n4"), "dead")})
     assert words_of(found) == ["partitioned", "heard", "heard", "heard"]
-    assert (
-        found[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, but the hub can"
-    )
+    assert found[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, but the hub can"
 
 
 def test_of_equal_parts_none_is_the_site() -> None:
@@ -221,9 +204,7 @@ def signs_of(device: Device, count: int, *, by: Device | None = None) -> list[st
     """The first signs of life of a device, as neighbours pass them on."""
     signer = by or device
     own = GossipStore(
-        me=device.id,
-        cipher=PairCipher(signer.mesh, signer.sign),
-        sequence=Random(1).randrange(100),
+        me=device.id, cipher=PairCipher(signer.mesh, signer.sign), sequence=Random(1).randrange(100)
     )
     rumours = (own.announce(HEARTBEAT_KEY, b"1") for _ in range(count))
     return [sealing.to_text(wire.encode_entry(each)) for each in rumours]
@@ -265,9 +246,7 @@ def test_an_old_sign_said_again_proves_nothing() -> None:
     first, second = signs_of(N2, 2)
     before = beats_after((first, NOW), (second, NOW + 15))
     for again in (first, second):
-        assert (
-            neighbours.new_heartbeats(before, LEDGER, passing_on(again), NOW + 90) == {}
-        )
+        assert neighbours.new_heartbeats(before, LEDGER, passing_on(again), NOW + 90) == {}
 
 
 def test_what_the_broker_kept_does_not_make_it_fresh() -> None:

@@ -80,9 +80,7 @@ def test_one_sender_holds_its_share_and_leaves_the_rest() -> None:
     assert (shares.held, shares.total) == ({}, 0)
 
 
-@given(
-    st.lists(st.tuples(st.sampled_from("abc"), st.lists(st.integers(1, 9))), max_size=9)
-)
+@given(st.lists(st.tuples(st.sampled_from("abc"), st.lists(st.integers(1, 9))), max_size=9))
 def test_nobody_holds_more_than_there_is(wishes: list[tuple[str, list[int]]]) -> None:
     """In any order; and nothing is left over at the end."""
     shares = Quota(total_max=20, sender_max=10)

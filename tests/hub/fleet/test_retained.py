@@ -15,9 +15,7 @@ def kept(digest: str) -> CachedDocument:
     return CachedDocument(stream=digest, counter=(1,), digest=digest, envelope=b"{}")
 
 
-def wanted(
-    topic: str, *digests: str, spare: str = "", rank: int = 0
-) -> RetainedMessage:
+def wanted(topic: str, *digests: str, spare: str = "", rank: int = 0) -> RetainedMessage:
     """A topic that should hold these."""
     return RetainedMessage(
         topic=topic,
@@ -33,12 +31,7 @@ def wishes(draw: st.DrawFn) -> tuple[RetainedMessage, ...]:
     topics = draw(st.lists(TOPICS, unique=True))
     lists = st.lists(DIGESTS, unique=True, max_size=4)
     return tuple(
-        wanted(
-            each,
-            *draw(lists),
-            spare=" ".join(draw(lists)),
-            rank=draw(st.integers(0, 2)),
-        )
+        wanted(each, *draw(lists), spare=" ".join(draw(lists)), rank=draw(st.integers(0, 2)))
         for each in topics
     )
 
@@ -99,9 +92,7 @@ def test_the_assignment_stays_last() -> None:
 
 def test_low_ranks_go_first() -> None:
     """Trust before what it judges."""
-    plan = retained.plan_actions(
-        (wanted("a", "d1", rank=1), wanted("b", "d2", rank=0)), {}
-    )
+    plan = retained.plan_actions((wanted("a", "d1", rank=1), wanted("b", "d2", rank=0)), {})
     assert [each.topic for each in plan] == ["b", "a"]
 
 
@@ -136,9 +127,7 @@ def test_what_is_sent_ahead_counts_as_given_until_it_is_forgotten() -> None:
 def test_a_large_surplus_is_taken_off_the_broker() -> None:
     """Twenty neighbours' documents for each of 10,000 devices are 200 MB."""
     last = CachedDocument(stream="plan/s", counter=(1,), digest="p", envelope=b"{}")
-    wish = RetainedMessage(
-        topic="t", documents=(last,), surplus=frozenset("ab"), surplus_max=1
-    )
+    wish = RetainedMessage(topic="t", documents=(last,), surplus=frozenset("ab"), surplus_max=1)
     assert retained.plan_actions((wish,), {"t": ("a", "p")}) == ()
     (action,) = retained.plan_actions((wish,), {"t": ("a", "b", "p")})
     assert action.digests == ("p",)

@@ -26,9 +26,7 @@ def test_every_version_is_kept_as_it_was_signed() -> None:
 def test_the_oldest_ones_go() -> None:
     """But for the one that the newest goes back to."""
     first = builders.deployment()
-    many = [
-        builders.deployment(version=n, fallback=1) for n in range(2, HISTORY_LIMIT + 3)
-    ]
+    many = [builders.deployment(version=n, fallback=1) for n in range(2, HISTORY_LIMIT + 3)]
     kept = [each.document.version for each in lineage(first, *many).revisions("web")]
     assert kept == [1, *range(3, HISTORY_LIMIT + 3)]
 

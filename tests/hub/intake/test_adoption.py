@@ -4,13 +4,7 @@ from edge.documents import KeySet
 from edge.trust import Refused
 from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 from hub.intake import adoption
-from hub.intake.adoption import (
-    CODE_KEY,
-    ROOT_KEY,
-    AdoptableHub,
-    AdoptionRequest,
-    AdoptionResult,
-)
+from hub.intake.adoption import CODE_KEY, ROOT_KEY, AdoptableHub, AdoptionRequest, AdoptionResult
 from tests.support import builders
 from tests.support.builders import HUB, NOW, STRANGER, signed
 from tests.support.desks import root_fingerprint

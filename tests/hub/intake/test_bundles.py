@@ -8,16 +8,7 @@ from hub.intake.bundles import BundleResult
 from hub.keys.enrolment import CERTIFICATES_MAX, IssuedCertificate
 from hub.store.state import HubState
 from tests.support import builders
-from tests.support.builders import (
-    DAY,
-    HUB,
-    NOW,
-    STRANGER,
-    Device,
-    empty_ledger,
-    enrolled,
-    signed,
-)
+from tests.support.builders import DAY, HUB, NOW, STRANGER, Device, empty_ledger, enrolled, signed
 from tests.support.fleets import heard
 
 N1, N2 = Device("n1"), Device("n2")
@@ -73,12 +64,7 @@ def held(count: int) -> list[IssuedCertificate]:
     """So many certificates of n1, for other keys."""
     return [
         IssuedCertificate(
-            serial=n,
-            subject="n1",
-            key=f"k{n}",
-            issued_at=NOW,
-            not_after=NOW + DAY,
-            pem=b"",
+            serial=n, subject="n1", key=f"k{n}", issued_at=NOW, not_after=NOW + DAY, pem=b""
         )
         for n in range(count)
     ]
@@ -99,12 +85,7 @@ def test_a_certificate_that_is_there_is_not_refused(state: HubState) -> None:
     fresh = held(CERTIFICATES_MAX - 1)
     fresh.append(
         IssuedCertificate(
-            serial=99,
-            subject="n1",
-            key=N1.tls.public,
-            issued_at=NOW,
-            not_after=NOW + DAY,
-            pem=b"",
+            serial=99, subject="n1", key=N1.tls.public, issued_at=NOW, not_after=NOW + DAY, pem=b""
         )
     )
     state.issued["n1"] = fresh
@@ -136,13 +117,7 @@ def test_what_follows_depends_on_the_kind(
 ) -> None:
     """Places, the broker's door, the whole fleet."""
     taken = bundles.accept_bundle(state, [signed(document)], NOW)
-    every = (
-        "affects_placement",
-        "has_revocation",
-        "has_trust",
-        "has_member",
-        "has_viewer",
-    )
+    every = ("affects_placement", "has_revocation", "has_trust", "has_member", "has_viewer")
     assert {name for name in every if getattr(taken, name)} == traits
 
 
@@ -151,33 +126,24 @@ def test_a_dashboard_is_let_in(state: HubState) -> None:
     request = CertificateRequest(
         fleet=builders.FLEET, subject="view.wall", key=N1.tls.public, serial=1
     )
-    assert bundles.accept_bundle(
-        state, [signed(request, builders.OPERATOR)], NOW
-    ).has_viewer
+    assert bundles.accept_bundle(state, [signed(request, builders.OPERATOR)], NOW).has_viewer
 
 
 def test_who_is_touched_is_told(state: HubState) -> None:
     """The device itself; for a deployment whoever holds an older one."""
     older = Held(stream="deployment/web", version=0, digest=builders.INDEX)
     state.reports[N2.id] = heard(N2, held=(older,))
-    documents = (
-        signed(builders.node(N1)),
-        signed(builders.deployment()),
-    )
+    documents = (signed(builders.node(N1)), signed(builders.deployment()))
     taken = bundles.accept_bundle(state, documents, NOW)
     assert bundles.affected_nodes(taken, state) == {"n1", "n2"}
 
 
 def test_the_recipient_of_a_secret_is_told(state: HubState) -> None:
     """And everyone who was revoked."""
-    taken = bundles.accept_bundle(
-        state, [signed(builders.secret("web/token", N2))], NOW
-    )
+    taken = bundles.accept_bundle(state, [signed(builders.secret("web/token", N2))], NOW)
     assert bundles.affected_nodes(taken, state) == {"n2"}
     gone = signed(builders.revocation(devices=(N1.id,)))
-    assert bundles.affected_nodes(bundles.accept_bundle(state, [gone], NOW), state) == {
-        "n1"
-    }
+    assert bundles.affected_nodes(bundles.accept_bundle(state, [gone], NOW), state) == {"n1"}
 
 
 def test_what_is_handed_in_is_judged_one_by_one(state: HubState) -> None:
@@ -189,10 +155,7 @@ def test_what_is_handed_in_is_judged_one_by_one(state: HubState) -> None:
         signed(builders.deployment()),
     )
     taken = bundles.accept_recovered(state, given, "n1", NOW)
-    assert [each.document.stream for each in taken.accepted] == [
-        "beacon",
-        "deployment/web",
-    ]
+    assert [each.document.stream for each in taken.accepted] == ["beacon", "deployment/web"]
     assert bundles.claimed_versions(given) == {
         "deployment/web": 1,
         f"report/{N1.id}": 1,
@@ -205,9 +168,7 @@ def test_a_restored_hub_takes_back_what_is_refused_today(state: HubState) -> Non
     """It runs on the device that hands it in, and was allowed when it came."""
     scope = Scope(name="bobs", sites=("home",))
     operators = (builders.operator(), builders.operator("bob", scope=scope))
-    bundles.accept_bundle(
-        state, [signed(builders.trusted(2, operators=operators))], NOW
-    )
+    bundles.accept_bundle(state, [signed(builders.trusted(2, operators=operators))], NOW)
     workload = builders.workload("peek", sites=("home",), network="host")
     peek = builders.deployment("peek", workloads=(workload,), scope="bobs")
     given = [signed(peek, builders.signing_key("bob"))]
@@ -242,9 +203,7 @@ def test_a_forgotten_device_is_a_member_though_its_operator_is_none() -> None:
     member = signed(builders.member(N1))
     bundles.accept_recovered(forgetful, (voucher, member), "n1", NOW)
     assert forgetful.ledger.names == {"n1": N1.id}
-    refused = bundles.accept_bundle(
-        forgetful, [signed(builders.member(N2))], NOW
-    ).refused
+    refused = bundles.accept_bundle(forgetful, [signed(builders.member(N2))], NOW).refused
     assert refused is not None
     assert refused.reason == "voucher-closed"
 
@@ -261,20 +220,12 @@ def test_a_refusal_has_a_status(reason: str, status: int) -> None:
 
 def test_a_result_says_what_became_of_a_document(state: HubState) -> None:
     """With the certificate, where there is one."""
-    (verdict,) = bundles.accept_bundle(
-        state, [signed(builders.deployment())], NOW
-    ).verdicts
+    (verdict,) = bundles.accept_bundle(state, [signed(builders.deployment())], NOW).verdicts
     result = bundles.to_api_result(verdict, b"pem")
     assert (result.kind, result.stream) == ("deployment", "deployment/web")
     assert (result.result, result.certificate) == ("accepted", "pem")
-    refused = bundles.to_api_result(
-        Refused(reason="expired", problem="late", kind="node")
-    )
-    assert (refused.result, refused.reason, refused.kind) == (
-        "refused",
-        "expired",
-        "node",
-    )
+    refused = bundles.to_api_result(Refused(reason="expired", problem="late", kind="node"))
+    assert (refused.result, refused.reason, refused.kind) == ("refused", "expired", "node")
 
 
 def test_nothing_is_said_of_what_was_aborted(state: HubState) -> None:

@@ -25,9 +25,7 @@ def state() -> HubState:
     return HubState(hub=HUB.public, ledger=empty_ledger())
 
 
-def test_who_joins_gets_a_certificate(
-    office: CertificateIssuer, state: HubState
-) -> None:
+def test_who_joins_gets_a_certificate(office: CertificateIssuer, state: HubState) -> None:
     """In the answer to its member document, and in the batch."""
     taken = bundles.accept_bundle(state, enrolled(N1), NOW)
     results, made = office.certify(state, taken, NOW)
@@ -36,21 +34,15 @@ def test_who_joins_gets_a_certificate(
     assert state.issued["n1"] == [*made]
 
 
-def test_who_asks_again_gets_the_same(
-    office: CertificateIssuer, state: HubState
-) -> None:
+def test_who_asks_again_gets_the_same(office: CertificateIssuer, state: HubState) -> None:
     """The answer got lost; nothing new is made."""
     first = office.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW)
-    again = office.certify(
-        state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW + DAY
-    )
+    again = office.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW + DAY)
     assert again[0][2].certificate == first[0][2].certificate
     assert again[1] == ()
 
 
-def test_late_in_its_life_a_new_one_is_made(
-    office: CertificateIssuer, state: HubState
-) -> None:
+def test_late_in_its_life_a_new_one_is_made(office: CertificateIssuer, state: HubState) -> None:
     """Even years after it ended."""
     office.certify(state, bundles.accept_bundle(state, enrolled(N1), NOW), NOW)
     request = signed(builders.certificate_request(N1))

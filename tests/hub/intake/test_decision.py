@@ -30,9 +30,7 @@ def state(*envelopes: bytes, hub: str = HUB.public) -> HubState:
 def carry_out(made: HubState) -> decision.SchedulingDecision:
     """Decide, sign and remember."""
     decided = decision.decide(made, NOW)
-    signed_ones = [
-        decision.sign_document(each, HUB) for each in decided.plan.assignments
-    ]
+    signed_ones = [decision.sign_document(each, HUB) for each in decided.plan.assignments]
     decision.apply(made, decided, signed_ones)
     return decided
 

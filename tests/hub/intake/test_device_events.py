@@ -10,12 +10,7 @@ NOW = 1_800_000_000.0
 
 def said(**changes):
     """An event of a device whose clock says 1970."""
-    fields = {
-        "at": 9.0,
-        "kind": "takeover",
-        "subject": "web/web.1",
-        "text": "n1 is dead",
-    }
+    fields = {"at": 9.0, "kind": "takeover", "subject": "web/web.1", "text": "n1 is dead"}
     return DeviceEvent(**{**fields, **changes})
 
 
@@ -41,21 +36,15 @@ def test_a_clock_that_was_set_meanwhile_says_nothing():
 
 def test_parts_cannot_command_a_terminal():
     """They are words of a stranger, like the text."""
-    found = device_events.from_device(
-        said(peer="\x1b[2J", cause="\n"), "n2", "shop", NOW
-    )
+    found = device_events.from_device(said(peer="\x1b[2J", cause="\n"), "n2", "shop", NOW)
     assert (found.peer, found.cause) == ("�[2J", "�")
 
 
 def test_the_first_release_told_only_the_name_of_a_neighbour():
     """Its events belong to a loss like all others."""
-    found = device_events.from_device(
-        said(kind="dead", subject="n1"), "n2", "shop", NOW
-    )
+    found = device_events.from_device(said(kind="dead", subject="n1"), "n2", "shop", NOW)
     assert found.peer == "n1"
-    found = device_events.from_device(
-        said(kind="leaving", subject="n2"), "n2", "shop", NOW
-    )
+    found = device_events.from_device(said(kind="leaving", subject="n2"), "n2", "shop", NOW)
     assert found.peer == ""
 
 

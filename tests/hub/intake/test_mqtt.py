@@ -11,12 +11,7 @@ from edge.names import NodeName, Slot
 from edge.trust import Accepted, judge
 from hub.fleet.devices import Presence
 from hub.intake import mqtt
-from hub.intake.mqtt import (
-    MAX_STALE_REPORTS,
-    NO_EFFECTS,
-    MessageEffects,
-    MessageHandler,
-)
+from hub.intake.mqtt import MAX_STALE_REPORTS, NO_EFFECTS, MessageEffects, MessageHandler
 from hub.placement.assignments import SlotOwner
 from hub.store.state import HubState
 from tests.hub.fleet.test_neighbours import signs_of
@@ -42,16 +37,12 @@ class Ear:
         assert isinstance(verdict, Accepted)
         self.state.add_document(verdict)
 
-    def add_report(
-        self, leaf: str, payload: bytes, *, retain: bool = False
-    ) -> MessageEffects:
+    def add_report(self, leaf: str, payload: bytes, *, retain: bool = False) -> MessageEffects:
         topic = f"edge/v1/shop/nodes/{leaf}"
         message = MqttMessage(topic=topic, payload=payload, retain=retain)
         return self.hearing.receive(self.state, message, self.now)
 
-    def report(
-        self, seq: int = 1, *, retain: bool = False, **changes
-    ) -> MessageEffects:
+    def report(self, seq: int = 1, *, retain: bool = False, **changes) -> MessageEffects:
         data = signed(builders.report(N1, seq, **changes))
         return self.add_report("n1/report", data, retain=retain)
 
@@ -160,10 +151,7 @@ def test_a_kept_online_says_nothing_of_now(ear: Ear) -> None:
     assert ear.state.presence == {}
 
 
-@pytest.mark.parametrize(
-    "payload",
-    [b"{", b'{"state":"else"}', b" " * 300, b"\xff"],
-)
+@pytest.mark.parametrize("payload", [b"{", b'{"state":"else"}', b" " * 300, b"\xff"])
 def test_a_status_that_cannot_be_read_is_counted(ear: Ear, payload: bytes) -> None:
     """Nothing else happens."""
     assert ear.add_report("n1/status", payload) == NO_EFFECTS
@@ -185,9 +173,7 @@ def test_a_restored_disk_is_told_where_to_go_on(ear: Ear) -> None:
 def test_a_restored_disk_that_hears_nothing_raises_an_alarm(ear: Ear) -> None:
     """Its `edge-node` is too old; the alarm ends when it is believed again."""
     ear.report(9, boot=4)
-    said = [
-        ear.report(n, boot=2, instance="i-2") for n in range(1, 3 + MAX_STALE_REPORTS)
-    ]
+    said = [ear.report(n, boot=2, instance="i-2") for n in range(1, 3 + MAX_STALE_REPORTS)]
     assert [e.kind for each in said for e in each.events] == ["restored", "alarm"]
     assert "upgrade its edge-node" in ear.state.alarms[N1.id]
     ear.report(1, boot=5, instance="i-3")
@@ -282,14 +268,7 @@ def test_an_event_cannot_command_a_terminal(ear: Ear) -> None:
 
 
 @pytest.mark.parametrize(
-    "payload",
-    [
-        b"[]",
-        event(at="x"),
-        event(text="x" * 3000),
-        event(kind="k" * 65),
-        b'{"at":1e400}',
-    ],
+    "payload", [b"[]", event(at="x"), event(text="x" * 3000), event(kind="k" * 65), b'{"at":1e400}']
 )
 def test_an_event_that_is_too_much_is_counted(ear: Ear, payload: bytes) -> None:
     """Size, shape, numbers."""
@@ -336,9 +315,7 @@ def test_a_revoked_device_is_not_heard_but_noticed(ear: Ear) -> None:
     assert ear.report() == MessageEffects(revoked_node="n1")
     assert ear.add_report("n1/event", event()) == MessageEffects(revoked_node="n1")
     assert ear.report(retain=True) == NO_EFFECTS
-    assert (
-        ear.add_report("n1/status", b'{"state":"offline"}') == NO_EFFECTS
-    )  # its last will
+    assert ear.add_report("n1/status", b'{"state":"offline"}') == NO_EFFECTS  # its last will
     assert ear.counters["report: revoked"] == 2
     assert ear.state.reports == {}
 
@@ -360,9 +337,7 @@ def test_a_term_the_hub_does_not_know_needs_a_decision(ear: Ear) -> None:
 def test_signs_of_life_of_others_are_remembered(ear: Ear) -> None:
     """What the broker kept proves nothing of now."""
     first, second, third = signs_of(N2, 3)
-    for seq, (beat, retain) in enumerate(
-        [(first, False), (second, True), (third, False)], start=1
-    ):
+    for seq, (beat, retain) in enumerate([(first, False), (second, True), (third, False)], start=1):
         said = Neighbour(device=N2.id, name="n2", state="alive", beat=beat)
         ear.report(seq, neighbours=(said,), retain=retain)
         known = ear.state.heartbeats[N2.id]
@@ -382,9 +357,7 @@ def test_a_report_that_moves_a_rollout_is_decided_upon(ear: Ear) -> None:
     assert ear.report(4, replicas=(up,)).needs_decision
 
 
-def test_a_rollout_is_looked_at_when_a_device_goes_away_and_when_it_is_back(
-    ear: Ear,
-) -> None:
+def test_a_rollout_is_looked_at_when_a_device_goes_away_and_when_it_is_back(ear: Ear) -> None:
     """It may be the one that was waited for."""
     ear.report()
     assert not ear.add_report("n1/status", b'{"state":"offline"}').needs_decision
@@ -397,9 +370,7 @@ def test_a_rollout_is_looked_at_when_a_device_goes_away_and_when_it_is_back(
 
 def test_figures_are_kept_and_decide_nothing(ear: Ear) -> None:
     """They are there to be shown; a device that never reported tells some, too."""
-    assert ear.add_report("n1/telemetry/system", b'{"temp_c":41}') == MessageEffects(
-        node="n1"
-    )
+    assert ear.add_report("n1/telemetry/system", b'{"temp_c":41}') == MessageEffects(node="n1")
     assert ear.add_report("n1/telemetry/system", b'{"temp_c":41.5}') == NO_EFFECTS
     ear.add_report("n1/telemetry/workload/shop/web", b'{"restarts":2}')
     latest = {"temp_c": 41.5, "shop/web/restarts": 2.0}

@@ -23,9 +23,7 @@ WANTED = f"edge/v1/{FLEET}/nodes/n1/wanted"
 def held(document: Document) -> Held:
     """What a device lists of a document."""
     return Held(
-        stream=document.stream,
-        version=document.counter[-1],
-        digest=builders.digest(document),
+        stream=document.stream, version=document.counter[-1], digest=builders.digest(document)
     )
 
 
@@ -38,9 +36,7 @@ async def hand_in(desk: StateWriter, device: Device, *envelopes: bytes) -> None:
     """Let a device hand in documents, as one bundle."""
     topic = f"edge/v1/{FLEET}/nodes/{device.name}/documents"
     payload = envelope.bundle(envelopes)
-    await desk.recover_documents(
-        MqttMessage(topic=topic, payload=payload, retain=False)
-    )
+    await desk.recover_documents(MqttMessage(topic=topic, payload=payload, retain=False))
 
 
 def told(desk: StateWriter) -> list[str]:
@@ -78,9 +74,7 @@ def listed(lost: tuple[bytes, ...]) -> tuple[Held, ...]:
     return tuple(held(builders.opened(each)[0]) for each in lost)
 
 
-async def test_a_hub_that_is_behind_signs_nothing(
-    folder: Path, lost: tuple[bytes, ...]
-) -> None:
+async def test_a_hub_that_is_behind_signs_nothing(folder: Path, lost: tuple[bytes, ...]) -> None:
     """It would place anew what runs, and number anew what was numbered."""
     async with desks.open_desk(folder) as desk:
         desks.report(desk, N1, 2, held=listed(lost))
@@ -128,9 +122,7 @@ async def test_what_came_back_counts_and_the_hub_goes_on(
         assert N2.id not in again.state.assignments
 
 
-async def test_one_bad_document_spoils_nothing(
-    folder: Path, lost: tuple[bytes, ...]
-) -> None:
+async def test_one_bad_document_spoils_nothing(folder: Path, lost: tuple[bytes, ...]) -> None:
     """Each is judged for itself; what is refused is not asked for again."""
     clock = Clock()
     async with desks.open_desk(folder, clock) as desk:
@@ -159,9 +151,7 @@ async def test_nobody_hands_in_what_was_not_asked_for(
         assert desk.backlog.counters["documents: not-asked"] == 2
 
 
-async def test_a_report_is_handed_in_by_nobody(
-    folder: Path, lost: tuple[bytes, ...]
-) -> None:
+async def test_a_report_is_handed_in_by_nobody(folder: Path, lost: tuple[bytes, ...]) -> None:
     """It counts on its device's own topic."""
     async with desks.open_desk(folder) as desk:
         desks.report(desk, N1, 2, held=listed(lost))
@@ -170,9 +160,7 @@ async def test_a_report_is_handed_in_by_nobody(
         assert desk.state.recovery.is_active
 
 
-async def test_the_pause_ends_without_an_answer(
-    folder: Path, lost: tuple[bytes, ...]
-) -> None:
+async def test_the_pause_ends_without_an_answer(folder: Path, lost: tuple[bytes, ...]) -> None:
     """A hub that waits for ever is none."""
     clock = Clock()
     async with desks.open_desk(folder, clock) as desk:

@@ -33,9 +33,7 @@ async def test_who_connected_anew_is_looked_at_once() -> None:
     """What was sent before may not have arrived."""
     agenda = WorkQueue()
     agenda.publish_to_connected("n1")
-    assert agenda.take_batch() == PublishBatch(
-        nodes=("n1",), connected=frozenset({"n1"})
-    )
+    assert agenda.take_batch() == PublishBatch(nodes=("n1",), connected=frozenset({"n1"}))
     assert agenda.take_batch() == PublishBatch()
 
 

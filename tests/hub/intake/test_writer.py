@@ -176,9 +176,7 @@ async def test_a_disk_that_is_full_changes_nothing(folder: Path) -> None:
         assert kinds.index("placed") > kinds.index("accepted")
 
 
-async def test_a_disk_that_stays_full_leaves_time_for_other_things(
-    folder: Path,
-) -> None:
+async def test_a_disk_that_stays_full_leaves_time_for_other_things(folder: Path) -> None:
     """Each failed change has the fleet read anew, and the loops try each second."""
     async with desks.open_desk(folder) as desk:
         await desks.founded(desk, N1)
@@ -205,9 +203,7 @@ async def test_a_disk_that_stays_full_leaves_time_for_other_things(
         assert (await desks.post(desk, signed(builders.deployment()))).status == 200
 
 
-async def test_after_a_disk_that_was_full_rollouts_are_looked_at_again(
-    folder: Path,
-) -> None:
+async def test_after_a_disk_that_was_full_rollouts_are_looked_at_again(folder: Path) -> None:
     """Memory was read anew, and no report would be news to it."""
     async with desks.open_desk(folder) as desk:
         await rolled_out(desk)
@@ -383,9 +379,7 @@ async def rolled_out(desk: StateWriter) -> None:
     await desks.post(desk, signed(newest))
 
 
-async def test_a_rollout_is_remembered_with_the_decision_it_belongs_to(
-    folder: Path,
-) -> None:
+async def test_a_rollout_is_remembered_with_the_decision_it_belongs_to(folder: Path) -> None:
     """And goes on after a restart where it was."""
     async with desks.open_desk(folder) as desk:
         await rolled_out(desk)
@@ -413,9 +407,7 @@ async def test_a_proof_opens_the_next_wave_and_goes_along(folder: Path) -> None:
         assert "n2" in desk.queue.take_batch().nodes
 
 
-async def test_evidence_is_remembered_with_the_decision_it_was_chosen_for(
-    folder: Path,
-) -> None:
+async def test_evidence_is_remembered_with_the_decision_it_was_chosen_for(folder: Path) -> None:
     """Its device may be drained by the time the hub starts again."""
     async with desks.open_desk(folder) as desk:
         await rolled_out(desk)

@@ -62,9 +62,7 @@ def test_the_file_is_of_today() -> None:
 def test_every_example_has_the_shape_that_is_described(name: str) -> None:
     """Signed documents are looked into as well."""
     message = WHOLE["components"]["messages"][name]
-    assert message["examples"][0]["payload"] == msgspec.json.decode(
-        example_messages()[name]
-    )
+    assert message["examples"][0]["payload"] == msgspec.json.decode(example_messages()[name])
     check(name, example_messages()[name])
 
 

@@ -30,8 +30,6 @@ def test_what_a_device_says_stays_in_its_label() -> None:
     """It may try to write lines of its own."""
     found = Exposition()
     found.add(UP, 1, {"version": '1"} 1\nforged{a="\\'})
-    assert text(found).splitlines()[-1] == (
-        r'tutti_node_up{version="1\"} 1\nforged{a=\"\\"} 1'
-    )
+    assert text(found).splitlines()[-1] == (r'tutti_node_up{version="1\"} 1\nforged{a=\"\\"} 1')
     found.add(UP, 1, {"version": "x" * 100_000})
     assert len(text(found).splitlines()[-1]) < 200

@@ -19,9 +19,7 @@ HOME = builders.integration("home", kind="home-assistant", token="")
 
 def ledger(*integrations: Integration) -> Ledger:
     """A fleet with n1 and what was switched on."""
-    return builders.ledger_of(
-        [*builders.enrolled(N1), *(signed(each) for each in integrations)]
-    )
+    return builders.ledger_of([*builders.enrolled(N1), *(signed(each) for each in integrations)])
 
 
 def n1(known: Ledger, release: str = "0.1.0") -> DeviceStatus:
@@ -36,9 +34,7 @@ def n1(known: Ledger, release: str = "0.1.0") -> DeviceStatus:
 
 def kept(known: Ledger, *figures: str, release: str = "0.1.0") -> dict[str, Any]:
     """What the broker keeps, None for what it should clear."""
-    found = home_assistant.retained_messages(
-        known, n1(known, release), figures, "0.2.0"
-    )
+    found = home_assistant.retained_messages(known, n1(known, release), figures, "0.2.0")
     return {each.topic: msgspec.json.decode(each.text or b"null") for each in found}
 
 
@@ -98,9 +94,5 @@ def test_who_never_let_it_in_has_nothing_to_clear() -> None:
 
 def test_every_figure_of_a_device_has_a_name_for_people() -> None:
     """A new one in the table gets one here."""
-    own = {
-        name
-        for name, row in home_assistant.METRICS_BY_NAME.items()
-        if "device" in row.subjects
-    }
+    own = {name for name, row in home_assistant.METRICS_BY_NAME.items() if "device" in row.subjects}
     assert own == home_assistant.SENSOR_NAMES.keys()

@@ -8,15 +8,7 @@ from hub.integrations import metrics
 from hub.integrations.exposition import Exposition
 from tests.support import builders
 
-N1 = NodeRow(
-    name="n1",
-    id="d-1",
-    site="kiel",
-    labels={},
-    state="ready",
-    last_seen=7.0,
-    version="1",
-)
+N1 = NodeRow(name="n1", id="d-1", site="kiel", labels={}, state="ready", last_seen=7.0, version="1")
 
 
 def samples(found: Exposition) -> dict[str, float]:
@@ -35,12 +27,7 @@ def told(latest: dict[str, float], row: NodeRow = N1) -> dict[str, float]:
 
 def test_a_device_and_its_figures_in_base_units() -> None:
     """As `promtool check metrics` wants them."""
-    latest = {
-        "cpu_percent": 25.0,
-        "temp_c": 41.5,
-        "net_rx_bytes": 7.0,
-        "uptime_s": 60.0,
-    }
+    latest = {"cpu_percent": 25.0, "temp_c": 41.5, "net_rx_bytes": 7.0, "uptime_s": 60.0}
     of = '{node="n1",site="kiel"}'
     assert told(latest) == {
         f"tutti_node_up{of}": 1,
@@ -65,9 +52,7 @@ def test_a_workload_has_its_name_in_labels() -> None:
 
 def test_a_silent_device_has_no_figures() -> None:
     """A line that stays level would hide that it is gone."""
-    silent = NodeRow(
-        name="n1", id="d-1", site="kiel", labels={}, state="offline", reporting=False
-    )
+    silent = NodeRow(name="n1", id="d-1", site="kiel", labels={}, state="offline", reporting=False)
     found = told({"cpu_percent": 25.0}, silent)
     assert found['tutti_node_up{node="n1",site="kiel"}'] == 0
     assert not any("cpu" in name for name in found)

@@ -119,9 +119,7 @@ def test_clients_and_servers_cannot_change_places():
 
 def test_a_server_certificate_lists_names_and_addresses():
     """Devices dial addresses; people type names."""
-    pem = authority.issue_server(
-        CA, ["hub.local", "10.0.0.1", "::1"], SERVER_KEY, WINDOW
-    )
+    pem = authority.issue_server(CA, ["hub.local", "10.0.0.1", "::1"], SERVER_KEY, WINDOW)
     found = extension(pem, x509.SubjectAlternativeName).value
     assert found.get_values_for_type(x509.DNSName) == ["hub.local"]
     addresses = found.get_values_for_type(x509.IPAddress)
@@ -155,9 +153,7 @@ def test_a_revocation_list_names_its_serials_and_its_number():
     pem = authority.crl(CA, [serial, 7, serial], NOW, number=3)
     assert listed(pem) == {serial, 7}
     found = x509.load_pem_x509_crl(pem)
-    assert (
-        found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
-    )
+    assert found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
     assert found.is_signature_valid(CA.key.public_key())
 
 

@@ -6,9 +6,7 @@ from tests.support.builders import DAY, NOW, Device, enrolled, ledger_of, signed
 N1, N2 = Device("n1"), Device("n2")
 
 
-def issued(
-    serial: int = 1, subject: str = "n1", **changes: object
-) -> IssuedCertificate:
+def issued(serial: int = 1, subject: str = "n1", **changes: object) -> IssuedCertificate:
     """A certificate of 90 days, issued now."""
     fields: dict[str, object] = {
         "serial": serial,

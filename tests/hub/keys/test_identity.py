@@ -75,10 +75,7 @@ def test_a_new_host_needs_a_new_certificate_for_the_same_key(me: HubIdentity) ->
     other = identity.renew_server_certificate(me, (*desks.HOSTS, "10.0.0.7"), NOW)
     assert other.server != me.server
     assert key_fingerprint(other.server) == key_fingerprint(me.server)
-    assert (
-        identity.renew_server_certificate(other, (*desks.HOSTS, "10.0.0.7"), NOW)
-        is other
-    )
+    assert identity.renew_server_certificate(other, (*desks.HOSTS, "10.0.0.7"), NOW) is other
 
 
 def test_in_its_last_third_it_is_issued_anew(me: HubIdentity) -> None:

@@ -16,9 +16,7 @@ DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 N1, N2, _ = DEVICES
 FLEET = standings(ledger_of(enrolled(*DEVICES)), *DEVICES)
 WEB = builders.deployment(workloads=(builders.workload(replicas=9),))
-AVAILABLE = builders.deployment(
-    workloads=(builders.workload(replicas=9, failover="available"),)
-)
+AVAILABLE = builders.deployment(workloads=(builders.workload(replicas=9, failover="available"),))
 ON_N1 = builders.assignment(N1, seq=4, replicas=(builders.place("web/web.1"),))
 
 
@@ -35,10 +33,7 @@ def test_what_did_not_change_is_not_signed_again() -> None:
     """An idle fleet hears nothing."""
     holdings = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
     before = known(FLEET, ON_N1, slot_owners=holdings)
-    assert (
-        assignments.plan_assignments(desired(WEB, web_1="n1"), before)
-        == AssignmentPlan()
-    )
+    assert assignments.plan_assignments(desired(WEB, web_1="n1"), before) == AssignmentPlan()
 
 
 def test_a_newer_deployment_keeps_slot_and_term() -> None:
@@ -72,9 +67,7 @@ def test_a_job_that_moves_takes_along_what_is_over() -> None:
         desired(migrate, web_1="n1"), known(fleet, ON_N1)
     ).assignments
     fleet["n1"] = replace(fleet["n1"], scheduling="drained")
-    plan = assignments.plan_assignments(
-        desired(migrate, web_1="n2"), known(fleet, ON_N1)
-    )
+    plan = assignments.plan_assignments(desired(migrate, web_1="n2"), known(fleet, ON_N1))
     (place,) = places_of(plan.assignments)["n2"]
     assert place.ended == 1
 
@@ -101,10 +94,7 @@ def test_what_would_move_without_a_cause_stays() -> None:
 
 def test_what_finds_no_place_stays_too() -> None:
     """The hub cannot take away."""
-    assert (
-        assignments.plan_assignments(desired(WEB), known(FLEET, ON_N1)).assignments
-        == ()
-    )
+    assert assignments.plan_assignments(desired(WEB), known(FLEET, ON_N1)).assignments == ()
 
 
 def test_a_tombstone_empties_the_assignment() -> None:
@@ -116,9 +106,7 @@ def test_a_tombstone_empties_the_assignment() -> None:
 def test_a_drained_node_hands_over_what_must_stay_available() -> None:
     """First the new one is healthy, then the old one goes."""
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
-    first = assignments.plan_assignments(
-        desired(AVAILABLE, web_1="n2"), known(fleet, ON_N1)
-    )
+    first = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), known(fleet, ON_N1))
     assert first.is_handing_over
     assert list(places_of(first.assignments)) == ["n2"]
     healthy = heard(N2, replicas=(builders.status("web/web.1"),))
@@ -134,9 +122,7 @@ def test_what_devices_hand_over_themselves_the_hub_does_not_move() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
     asked = desired(AVAILABLE, web_1="n3")
     slot = Slot("web/web.1")
-    first = assignments.plan_assignments(
-        asked, known(fleet, ON_N1, handed_over=frozenset({slot}))
-    )
+    first = assignments.plan_assignments(asked, known(fleet, ON_N1, handed_over=frozenset({slot})))
     assert (first.assignments, first.is_handing_over) == ((), True)
     taken = {slot: (NodeName("n2"), builders.place(slot, term=2))}
     then = assignments.plan_assignments(
@@ -161,9 +147,7 @@ def test_a_revoked_device_is_assigned_nothing_and_told_nothing() -> None:
 
 def test_a_new_generation_is_signed_for_everyone() -> None:
     """Documents of the hub before it count nothing any more."""
-    plan = assignments.plan_assignments(
-        desired(WEB, generation=2, web_1="n1"), known(FLEET, ON_N1)
-    )
+    plan = assignments.plan_assignments(desired(WEB, generation=2, web_1="n1"), known(FLEET, ON_N1))
     assert plan.assignments[0].counter == (2, 1, 5)
 
 
@@ -210,9 +194,7 @@ def test_planning_again_signs_nothing_and_terms_never_fall(
     for places, step in steps:
         version += step
         deployment = builders.deployment(version=version, workloads=WEB.workloads)
-        want = DesiredPlacement(
-            deployments={"web": deployment}, places=places, generation=1
-        )
+        want = DesiredPlacement(deployments={"web": deployment}, places=places, generation=1)
         for _ in range(2):
             before = known(FLEET, *last.values(), slot_owners=holdings)
             plan = assignments.plan_assignments(want, before)
@@ -223,9 +205,7 @@ def test_planning_again_signs_nothing_and_terms_never_fall(
             holdings |= plan.slot_owners
             last |= {each.device: each for each in plan.assignments}
         assert (
-            assignments.plan_assignments(
-                want, known(FLEET, *last.values(), slot_owners=holdings)
-            )
+            assignments.plan_assignments(want, known(FLEET, *last.values(), slot_owners=holdings))
             == AssignmentPlan()
         )
         assert assignments.owners_by_slot(last.values(), holdings) == places
@@ -267,9 +247,7 @@ def test_under_a_rollout_a_slot_moves_when_it_is_its_turn() -> None:
     far = builders.deployment(version=2, workloads=(builders.workload(sites=("x",)),))
     want = replace(under_way(there, web_1=1), deployments={"web": far})
     assert assignments.plan_assignments(want, told).assignments == ()
-    moved = assignments.plan_assignments(
-        replace(want, versions={Slot("web/web.1"): 2}), told
-    )
+    moved = assignments.plan_assignments(replace(want, versions={Slot("web/web.1"): 2}), told)
     assert places_of(moved.assignments) == {
         "n1": (),
         "n2": (builders.place("web/web.1", 2, term=2),),
@@ -279,9 +257,9 @@ def test_under_a_rollout_a_slot_moves_when_it_is_its_turn() -> None:
 def test_under_a_rollout_nothing_moves_for_the_sake_of_a_newer_version() -> None:
     """Placement would like it elsewhere; what serves stays."""
     told = known(FLEET, HELD)
-    assert assignments.stable_places(
-        under_way({Slot("web/web.1"): NodeName("n2")}), told
-    ) == {"web/web.1": "n1"}
+    assert assignments.stable_places(under_way({Slot("web/web.1"): NodeName("n2")}), told) == {
+        "web/web.1": "n1"
+    }
 
 
 def test_what_the_newest_version_cannot_place_stays_until_the_rollout_is_over() -> None:

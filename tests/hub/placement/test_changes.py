@@ -17,9 +17,7 @@ def rules(*, before=(), **workload) -> list[str]:
     slots = {None: "web/web.1", "site": "web/web~home"}
     slot = slots.get(workload.get("every"), "web/web@n2")
     was = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
-    plan = AssignmentPlan(
-        assignments=(builders.assignment(N2, replicas=(builders.place(slot),)),)
-    )
+    plan = AssignmentPlan(assignments=(builders.assignment(N2, replicas=(builders.place(slot),)),))
     found = changes.find_changes(ledger, {N1.id: was}, {"web": shape}, plan)
     return [each.rule for each in found]
 
@@ -50,10 +48,7 @@ def test_what_devices_settled_is_told_elsewhere():
     """The hub follows, and placed nothing."""
     place = builders.place("web/web.1")
     plan = AssignmentPlan(
-        assignments=(builders.assignment(N2, replicas=(place,)),),
-        taken_over={"web/web.1": None},
+        assignments=(builders.assignment(N2, replicas=(place,)),), taken_over={"web/web.1": None}
     )
     deployments = {"web": builders.deployment()}
-    assert [
-        *changes.find_changes(ledger_of(enrolled(N1, N2)), {}, deployments, plan)
-    ] == []
+    assert [*changes.find_changes(ledger_of(enrolled(N1, N2)), {}, deployments, plan)] == []

@@ -26,10 +26,7 @@ def known(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInp
     plan = builders.plan(*DEVICES, slots=(builders.plan_slot(SLOT, N1),))
     here = Held(stream=plan.stream, version=1, digest=builders.digest(plan))
     signals = devices.DeviceSignals(
-        reports={
-            each.id: heard(each, held=(here,) if each in planned else ())
-            for each in DEVICES
-        }
+        reports={each.id: heard(each, held=(here,) if each in planned else ()) for each in DEVICES}
     )
     return DrainInput(
         statuses=devices.device_statuses(ledger, signals, NOW),
@@ -57,10 +54,7 @@ def test_what_never_moves_is_the_hubs_to_move() -> None:
     fixed = builders.workload(failover="none")
     newer = signed(builders.deployment(version=2, workloads=(fixed,)))
     assert drains.slots_left_to_neighbours(known(newer), NOW) == set()
-    assert (
-        drains.slots_left_to_neighbours(known(signed(builders.tombstone())), NOW)
-        == set()
-    )
+    assert drains.slots_left_to_neighbours(known(signed(builders.tombstone())), NOW) == set()
 
 
 def test_without_a_neighbour_that_knows_the_slot_the_hub_moves_it() -> None:
@@ -82,10 +76,7 @@ def test_a_neighbour_that_is_silent_does_not_count() -> None:
             name: replace(each, is_reporting=each.is_reporting and name not in names)
             for name, each in asked.statuses.items()
         }
-        assert (
-            drains.slots_left_to_neighbours(replace(asked, statuses=standings), NOW)
-            == set()
-        )
+        assert drains.slots_left_to_neighbours(replace(asked, statuses=standings), NOW) == set()
 
 
 def test_a_neighbour_that_may_not_take_it_does_not_count() -> None:
@@ -114,7 +105,5 @@ def test_a_neighbour_without_room_does_not_count() -> None:
 
 def test_patience_ends() -> None:
     """Devices that do not hand over are not waited for."""
-    assert drains.slots_left_to_neighbours(known(), NOW + HANDOVER_TIMEOUT - 1) == {
-        SLOT
-    }
+    assert drains.slots_left_to_neighbours(known(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
     assert drains.slots_left_to_neighbours(known(), NOW + HANDOVER_TIMEOUT) == set()

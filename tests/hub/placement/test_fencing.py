@@ -107,12 +107,7 @@ def test_most_voters_must_know_before_another_site_begins(
         for number, each in enumerate((N2, N3))
     ]
     found = waits(
-        fences(
-            taker,
-            *confirmed,
-            plans={"home": PLAN},
-            voters={"home": a.voters(N1, N2, N3)},
-        )
+        fences(taker, *confirmed, plans={"home": PLAN}, voters={"home": a.voters(N1, N2, N3)})
     )
     assert found == "" if is_free else "most voters of site home" in found
 

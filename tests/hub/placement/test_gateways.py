@@ -22,9 +22,7 @@ FLEET = {
 MEMBERS = {"a": [FLEET["a1"], FLEET["a2"]], "b": [FLEET["b1"]]}
 RELAY = RelayAddress()
 NUMBERS = {each.device: number for number, each in enumerate(FLEET.values(), 1)}
-DB = builders.workload(
-    "db", serves=(Serve(port=80),), accepts=("reports/daily",), reach="fleet"
-)
+DB = builders.workload("db", serves=(Serve(port=80),), accepts=("reports/daily",), reach="fleet")
 DAILY = builders.workload("daily", calls=("shop/db",))
 RUNNING = {"a": frozenset({("shop", "db")}), "b": frozenset({("reports", "daily")})}
 

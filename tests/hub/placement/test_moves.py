@@ -56,9 +56,7 @@ def test_facts_not_heard_of_are_no_cause() -> None:
     silent = standings(ledger_of(enrolled(N1)))["n1"]
     wanted = asked(require={"fact.arch": "amd64"})
     assert not moves.has_cause_to_leave(wanted, PLACE, silent)
-    assert moves.has_cause_to_leave(
-        asked(require={"fact.arch": "riscv64"}), PLACE, HOLDER
-    )
+    assert moves.has_cause_to_leave(asked(require={"fact.arch": "riscv64"}), PLACE, HOLDER)
 
 
 def test_a_drained_node_holds_on_until_the_taker_is_healthy() -> None:
@@ -67,15 +65,11 @@ def test_a_drained_node_holds_on_until_the_taker_is_healthy() -> None:
     healthy = heard(N2, replicas=(builders.status("web/web.1"),))
     assert moves.stays_during_drain(wanted, PLACE, drained(), TAKER)
     assert moves.stays_during_drain(wanted, PLACE, drained(), None)
-    assert not moves.stays_during_drain(
-        wanted, PLACE, drained(), replace(TAKER, latest=healthy)
-    )
+    assert not moves.stays_during_drain(wanted, PLACE, drained(), replace(TAKER, latest=healthy))
 
 
 @pytest.mark.parametrize(("here", "there"), [(2, 1), (1, 2)])
-def test_under_a_rollout_the_taker_may_get_another_version(
-    here: int, there: int
-) -> None:
+def test_under_a_rollout_the_taker_may_get_another_version(here: int, there: int) -> None:
     """A drained canary serves until its taker does in the version before."""
     wanted = asked(version=there, failover="available")
     place = builders.place("web/web.1", here)
@@ -92,9 +86,7 @@ def test_under_a_rollout_the_taker_may_get_another_version(
 @pytest.mark.parametrize("failover", ["none", "strict"])
 def test_what_may_not_run_twice_moves_at_once(failover: str) -> None:
     """Two copies may be worse than none."""
-    assert not moves.stays_during_drain(
-        asked(failover=failover), PLACE, drained(), TAKER
-    )
+    assert not moves.stays_during_drain(asked(failover=failover), PLACE, drained(), TAKER)
 
 
 def test_only_a_drained_node_hands_over() -> None:
@@ -116,16 +108,9 @@ def test_a_replica_of_every_device_is_handed_to_nobody() -> None:
 
 @pytest.mark.parametrize(
     ("slot", "is_asked"),
-    [
-        ("web/web.3", True),
-        ("web/web.4", False),
-        ("web/db.1", False),
-        ("x/web.1", False),
-    ],
+    [("web/web.3", True), ("web/web.4", False), ("web/db.1", False), ("x/web.1", False)],
 )
-def test_a_slot_is_asked_for_while_the_deployment_says_so(
-    slot: str, *, is_asked: bool
-) -> None:
+def test_a_slot_is_asked_for_while_the_deployment_says_so(slot: str, *, is_asked: bool) -> None:
     """Fewer replicas, another workload, no deployment: asked for no longer."""
     wanted = builders.deployment(workloads=(builders.workload(replicas=3),))
     assert bool(moves.spec_for({"web": wanted}, Slot(slot))) == is_asked
@@ -151,9 +136,7 @@ def test_what_a_staged_deployment_comes_from_still_counts() -> None:
     """Where the newest has no such slot."""
     before = builders.deployment()
     newest = builders.deployment(version=2, workloads=(builders.workload("other"),))
-    ground = moves.PlacementTargets(
-        deployments={"web": newest}, previous={"web": before}
-    )
+    ground = moves.PlacementTargets(deployments={"web": newest}, previous={"web": before})
     old, new = Slot("web/web.1"), Slot("web/other.1")
     assert ground.spec_for(old) == (before, before.workloads[0])
     assert ground.spec_for(new) == (newest, newest.workloads[0])

@@ -21,9 +21,7 @@ from tests.support.fleets import heard, standings
 DEVICES = tuple(Device(f"n{n}") for n in (1, 2, 3))
 N1, N2, N3 = DEVICES
 FLEET = standings(ledger_of(enrolled(*DEVICES)), *DEVICES)
-WEB = builders.deployment(
-    workloads=(builders.workload(replicas=9, failover="available"),)
-)
+WEB = builders.deployment(workloads=(builders.workload(replicas=9, failover="available"),))
 ON_N1 = builders.assignment(N1, replicas=(place("web/web.1"),))
 
 
@@ -82,9 +80,7 @@ def test_the_next_plan_counts_on() -> None:
     """From the last one signed, or from one that was lost."""
     last = {"home": builders.plan(N1, seq=4)}
     assert only(site_plans.plan_sites(known(ON_N1, last=last))).seq == 5
-    assert (
-        only(site_plans.plan_sites(known(ON_N1, seq_floors={"plan/home": 8}))).seq == 9
-    )
+    assert only(site_plans.plan_sites(known(ON_N1, seq_floors={"plan/home": 8}))).seq == 9
 
 
 def test_a_new_generation_is_signed_anew() -> None:
@@ -99,9 +95,7 @@ def test_what_does_not_move_is_no_slot() -> None:
     fixed = builders.workload("fixed")
     each_one = builders.workload("each", every="*", failover="available")
     both = builders.deployment("web", workloads=(fixed, each_one))
-    assigned = builders.assignment(
-        N1, replicas=(place("web/fixed.1"), place("web/each@n1"))
-    )
+    assigned = builders.assignment(N1, replicas=(place("web/fixed.1"), place("web/each@n1")))
     plan = only(site_plans.plan_sites(known(assigned, deployments={"web": both})))
     assert plan.slots == ()
 
@@ -111,9 +105,7 @@ def test_the_room_of_what_never_moves_is_taken() -> None:
     port = builders.port(8080, address="10.0.0.1")
     web = builders.workload(failover="strict", ports=(builders.port(8080),))
     fixed = builders.workload(
-        "fixed",
-        ports=(port, builders.port(9090)),
-        resources=model.Resources(memory=64 * MIB),
+        "fixed", ports=(port, builders.port(9090)), resources=model.Resources(memory=64 * MIB)
     )
     both = builders.deployment("web", workloads=(web, fixed))
     taken = builders.assignment(N1, replicas=(place("web/fixed.1"), place("web/web.1")))
@@ -127,9 +119,7 @@ def test_the_room_of_what_never_moves_is_taken() -> None:
 def test_what_flutters_on_a_device_changes_no_plan() -> None:
     """Free disk, and ports and cameras that no slot asks for."""
     before = only(site_plans.plan_sites(known(ON_N1)))
-    facts = builders.facts(
-        disk=1, ports=(builders.port(41234),), devices=("/dev/video0",)
-    )
+    facts = builders.facts(disk=1, ports=(builders.port(41234),), devices=("/dev/video0",))
     later = with_n1(heard=heard(N1, facts=facts, seq=2))
     after = known(ON_N1, statuses=later, last={"home": before})
     assert site_plans.plan_sites(after) == SitePlanUpdate()
@@ -143,9 +133,7 @@ def test_what_a_slot_asks_for_is_told_of_every_device() -> None:
         ports=(builders.port(80),),
         secrets={"token": "/run/secrets/token"},
     )
-    facts = builders.facts(
-        devices=("/dev/video0", "/dev/snd"), ports=(builders.port(80),)
-    )
+    facts = builders.facts(devices=("/dev/video0", "/dev/snd"), ports=(builders.port(80),))
     plan = only(
         site_plans.plan_sites(
             known(
@@ -298,9 +286,7 @@ def test_what_is_too_large_for_a_document_is_cut_until_it_fits() -> None:
     places = tuple(place(f"{each.name}/w.1") for each in many)
     made = site_plans.plan_sites(
         known(
-            msgspec.structs.replace(
-                builders.assignment(N1, replicas=places), device="d-0000"
-            ),
+            msgspec.structs.replace(builders.assignment(N1, replicas=places), device="d-0000"),
             statuses=devices,
             deployments={each.name: each for each in many},
             sealed={each.device: all_names for each in devices.values()},
@@ -316,9 +302,7 @@ def test_strict_slots_are_left_out_last(monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr(site_plans, "SLOTS_MAX", 1)
     kinds = {"a": "available", "b": "strict"}
     works = {
-        name: builders.deployment(
-            name, workloads=(builders.workload("w", failover=failover),)
-        )
+        name: builders.deployment(name, workloads=(builders.workload("w", failover=failover),))
         for name, failover in kinds.items()
     }
     both = builders.assignment(N1, replicas=(place("a/w.1"), place("b/w.1")))
@@ -326,9 +310,7 @@ def test_strict_slots_are_left_out_last(monkeypatch: pytest.MonkeyPatch) -> None
     assert [each.slot for each in only(made).slots] == ["b/w.1"]
 
 
-OWNERS = st.lists(
-    st.tuples(st.sampled_from(DEVICES), st.integers(1, 9)), min_size=1, max_size=9
-)
+OWNERS = st.lists(st.tuples(st.sampled_from(DEVICES), st.integers(1, 9)), min_size=1, max_size=9)
 
 
 @given(OWNERS, st.sampled_from(["available", "strict", "none"]), st.randoms())
@@ -365,9 +347,7 @@ def test_every_movable_slot_is_in_exactly_one_plan(
         for each in plan.slots
         if plan.site == there[NodeName(each.node)].site
     }
-    expected = {
-        f"web/web.{n}": (device.id, term) for n, (device, term) in enumerate(owners, 1)
-    }
+    expected = {f"web/web.{n}": (device.id, term) for n, (device, term) in enumerate(owners, 1)}
     assert found == ({} if failover == "none" else expected)
     assert sum(len(plan.slots) for plan in made.plans) == len(found)
     last = {plan.site: plan for plan in made.plans}
@@ -382,9 +362,7 @@ def test_a_slot_that_has_not_changed_yet_is_planned_as_it_is() -> None:
     before = builders.deployment(workloads=(old,))
     newest = builders.deployment(version=2, workloads=(new,), fallback=1)
     ground = PlacementTargets(deployments={"web": newest}, previous={"web": before})
-    assigned = builders.assignment(
-        N1, replicas=(place("web/web.1"), place("web/web.2", 2))
-    )
+    assigned = builders.assignment(N1, replicas=(place("web/web.1"), place("web/web.2", 2)))
     plan = only(site_plans.plan_sites(replace(known(assigned), targets=ground)))
     assert [(each.slot, each.version) for each in plan.slots] == [("web/web.1", 1)]
 
@@ -436,16 +414,11 @@ def test_a_device_keeps_its_number(fleets):
         assert all(found[each] == before[each] for each in devices & before.keys())
         here = {each: found[each] for each in devices if int(each[-1], 16) % 2}
         there = {each: found[each] for each in devices if each not in here}
-        last, before = (
-            {"a": numbered_plan("a", here), "b": numbered_plan("b", there)},
-            found,
-        )
+        last, before = ({"a": numbered_plan("a", here), "b": numbered_plan("b", there)}, found)
 
 
 def test_two_that_were_given_one_number_get_two():
     """A restored hub may have done that."""
     one, other = (f"d-{number:024x}" for number in (1, 2))
-    found = site_plans.allocate_numbers(
-        [one, other], {"a": numbered_plan("a", {one: 5, other: 5})}
-    )
+    found = site_plans.allocate_numbers([one, other], {"a": numbered_plan("a", {one: 5, other: 5})})
     assert sorted(found.values()) == [1, 5]

@@ -91,10 +91,7 @@ def test_a_term_far_ahead_is_not_believed() -> None:
 
 @pytest.mark.parametrize(
     "workload",
-    [
-        builders.workload(failover="none"),
-        builders.workload(every="role=web", failover="available"),
-    ],
+    [builders.workload(failover="none"), builders.workload(every="role=web", failover="available")],
 )
 def test_a_slot_that_does_not_move_cannot_be_taken(workload: object) -> None:
     """The operator ties it to its device, or to the hub's word."""
@@ -199,10 +196,7 @@ def test_the_taker_is_assigned_what_it_took_and_the_old_holder_loses_it() -> Non
     assert hub.holders == {"n1": 1}
     hub.add_report(N2, 2)
     made = hub.decide()
-    assert places_of(made.plan.assignments) == {
-        "n1": (),
-        "n2": (builders.place(SLOT, term=2),),
-    }
+    assert places_of(made.plan.assignments) == {"n1": (), "n2": (builders.place(SLOT, term=2),)}
     (plan,) = made.site_plans.plans
     assert [(each.node, each.term) for each in plan.slots] == [("n2", 2)]
     assert made.plan.taken_over == holding("n2", 2)
@@ -246,9 +240,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_terms_never_fall_and_the_hub_comes_to_rest(
-    steps: list[tuple[Device, int | None]],
-) -> None:
+def test_terms_never_fall_and_the_hub_comes_to_rest(steps: list[tuple[Device, int | None]]) -> None:
     """Whatever is reported, in whichever order: one holder, of the highest term."""
     hub = Hub()
     hub.decide()

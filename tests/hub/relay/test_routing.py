@@ -17,9 +17,7 @@ def greeting(key, kind=routing.INITIATION, number=b"", to=b""):
     """A first message to the owner of a key."""
     size = routing.HANDSHAKE_SIZES[kind]
     own = number or next(NUMBERS).to_bytes(4, "little")
-    said = (bytes([kind, 0, 0, 0]) + own + to).ljust(
-        size - 2 * routing.MAC_BYTES, b"\0"
-    )
+    said = (bytes([kind, 0, 0, 0]) + own + to).ljust(size - 2 * routing.MAC_BYTES, b"\0")
     return said + routing.compute_mac1(said, key) + bytes(routing.MAC_BYTES)
 
 

@@ -9,17 +9,13 @@ from hub.rollouts import budget
 from hub.rollouts.budget import BudgetDecision
 from hub.rollouts.models import RolloutInput, RolloutMemory, RolloutScope, RolloutUnit
 
-LIMITS = Rollout(
-    strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=2)
-)
+LIMITS = Rollout(strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=2))
 OLD, NEW = 1, 2
 
 
 def unit(name: str, **changes: Any) -> RolloutUnit:
     """A healthy replica of the old version."""
-    made = RolloutUnit(
-        slot=name, node=name, site="home", running=OLD, assigned=OLD, healthy=True
-    )
+    made = RolloutUnit(slot=name, node=name, site="home", running=OLD, assigned=OLD, healthy=True)
     return replace(made, **changes)
 
 
@@ -28,9 +24,7 @@ def trying(name: str, **changes: Any) -> RolloutUnit:
     return unit(name, **{"running": NEW, "assigned": NEW, **changes})
 
 
-def moment(
-    *units: RolloutUnit, limits: Rollout = LIMITS, **remembered: Any
-) -> RolloutInput:
+def moment(*units: RolloutUnit, limits: Rollout = LIMITS, **remembered: Any) -> RolloutInput:
     """A rollout of these units at 100 s."""
     fleet = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
     memory = RolloutMemory(since=0.0, progress_at=0.0, **remembered)
@@ -48,9 +42,7 @@ def forward(*units: RolloutUnit, **changes: Any) -> BudgetDecision:
 def back(*units: RolloutUnit, **changes: Any) -> BudgetDecision:
     """Who goes back, of all that are here."""
     at = moment(*units, verdict="failed", **changes)
-    return budget.select_rollbacks(
-        at, [u for u in units if u.online and u.assigned != OLD]
-    )
+    return budget.select_rollbacks(at, [u for u in units if u.online and u.assigned != OLD])
 
 
 def test_as_many_change_as_may_be_missing() -> None:
@@ -85,11 +77,7 @@ def test_what_is_ill_for_another_reason_counts_as_missing() -> None:
     """And may itself be changed: that costs nothing."""
     ill = unit("n9", healthy=False)
     found = forward(ill, unit("n1"), unit("n2"))
-    assert ("n9" in found.starting, len(found.starting), found.unavailable) == (
-        True,
-        2,
-        1,
-    )
+    assert ("n9" in found.starting, len(found.starting), found.unavailable) == (True, 2, 1)
 
 
 def test_what_is_ill_at_the_first_look_counts_as_well() -> None:
@@ -201,9 +189,7 @@ def test_a_window_opens_for_each_device_at_its_own_moment() -> None:
     assert opens_at is not None
     assert 3 * 3_600.0 < opens_at < 4 * 3_600.0
     assert budget.window_state(limits, 3 * 3_600.0).opens_for(unit("n1")) == opens_at
-    assert (
-        budget.window_state(limits, opens_at + 1).opens_for(unit("n1")) == opens_at + 1
-    )
+    assert budget.window_state(limits, opens_at + 1).opens_for(unit("n1")) == opens_at + 1
     new = unit("n1", running=0, assigned=0)
     assert budget.window_state(limits, 0.0).opens_for(new) == 0.0
 
@@ -230,10 +216,7 @@ def test_what_shares_a_device_changes_at_once() -> None:
         at = moment(*units, limits=limits)
         at = replace(at, scope=replace(at.scope, together=True))
         waiting = [each for each in units if not at.scope.has_new_revision(each)]
-        return {
-            each.partition("@")[2]
-            for each in budget.select_updates(at, waiting).starting
-        }
+        return {each.partition("@")[2] for each in budget.select_updates(at, waiting).starting}
 
     (first,) = begins(*units)
     changing = [

@@ -34,9 +34,7 @@ def fleet(*units: RolloutUnit) -> RolloutScope:
     return RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
 
 
-def judge(
-    memory: RolloutMemory, *units: RolloutUnit, now: float = 0.0
-) -> FailureAnalysis:
+def judge(memory: RolloutMemory, *units: RolloutUnit, now: float = 0.0) -> FailureAnalysis:
     """What the failures of these units mean."""
     at = RolloutInput(rollout=LIMITS, scope=fleet(*units), memory=memory, now=now)
     return failures.analyse_failures(at)
@@ -58,10 +56,7 @@ ILL = unit("n1", healthy=False, is_failing=True)
 def test_it_is_remembered_who_failed_before() -> None:
     """And who was not seen well; what is new belongs to neither."""
     starting = unit("n2", healthy=False)
-    away, new = (
-        unit("n3", online=False),
-        unit("n4", running=0, assigned=0, healthy=False),
-    )
+    away, new = (unit("n3", online=False), unit("n4", running=0, assigned=0, healthy=False))
     memory = begin(ILL, starting, away, new, unit("n5"))
     assert (memory.failing, memory.unseen) == (("n1",), ("n2", "n3"))
 
@@ -95,8 +90,7 @@ def test_one_that_was_not_seen_before_is_judged_afterwards() -> None:
 
 
 @pytest.mark.parametrize(
-    ("changes", "after"),
-    [({"is_failing": True}, OLD_FAILURE_GRACE), ({}, DEADLINE)],
+    ("changes", "after"), [({"is_failing": True}, OLD_FAILURE_GRACE), ({}, DEADLINE)]
 )
 def test_one_that_fails_the_old_version_too_did_before(
     changes: dict[str, Any], after: float

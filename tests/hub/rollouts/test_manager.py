@@ -54,10 +54,7 @@ def test_what_only_the_newer_version_has_waits_for_its_turn() -> None:
     made = hub.decide()
     assert hub.assigned()["n1"] == {"web@n1": 2, "extra@n1": 2}
     assert hub.assigned()["n2"] == {"web@n2": 1}
-    assert [each.slot for each in made.placement.waiting] == [
-        "web/extra@n2",
-        "web/extra@n3",
-    ]
+    assert [each.slot for each in made.placement.waiting] == ["web/extra@n2", "web/extra@n3"]
     assert made.placement.waiting[0].reasons == {"n2": "waits for its turn"}
     hub.fail(2, N1)
     hub.decide()
@@ -141,9 +138,7 @@ def test_a_report_is_news_when_it_says_something_else_of_a_rollout() -> None:
     gone_wrong = Failure(slot="web/web@n1", deployment="web", version=2)
     bad = builders.report(N1, 4, replicas=(status,), failures=(gone_wrong,))
     assert manager.affects_rollout(courses, one, bad)
-    assert not manager.affects_rollout(
-        courses, None, builders.report(N1, replicas=(other,))
-    )
+    assert not manager.affects_rollout(courses, None, builders.report(N1, replicas=(other,)))
 
 
 def test_once_it_is_over_no_report_is_news() -> None:
@@ -231,12 +226,8 @@ def test_what_went_away_before_it_changed_is_withdrawn_after_a_while() -> None:
 def test_a_rollout_under_way_concerns_who_runs_it() -> None:
     """Whoever goes away may be the last it waits for."""
     hub = staged.rolling()
-    assert manager.involves_device(
-        hub.state.rollout_states, hub.state.assignments[N2.id]
-    )
-    assert not manager.involves_device(
-        hub.state.rollout_states, builders.assignment(N2)
-    )
+    assert manager.involves_device(hub.state.rollout_states, hub.state.assignments[N2.id])
+    assert not manager.involves_device(hub.state.rollout_states, builders.assignment(N2))
     assert not manager.involves_device(hub.state.rollout_states, None)
 
 

@@ -10,8 +10,7 @@ from tests.support import builders
 
 OLD, NEW = 1, 2
 LIMITS = Rollout(
-    strategy="canary",
-    waves=(Wave(nodes=("n1",)), Wave(nodes=("n2", "n3")), Wave(share=10_000)),
+    strategy="canary", waves=(Wave(nodes=("n1",)), Wave(nodes=("n2", "n3")), Wave(share=10_000))
 )
 
 
@@ -19,9 +18,7 @@ def unit(number: int, **changes: Any) -> RolloutUnit:
     """A healthy replica of the old version; n1 is in wave 0, n2 and n3 in wave 1."""
     wave = {1: 0, 2: 1, 3: 1}.get(number, 2)
     name = f"n{number}"
-    made = RolloutUnit(
-        slot=name, node=name, wave=wave, running=OLD, assigned=OLD, healthy=True
-    )
+    made = RolloutUnit(slot=name, node=name, wave=wave, running=OLD, assigned=OLD, healthy=True)
     return replace(made, **changes)
 
 
@@ -33,16 +30,12 @@ def proved(number: int, **changes: Any) -> RolloutUnit:
 
 def moment(*units: RolloutUnit, control: Any = None, **remembered: Any) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    fleet = RolloutScope(
-        deployment="web", version=NEW, fallback=OLD, units=units, control=control
-    )
+    fleet = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units, control=control)
     memory = RolloutMemory(**{"since": 0.0, "progress_at": 0.0, **remembered})
     return RolloutInput(rollout=LIMITS, scope=fleet, memory=memory, now=100.0)
 
 
-def advance(
-    *units: RolloutUnit, is_halted: bool = False, **changes: Any
-) -> RolloutMemory:
+def advance(*units: RolloutUnit, is_halted: bool = False, **changes: Any) -> RolloutMemory:
     """What is remembered after a look at these."""
     return progress.advance(moment(*units, **changes), is_halted=is_halted)
 
@@ -97,9 +90,7 @@ def test_it_is_done_when_the_last_wave_has_proved_it() -> None:
 def timed(*units: RolloutUnit, **changes: Any) -> tuple[RolloutMemory, float | None]:
     """Until when somebody has to prove it; all windows are open."""
     at = moment(*units, **changes)
-    opens = {
-        u.slot: 100.0 for u in units if not at.scope.has_new_revision(u) and u.wave == 0
-    }
+    opens = {u.slot: 100.0 for u in units if not at.scope.has_new_revision(u) and u.wave == 0}
     return progress.update_deadline(at, opens, is_halted=False)
 
 
@@ -139,12 +130,7 @@ def test_nobody_waits_for_who_is_away_or_whose_window_is_shut() -> None:
         ({"assigned": NEW}, "n1 on n1: healthy, but not for long enough"),
         ({"assigned": NEW, "healthy": False}, "n1 on n1: silent"),
         (
-            {
-                "running": NEW,
-                "healthy": False,
-                "state": "pulling",
-                "reason": "no route",
-            },
+            {"running": NEW, "healthy": False, "state": "pulling", "reason": "no route"},
             "n1 on n1: pulling (no route)",
         ),
     ],

@@ -13,17 +13,13 @@ from tests.hub.rollouts.test_state_machine import given as has
 from tests.support import builders
 
 BLUE_GREEN = Rollout(
-    strategy="blue-green",
-    waves=(Wave(share=10_000),),
-    max_unavailable=Limit(share=10_000),
+    strategy="blue-green", waves=(Wave(share=10_000),), max_unavailable=Limit(share=10_000)
 )
 NAMES = ("n1", "n2", "n3")
 LATER = 10 * BLUE_GREEN.progress_deadline
 
 
-def step(
-    found: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0
-) -> RolloutStep:
+def step(found: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0) -> RolloutStep:
     """Step a blue-green rollout; its one wave holds everybody."""
     units = tuple(replace(each, wave=0) for each in found.units)
     return state_machine.step(BLUE_GREEN, memory, replace(found, units=units), now)
@@ -132,6 +128,4 @@ def test_it_is_never_done_without_the_operator(kinds, action) -> None:
     stage = step(replace(found, control=word))
     is_up = "proved" in kinds and "open" not in kinds
     assert (stage.memory.phase == "done") == (action == "promote" and is_up)
-    assert (stage.memory.phase == "promotable") == (
-        is_up and action not in {"promote", "pause"}
-    )
+    assert (stage.memory.phase == "promotable") == (is_up and action not in {"promote", "pause"})

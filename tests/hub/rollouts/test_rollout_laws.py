@@ -56,8 +56,7 @@ def fleets() -> st.SearchStrategy[RolloutScope]:
         units=SLOTS.flatmap(units),
         control=st.none() | values(Control),
         is_aborted=st.booleans(),
-        strays=st.just(())
-        | st.tuples(st.builds(StrayReplica, online=st.booleans(), node=NODES)),
+        strays=st.just(()) | st.tuples(st.builds(StrayReplica, online=st.booleans(), node=NODES)),
         presence_known_at=st.sampled_from((0.0, 50.0, math.inf)),
     )
 
@@ -74,9 +73,7 @@ def test_a_step_never_fails(
 
 
 @given(SEEDS, st.sampled_from((0.0, 0.05)), st.sampled_from((0.0, 0.01)))
-def test_every_world_ends_within_its_limits(
-    seed: int, forgets: float, leaves: float
-) -> None:
+def test_every_world_ends_within_its_limits(seed: int, forgets: float, leaves: float) -> None:
     """Never too many at once, never out of turn, and always with a verdict.
 
     Devices come and go, fail as they always did or because of the new version; the

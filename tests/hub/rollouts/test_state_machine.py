@@ -78,11 +78,7 @@ BEGUN = after(*ALL)
 def test_the_canary_goes_first_and_alone() -> None:
     """The others keep what they have."""
     stage = state_machine.step(CANARY, None, fleet(*ALL), 0.0)
-    assert (newest(stage), stage.memory.phase, stage.memory.wave) == (
-        {"n1"},
-        "rolling",
-        0,
-    )
+    assert (newest(stage), stage.memory.phase, stage.memory.wave) == ({"n1"}, "rolling", 0)
     assert stage.versions["web/web@n2"] == OLD
 
 
@@ -162,15 +158,9 @@ def test_what_failed_before_neither_fails_nor_holds_up_the_rollout() -> None:
     memory = after(ALL[0], ill, ALL[2])
     assert memory.failing == ("web/web@n2",)
     opened = fleet(proved("n1"), ill, ALL[2])
-    assert newest(state_machine.step(CANARY, memory, opened, 20.0)) == {
-        "n1",
-        "n2",
-        "n3",
-    }
+    assert newest(state_machine.step(CANARY, memory, opened, 20.0)) == {"n1", "n2", "n3"}
     units = (proved("n1"), failed("n2", healthy=False), proved("n3"))
-    assert (
-        state_machine.step(CANARY, memory, fleet(*units), 40.0).memory.phase == "done"
-    )
+    assert state_machine.step(CANARY, memory, fleet(*units), 40.0).memory.phase == "done"
 
 
 def test_nobody_proving_anything_pauses() -> None:
@@ -183,8 +173,7 @@ def test_nobody_proving_anything_pauses() -> None:
     stage = state_machine.step(CANARY, stage.memory, fleet(*units), LATER)
     assert (stage.memory.phase, newest(stage)) == ("paused", {"n1"})
     assert stage.memory.reason == (
-        "no replica passed its health checks within 600 s: "
-        "web/web@n1 on n1: pulling (no route)"
+        "no replica passed its health checks within 600 s: web/web@n1 on n1: pulling (no route)"
     )
 
 
@@ -218,9 +207,7 @@ def test_a_newer_resume_gives_it_the_time_again() -> None:
     units = (given("n1", healthy=False), *ALL[1:])
     paused = state_machine.step(CANARY, BEGUN, fleet(*units), 0.0).memory
     paused = state_machine.step(CANARY, paused, fleet(*units), LATER).memory
-    stage = state_machine.step(
-        CANARY, paused, fleet(*units, control=said("resume")), LATER + 5
-    )
+    stage = state_machine.step(CANARY, paused, fleet(*units, control=said("resume")), LATER + 5)
     assert (stage.memory.phase, stage.deadline) == ("rolling", 2 * LATER + 5)
     again = state_machine.step(
         CANARY, stage.memory, fleet(*units, control=said("resume")), 2 * LATER + 5
@@ -305,9 +292,7 @@ def test_a_window_that_nobody_can_read_is_shut() -> None:
         ({"running": NEW, "assigned": OLD}, NEW),
     ],
 )
-def test_who_is_not_admitted_keeps_what_it_has(
-    changes: dict[str, Any], version: int
-) -> None:
+def test_who_is_not_admitted_keeps_what_it_has(changes: dict[str, Any], version: int) -> None:
     """Or the version before; a slot that one did not have waits."""
     units = fleet(unit("n1"), unit("n2", **changes))
     stage = state_machine.step(CANARY, None, units, 0.0)

@@ -63,12 +63,7 @@ def test_a_unit_is_what_is_placed_assigned_and_reported() -> None:
     """In its wave, at its site."""
     unit = only(fold(fleet=said(builders.status(SLOT))))
     assert (unit.slot, unit.node, unit.site, unit.wave) == (SLOT, "n1", "home", 0)
-    assert (unit.running, unit.assigned, unit.healthy, unit.online) == (
-        1,
-        1,
-        True,
-        True,
-    )
+    assert (unit.running, unit.assigned, unit.healthy, unit.online) == (1, 1, True, True)
     assert unit.can_roll_back
 
 
@@ -161,10 +156,7 @@ def test_who_runs_the_newest_version_is_known_beyond_the_units() -> None:
     """Whoever is to give it up is waited for, and named."""
     extra = builders.status("web/extra@n1", 2)
     folded = fold(fleet=said(builders.status(SLOT), extra))
-    assert (folded.scope.nodes_on_new_revision, folded.scope.strays[0].online) == (
-        ["n1"],
-        True,
-    )
+    assert (folded.scope.nodes_on_new_revision, folded.scope.strays[0].online) == (["n1"], True)
     assert fold(fleet=said(builders.status(SLOT))).scope.nodes_on_new_revision == []
 
 
@@ -192,8 +184,4 @@ def test_what_bears_on_a_rollout_is_what_runs_and_how_it_does() -> None:
     one = builders.status(SLOT, since=1.0, reason="why")
     same = builders.status(SLOT, since=2.0)
     ill = builders.status(SLOT, healthy=False)
-    assert (
-        units.rollout_facts([one])
-        == units.rollout_facts([same])
-        != units.rollout_facts([ill])
-    )
+    assert units.rollout_facts([one]) == units.rollout_facts([same]) != units.rollout_facts([ill])

@@ -187,9 +187,7 @@ def test_a_restored_hub_belongs_to_the_folders_owner(database, target, tmp_path)
     assert {each.stat().st_uid for each in folder.iterdir()} == {owner}
 
 
-def test_a_folder_that_was_moved_aside_is_made_again_behind_its_link(
-    database, target, tmp_path
-):
+def test_a_folder_that_was_moved_aside_is_made_again_behind_its_link(database, target, tmp_path):
     """Under systemd the known path is only a link."""
     link = tmp_path / "tutti-hub"
     link.symlink_to(tmp_path / "private")

@@ -84,19 +84,10 @@ def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
         slot_owners={"web/web.1": SlotOwner(node="n1", term=3)},
         certificates=(
             IssuedCertificate(
-                serial=2**150 + 1,
-                subject="n1",
-                key="k",
-                issued_at=1.0,
-                not_after=2.0,
-                pem=b"pem",
+                serial=2**150 + 1, subject="n1", key="k", issued_at=1.0, not_after=2.0, pem=b"pem"
             ),
         ),
-        reports=(
-            ReportRow(
-                device="d-1", envelope=b"e", facts=b"f", instances=("a", "b"), at=4.0
-            ),
-        ),
+        reports=(ReportRow(device="d-1", envelope=b"e", facts=b"f", instances=("a", "b"), at=4.0),),
         meta={"fleet": "shop"},
     )
     first = store()
@@ -115,9 +106,7 @@ def test_what_is_written_again_replaces_what_was_there(store: Opens) -> None:
     opened = store()
     for term in (1, 2):
         holding = SlotOwner(node="n1", term=term)
-        opened.commit(
-            WriteBatch(slot_owners={"web/web.1": holding}, meta={"a": str(term)})
-        )
+        opened.commit(WriteBatch(slot_owners={"web/web.1": holding}, meta={"a": str(term)}))
     assert opened.slot_owners()["web/web.1"].term == 2
     assert opened.meta() == {"a": "2"}
 
@@ -162,8 +151,7 @@ def test_events_are_bounded_and_numbered(store: Opens) -> None:
     """The newest stay; whoever follows goes on from a number."""
     opened = store()
     many = tuple(
-        Event(at=float(n), kind="k", subject="s", text=str(n))
-        for n in range(EVENTS_MAX + 5)
+        Event(at=float(n), kind="k", subject="s", text=str(n)) for n in range(EVENTS_MAX + 5)
     )
     opened.commit(WriteBatch(events=many))
     newest = opened.events(None, 2)
@@ -224,9 +212,7 @@ def test_an_event_keeps_all_its_parts(store: Opens) -> None:
         EventFilter(since=3.5, node="n1"),
     ],
 )
-def test_the_database_finds_what_edgectl_would(
-    store: Opens, sought: EventFilter
-) -> None:
+def test_the_database_finds_what_edgectl_would(store: Opens, sought: EventFilter) -> None:
     """One meaning, told twice."""
     parts = ({"site": "shop"}, {"node": "n1"}, {"peer": "n1"}, {"deployment": "web"})
     many = tuple(
@@ -266,9 +252,7 @@ def test_certificates_that_ended_can_be_forgotten(store: Opens) -> None:
     """The list of a fleet does not grow for ever."""
     opened = store()
     rows = tuple(
-        IssuedCertificate(
-            serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b""
-        )
+        IssuedCertificate(serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b"")
         for n in (1, 2, 3)
     )
     opened.commit(WriteBatch(certificates=rows))
@@ -291,9 +275,7 @@ def test_commits_survive_a_power_cut(path: Path) -> None:
 def test_a_damaged_database_says_what_to_do(path: Path, damage: str) -> None:
     """It is found at the start, not in the middle of a deploy."""
     opened = Database(path)
-    opened.commit(
-        WriteBatch(documents=tuple(document("trust", n) for n in range(1, 400)))
-    )
+    opened.commit(WriteBatch(documents=tuple(document("trust", n) for n in range(1, 400))))
     opened.close()
     content = bytearray(path.read_bytes())
     if damage == "no database":
@@ -311,9 +293,7 @@ def test_a_newer_hubs_database_is_left_alone(path: Path) -> None:
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '9999'")
     before = path.read_bytes()
-    with pytest.raises(
-        StoreError, match=rf"{path}: .* 9999, this edge-hub .* {SCHEMA_REVISION}"
-    ):
+    with pytest.raises(StoreError, match=rf"{path}: .* 9999, this edge-hub .* {SCHEMA_REVISION}"):
         Database(path)
     assert [each.read_bytes() for each in path.parent.iterdir()] == [before]
 
@@ -352,9 +332,7 @@ def test_migrated_tables_are_those_the_store_knows(store: Opens) -> None:
 def test_no_text_of_a_stranger_holds_up_the_events(store: Opens) -> None:
     """What is not written is tried again, for ever."""
     opened = store()
-    opened.commit(
-        WriteBatch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),))
-    )
+    opened.commit(WriteBatch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),)))
     (found,) = opened.events(0, 9)
     assert (found.subject, found.text) == ("%s'", "ü\N{REPLACEMENT CHARACTER}")
 
@@ -370,12 +348,8 @@ def test_what_is_remembered_of_rollouts_survives(store: Opens) -> None:
     """One memory a deployment: that of its newest version."""
     opened = store()
     for version in (2, 3):
-        memory = RolloutMemory(
-            since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5}
-        )
-        opened.commit(
-            WriteBatch(rollouts={"web": Remembered(version=version, memory=memory)})
-        )
+        memory = RolloutMemory(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
+        opened.commit(WriteBatch(rollouts={"web": Remembered(version=version, memory=memory)}))
     (found,) = opened.rollouts().values()
     assert (found.version, found.memory) == (3, memory)
 
@@ -393,9 +367,7 @@ def test_a_memory_that_cannot_be_read_is_lost(store: Opens) -> None:
 def sent_on(envelope: bytes) -> RolloutEvidence:
     """One report that opened wave 1."""
     digest = a.digest(a.report(a.Device("n1")))
-    kept = CachedDocument(
-        stream="report/x", counter=(1, 2), digest=digest, envelope=envelope
-    )
+    kept = CachedDocument(stream="report/x", counter=(1, 2), digest=digest, envelope=envelope)
     proof = HealthProof(device="x", node="n1", member="digest", report=kept)
     return RolloutEvidence(version=2, waves={1: (proof,)}, bad=(proof,))
 

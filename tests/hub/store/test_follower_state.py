@@ -18,9 +18,7 @@ async def test_who_read_along_knows_what_a_new_start_would(
     key, clock, n1 = desks.make(tmp_path).key.public, desks.Clock(), Device("n1")
     url = postgresql.fresh()
     move_database.move_data(Settings(state=tmp_path), url, key)
-    with closing(
-        connect.open_database(Settings(state=tmp_path, database=url))
-    ) as store:
+    with closing(connect.open_database(Settings(state=tmp_path, database=url))) as store:
         along = FollowerState(store, key)
         along.sync()
         async with desks.open_desk(tmp_path, clock) as desk:
@@ -33,18 +31,8 @@ async def test_who_read_along_knows_what_a_new_start_would(
                 desks.report(desk, n1, number)
                 await desks.post(desk, signed(builders.deployment(version=number)))
                 await desk.flush()
-        warm, cold = (
-            along.load_all(),
-            state.load_state(key, database_thread.read_snapshot(store)),
-        )
+        warm, cold = (along.load_all(), state.load_state(key, database_thread.read_snapshot(store)))
     assert (warm.term, warm.reports[n1.id].report.seq, warm.damaged) == (7, 7, [])
     assert warm.ledger.heads == cold.ledger.heads
-    for name in (
-        "reports",
-        "assignments",
-        "slot_owners",
-        "issued",
-        "placed",
-        "instances",
-    ):
+    for name in ("reports", "assignments", "slot_owners", "issued", "placed", "instances"):
         assert getattr(warm, name) == getattr(cold, name), name

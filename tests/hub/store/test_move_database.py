@@ -68,9 +68,7 @@ def test_a_fleet_moves_there_and_back_whole(hub, edge_hub, postgresql) -> None:
         edge_hub(hub, "move-database", target)
         assert content(hub) == before
         with opened(hub) as store:
-            store.commit(
-                WriteBatch(events=(Event(at=1, kind="k", subject="", text="new"),))
-            )
+            store.commit(WriteBatch(events=(Event(at=1, kind="k", subject="", text="new"),)))
             assert store.events(None, 1)[0].text == "new"
     assert (hub / "hub.toml").read_text().splitlines()[:2] == NOTE.splitlines()
     for left in (url, "sqlite"):

@@ -17,9 +17,5 @@ def test_a_document_is_kept_with_what_it_says_of_itself() -> None:
     document = builders.tombstone(version=7)
     data = signed(document)
     kept = records.document_row(document, builders.digest(document), data, NOW)
-    assert (kept.kind, kept.stream, kept.counter) == (
-        "tombstone",
-        "deployment/web",
-        (7,),
-    )
+    assert (kept.kind, kept.stream, kept.counter) == ("tombstone", "deployment/web", (7,))
     assert (kept.envelope, kept.at) == (data, NOW)

@@ -28,9 +28,7 @@ def lists(stream: str = "deployment/web", version: int = 4, digest: str = "") ->
     return Held(stream=stream, version=version, digest=digest or builders.INDEX)
 
 
-def asking(
-    *held: Held, by: Device = N1, shelf: DocumentCache | None = None
-) -> RecoveryTracker:
+def asking(*held: Held, by: Device = N1, shelf: DocumentCache | None = None) -> RecoveryTracker:
     """A hub that heard one report."""
     made = RecoveryTracker()
     made.check_report(shelf or DocumentCache(), builders.report(by, held=held), NOW)
@@ -69,21 +67,14 @@ def test_three_are_asked_for_what_everybody_has() -> None:
     made = RecoveryTracker()
     for each in DEVICES:
         made.check_report(DocumentCache(), builders.report(each, held=(lists(),)), NOW)
-    assert (
-        sum(bool(made.requested_streams(each.id)) for each in DEVICES)
-        == DEVICES_PER_STREAM
-    )
+    assert sum(bool(made.requested_streams(each.id)) for each in DEVICES) == DEVICES_PER_STREAM
 
 
 def test_the_newest_is_asked_of_who_has_it() -> None:
     """The older one would not help."""
     made = asking(lists(version=4))
-    made.check_report(
-        DocumentCache(), builders.report(N2, held=(lists(version=5),)), NOW
-    )
-    made.check_report(
-        DocumentCache(), builders.report(N1, 2, held=(lists(version=4),)), NOW
-    )
+    made.check_report(DocumentCache(), builders.report(N2, held=(lists(version=5),)), NOW)
+    made.check_report(DocumentCache(), builders.report(N1, 2, held=(lists(version=4),)), NOW)
     assert (made.requested_streams(N1.id), made.requested_streams(N2.id)) == (
         (),
         ("deployment/web",),
@@ -95,10 +86,7 @@ def test_the_pause_ends_a_moment_after_it_came() -> None:
     made = asking(lists(version=3))
     made.expire(shelf_of(WEB), (N1.id,), NOW)
     assert made.requests == {}
-    assert (made.is_active, made.summary) == (
-        True,
-        "documents that more devices may hold",
-    )
+    assert (made.is_active, made.summary) == (True, "documents that more devices may hold")
     made.expire(shelf_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
     assert (made.is_active, made.summary) == (False, "")
     assert made.distrusted == {}
@@ -111,12 +99,8 @@ def test_what_was_handed_in_and_refused_is_not_asked_for_again() -> None:
     assert made.requests  # an older revision came first
     made.record_returned(DocumentCache(), N1.id, {"deployment/web": 4})
     assert made.requests == {}
-    assert not made.check_report(
-        DocumentCache(), builders.report(N1, 2, held=(lists(),)), NOW
-    )
-    assert made.check_report(
-        DocumentCache(), builders.report(N1, 3, held=(lists(version=5),)), NOW
-    )
+    assert not made.check_report(DocumentCache(), builders.report(N1, 2, held=(lists(),)), NOW)
+    assert made.check_report(DocumentCache(), builders.report(N1, 3, held=(lists(version=5),)), NOW)
 
 
 def test_who_lists_what_it_does_not_hand_in_is_doubted_for_a_while() -> None:
@@ -126,9 +110,7 @@ def test_who_lists_what_it_does_not_hand_in_is_doubted_for_a_while() -> None:
     assert (ended.streams, ended.distrusted) == (("deployment/web",), (N1.id,))
     report = builders.report(N1, 2, held=(lists(version=9),))
     assert not made.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT)
-    assert made.check_report(
-        DocumentCache(), report, NOW + REQUEST_TIMEOUT + DISTRUST_PERIOD
-    )
+    assert made.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT + DISTRUST_PERIOD)
 
 
 def test_who_is_away_is_not_doubted() -> None:
@@ -150,10 +132,7 @@ def test_who_hands_in_has_time_for_the_rest() -> None:
 
 def test_the_question_is_a_list_of_streams() -> None:
     """Empty when nothing is asked: the topic is cleared."""
-    assert (
-        recovery.encode_request(("trust", "beacon"))
-        == b'{"streams":["trust","beacon"]}'
-    )
+    assert recovery.encode_request(("trust", "beacon")) == b'{"streams":["trust","beacon"]}'
     assert recovery.encode_request(()) == b""
     assert recovery.encode_request((), 12) == b'{"streams":[],"behind":12}'
 
@@ -171,9 +150,7 @@ def test_assignments_that_came_back_say_who_has_what() -> None:
 
 KINDS = st.sampled_from([*kinds.STORED_KINDS, "report", "x"])
 HELD = st.builds(
-    lists,
-    st.builds("{}/{}".format, KINDS, st.integers(1, 3)) | KINDS,
-    st.integers(1, 4),
+    lists, st.builds("{}/{}".format, KINDS, st.integers(1, 3)) | KINDS, st.integers(1, 4)
 )
 REPORTS = st.tuples(st.sampled_from(DEVICES), st.lists(HELD, max_size=6))
 
@@ -185,23 +162,17 @@ def test_questions_are_in_order_bounded_and_end_in_time(
     """Whatever devices list: no pause without an end, nothing asked of everybody."""
     made = RecoveryTracker()
     for device, held in reports:
-        made.check_report(
-            DocumentCache(), builders.report(device, held=tuple(held)), NOW
-        )
+        made.check_report(DocumentCache(), builders.report(device, held=tuple(held)), NOW)
     for device in DEVICES:
         asked = made.requested_streams(device.id)
         assert list(asked) == kinds.in_verification_order(asked)
-    assert all(
-        1 <= len(each.devices) <= DEVICES_PER_STREAM for each in made.requests.values()
-    )
+    assert all(1 <= len(each.devices) <= DEVICES_PER_STREAM for each in made.requests.values())
     made.expire(DocumentCache(), [each.id for each in DEVICES], NOW + REQUEST_TIMEOUT)
     assert not made.is_active
 
 
 @given(st.lists(REPORTS, min_size=1, max_size=12))
-def test_a_lying_site_pauses_the_hub_once_an_hour(
-    reports: list[tuple[Device, list[Held]]],
-) -> None:
+def test_a_lying_site_pauses_the_hub_once_an_hour(reports: list[tuple[Device, list[Held]]]) -> None:
     """They hand in nothing, and list ever newer numbers."""
     made = RecoveryTracker()
     ids = [each.id for each in DEVICES]
@@ -222,6 +193,4 @@ def test_a_device_that_took_the_word_of_a_new_leader_is_not_doubted() -> None:
     shelf = shelf_of(signed(builders.beacon(2, term=3)))
     made = asking(lists("beacon", 8), shelf=shelf)
     made.record_returned(shelf, N1.id, {"beacon": 2})
-    assert (
-        made.expire(shelf, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()
-    )
+    assert made.expire(shelf, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()

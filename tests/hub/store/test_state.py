@@ -24,9 +24,7 @@ def stored(*envelopes: bytes) -> tuple[DocumentRow, ...]:
 
 def restored(*envelopes: bytes, **changes: object) -> HubState:
     """A hub's memory after a restart."""
-    disk = DatabaseSnapshot(
-        **{"meta": META, "documents": stored(*envelopes), **changes}
-    )
+    disk = DatabaseSnapshot(**{"meta": META, "documents": stored(*envelopes), **changes})
     return state.load_state(HUB.public, disk)
 
 
@@ -120,8 +118,7 @@ def test_a_report_that_counts_no_longer_is_left_out() -> None:
 def test_the_view_is_of_now() -> None:
     """Rows and placement start from it."""
     again = restored(
-        *enrolled(N1),
-        slot_owners={Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=2)},
+        *enrolled(N1), slot_owners={Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=2)}
     )
     view = again.view(NOW)
     assert list(view.statuses) == ["n1"]
@@ -145,9 +142,7 @@ SENT = {"web/web.1": NOW - 9_999.0}
 
 def test_the_deadline_of_a_rollout_begins_anew_with_the_hub() -> None:
     """Nobody was heard while it was down."""
-    memory = RolloutMemory(
-        since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT
-    )
+    memory = RolloutMemory(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
     again = restored(rollouts={"web": RolloutRecord(version=2, memory=memory)})
     found = again.rollout_records["web"].memory
     assert (found.wave, found.is_timed, found.changing) == (1, False, SENT)

@@ -39,9 +39,7 @@ def test_a_report_speaks_for_its_own_name() -> None:
     nonsense = MqttMessage(topic="", payload=b"{}", retain=False)
     other = MqttMessage(topic="", payload=signed(builders.deployment()), retain=False)
     assert not made.request_identity("n1", nonsense, LATER, NOW)
-    assert not made.request_identity(
-        "n1", message(held=lists("voucher/v1")), LATER, NOW
-    )
+    assert not made.request_identity("n1", message(held=lists("voucher/v1")), LATER, NOW)
     assert not made.request_identity("n1", other, LATER, NOW)
 
 

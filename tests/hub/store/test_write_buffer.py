@@ -50,9 +50,7 @@ def test_every_refusal_is_counted_and_some_are_written_down() -> None:
     backlog = WriteBuffer()
     many = int(REFUSAL_EVENT_RATE.burst) + 10
     for _ in range(many):
-        backlog.record_refusal(
-            Refused(reason="unsigned", problem="p", kind="node"), 1.0
-        )
+        backlog.record_refusal(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
     backlog.record_refusal(Refused(reason="expired", problem="late"), 1.0)
     assert backlog.counters == {"node: unsigned": many, "message: expired": 1}
     events = backlog.take_batch().events

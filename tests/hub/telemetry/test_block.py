@@ -73,7 +73,5 @@ def test_an_hour_of_a_device_is_small() -> None:
         for number in range(20):
             moves = number < 8
             value = round(chance.uniform(0, 100), 1) if moves else 4_000_000_000.0
-            block.add_point(
-                rows, f"figure_{number}_bytes", HOUR + 60 * minute, flat(value)
-            )
+            block.add_point(rows, f"figure_{number}_bytes", HOUR + 60 * minute, flat(value))
     assert len(block.pack(rows)) < 2_000

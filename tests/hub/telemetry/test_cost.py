@@ -10,8 +10,7 @@ NOW = 500_000 * 3600.0
 def points(*values: float) -> list[Point]:
     """A counter, five minutes after five minutes."""
     return [
-        Point(at=NOW + 300 * n, low=value, last=value, high=value)
-        for n, value in enumerate(values)
+        Point(at=NOW + 300 * n, low=value, last=value, high=value) for n, value in enumerate(values)
     ]
 
 

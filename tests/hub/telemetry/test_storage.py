@@ -12,9 +12,7 @@ NOW = 500_000 * 3600.0 + 1800.0
 HOUR, DAY = 3600.0, 24 * 3600.0
 
 
-async def kept(
-    history: MetricsHistory, state: Path, now: float = NOW
-) -> MetricsHistory:
+async def kept(history: MetricsHistory, state: Path, now: float = NOW) -> MetricsHistory:
     """What a hub knows after a restart."""
     said: list[str] = []
     await storage.save(history, state, now, said.append)
@@ -30,9 +28,7 @@ def measured() -> MetricsHistory:
     for hours in (2, 1, 0):
         for node in ("n1", "n2"):
             history.record(
-                node,
-                told({"temp_c": 40.0 + hours}, NOW - hours * HOUR),
-                NOW - hours * HOUR,
+                node, told({"temp_c": 40.0 + hours}, NOW - hours * HOUR), NOW - hours * HOUR
             )
     return history
 
@@ -52,14 +48,10 @@ async def test_only_hours_that_changed_are_written_again(tmp_path: Path) -> None
     """A hub on a memory card spares it."""
     history = measured()
     await kept(history, tmp_path)
-    before = {
-        path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()
-    }
+    before = {path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()}
     history.record("n1", told({"temp_c": 50.0}, NOW), NOW)
     await kept(history, tmp_path)
-    after = {
-        path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()
-    }
+    after = {path.name: path.stat().st_ino for path in (tmp_path / "telemetry").iterdir()}
     assert len(before) == 3
     assert len(before.items() & after.items()) == 2
 

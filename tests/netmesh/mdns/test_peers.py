@@ -48,9 +48,7 @@ def test_another_one_missing_is_a_first_look():
     looking = schedule()
     for now in range(2000):
         looking.is_due(A, float(now))
-    assert all(
-        looking.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME))
-    )
+    assert all(looking.is_due(B, 2000.0 + now) for now in range(int(peers.FIRST_SEARCH_TIME)))
 
 
 @given(st.integers(0, 10_000), st.integers(0, 2000))
@@ -85,19 +83,14 @@ def test_whoever_is_away_is_looked_at_again_and_nobody_else():
     """A site that is all there wakes nobody until it changes."""
     for state in get_args(PeerState):
         peer = Peer(device="d-a", name="n1", state=state, since=10.0)
-        is_away = bool(
-            peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0)
-        )
+        is_away = bool(peers.missing_devices(MeshView(at=10.0, peers={"d-a": peer}), after=0.0))
         assert is_away is (state in {"unknown", "dead"})
 
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "fd00::1"])
 def test_a_line_is_a_place(address):
     """Device, address, port."""
-    assert peers.parse_line(f"d-a {address} 8445\n".encode()) == (
-        "d-a",
-        (address, 8445),
-    )
+    assert peers.parse_line(f"d-a {address} 8445\n".encode()) == ("d-a", (address, 8445))
 
 
 @pytest.mark.parametrize(

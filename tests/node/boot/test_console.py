@@ -80,9 +80,7 @@ def test_a_stranger_s_words_are_no_line_of_ours():
 
 def test_every_line_ends_for_a_terminal():
     """A serial line that is raw would draw stairs."""
-    text = console.render_screen(
-        NOTHING, console.render_qr_code("d-0cec197584953a3587b9750e")
-    )
+    text = console.render_screen(NOTHING, console.render_qr_code("d-0cec197584953a3587b9750e"))
     assert text.count("\n") == text.count("\r\n")
 
 

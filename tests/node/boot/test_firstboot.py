@@ -24,9 +24,7 @@ def test_an_empty_card_is_a_good_card(root):
     """DHCP, and a name of its own."""
     name = firstboot.write_boot_config(root, Path.is_dir)
     assert firstboot.HOSTNAME_PATTERN.fullmatch(name)
-    assert (
-        root / "run" / network_config.NODE_SETTINGS_FILE
-    ).read_text() == f'name = "{name}"\n'
+    assert (root / "run" / network_config.NODE_SETTINGS_FILE).read_text() == f'name = "{name}"\n'
     assert note(root) == ""
 
 
@@ -78,9 +76,7 @@ def test_a_card_that_fails_when_touched_stops_nothing(root):
     def fails(_):
         raise OSError(5, "Input/output error")
 
-    assert firstboot.HOSTNAME_PATTERN.fullmatch(
-        firstboot.write_boot_config(root, fails)
-    )
+    assert firstboot.HOSTNAME_PATTERN.fullmatch(firstboot.write_boot_config(root, fails))
     assert note(root) == firstboot.NO_CARD_MESSAGE
 
 
@@ -117,6 +113,4 @@ def test_passwords_are_root_s_alone(root):
     card.write_text('[[wifi]]\nssid = "shop"\npassword = "correct horse"\n')
     firstboot.write_boot_config(root, Path.is_dir)
     assert (root / "run" / network_config.WIFI_FILE).stat().st_mode & 0o777 == 0o600
-    assert (
-        root / "run" / network_config.NODE_SETTINGS_FILE
-    ).stat().st_mode & 0o777 == 0o644
+    assert (root / "run" / network_config.NODE_SETTINGS_FILE).stat().st_mode & 0o777 == 0o644

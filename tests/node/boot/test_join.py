@@ -231,9 +231,7 @@ def test_a_member_that_forgot_its_fleet_is_kept_aside(bench):
     (bench.settings.state / devices.ANCHOR_FILE).write_bytes(b"")
     with pytest.raises(Enough):
         bench.run()
-    assert (
-        bench.settings.state / join.QUARANTINE_DIR / "1" / devices.KEYS_FILE
-    ).exists()
+    assert (bench.settings.state / join.QUARANTINE_DIR / "1" / devices.KEYS_FILE).exists()
 
 
 def test_keys_that_cannot_be_read_now_are_not_given_up(bench):

@@ -18,19 +18,14 @@ def test_a_device_without_wishes_has_a_name_and_no_exceptions():
 
 def test_a_fixed_address_is_networkd_s():
     """Beside link-local, which never hurts."""
-    wanted = Ethernet(
-        address="10.0.0.2/24", gateway="10.0.0.1", dns=("10.0.0.1", "::1")
-    )
+    wanted = Ethernet(address="10.0.0.2/24", gateway="10.0.0.1", dns=("10.0.0.1", "::1"))
     text = network_config.render_files(NetworkFile(ethernet=wanted), "a")[
         network_config.ETHERNET_FILE
     ]
     lines = text.splitlines()
     assert "Address=10.0.0.2/24" in lines
     assert "Gateway=10.0.0.1" in lines
-    assert [each for each in lines if each.startswith("DNS=")] == [
-        "DNS=10.0.0.1",
-        "DNS=::1",
-    ]
+    assert [each for each in lines if each.startswith("DNS=")] == ["DNS=10.0.0.1", "DNS=::1"]
 
 
 def test_a_fixed_address_is_one_card_s_where_a_card_is_named():
@@ -70,9 +65,7 @@ def test_registries_are_podman_s():
 def test_a_passphrase_becomes_the_key_of_the_standard():
     """IEEE 802.11, annex J.4.2, first vector: "password" for the network "IEEE"."""
     wanted = (Wifi(ssid="IEEE", password="password"), Wifi(ssid='a"\n}'))
-    text = network_config.render_files(NetworkFile(wifi=wanted), "a")[
-        network_config.WIFI_FILE
-    ]
+    text = network_config.render_files(NetworkFile(wifi=wanted), "a")[network_config.WIFI_FILE]
     key = "f42c6fc52df0ebef9ebb4b90b38a5f902e83fe1b135a70e23aed762e9710a12e"
     assert f"psk={key}\n" in text
     assert "password" not in text

@@ -1,14 +1,6 @@
 """An action prints itself: the plan a person reads, and the event that is logged."""
 
-from node.containers.actions import (
-    Create,
-    ProvideSecrets,
-    Pull,
-    Remove,
-    Start,
-    Stop,
-    WipeSecrets,
-)
+from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from tests.support.replicas import a_replica, image
 
 ID = "0123456789ab" + "f" * 52
@@ -23,12 +15,8 @@ def test_a_pull_names_the_image_as_the_person_wrote_it():
 def test_actions_say_verb_replica_container_and_reason():
     """One line each, the same order."""
     create = Create(replica=a_replica(), container="tutti-x", reason="assigned")
-    provide = ProvideSecrets(
-        replica=a_replica(), container="tutti-x", reason="new values"
-    )
-    start = Start(
-        slot=a_replica().slot, container="tutti-x", version=1, reason="not running"
-    )
+    provide = ProvideSecrets(replica=a_replica(), container="tutti-x", reason="new values")
+    start = Start(slot=a_replica().slot, container="tutti-x", version=1, reason="not running")
     assert [each.describe() for each in (create, provide, start)] == [
         "create web.1 (tutti-x): assigned",
         "provide secrets web.1 (tutti-x): new values",
@@ -45,9 +33,7 @@ def test_an_id_is_shortened_as_podman_shows_it():
 def test_a_stop_at_once_is_called_a_kill():
     """The reader must see that no time was given."""
     stop = Stop(slot=a_replica().slot, container=ID, reason="unhealthy")
-    kill = Stop(
-        slot=a_replica().slot, container=ID, reason="unhealthy", is_immediate=True
-    )
+    kill = Stop(slot=a_replica().slot, container=ID, reason="unhealthy", is_immediate=True)
     assert stop.describe().startswith("stop web.1")
     assert kill.describe().startswith("kill web.1")
 

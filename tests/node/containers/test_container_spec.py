@@ -87,12 +87,7 @@ def test_ports_are_published_on_the_bridge_only():
     """On the host's network they are the container's own anyway."""
     port = Port(host=8080, container=80, protocol="udp", address="10.0.0.1")
     assert rendered(ports=(port,))["portmappings"] == [
-        {
-            "host_ip": "10.0.0.1",
-            "host_port": 8080,
-            "container_port": 80,
-            "protocol": "udp",
-        }
+        {"host_ip": "10.0.0.1", "host_port": 8080, "container_port": 80, "protocol": "udp"}
     ]
     assert "portmappings" not in rendered(ports=(port,), network="host")
 
@@ -160,10 +155,7 @@ def test_an_empty_folder_covers_what_is_private():
 
 def test_a_folder_in_memory_has_its_options():
     """Nothing in it is run, nor copied from the image, unless it says so."""
-    plain, full = (
-        Tmpfs(target="/run"),
-        Tmpfs(target="/c", size=64, mode=0o750, exec=True),
-    )
+    plain, full = (Tmpfs(target="/run"), Tmpfs(target="/c", size=64, mode=0o750, exec=True))
     first, second = rendered(tmpfs=(plain, full))["mounts"]
     usual = ["rw", "nosuid", "nodev", "notmpcopyup", "noexec", "mode=1777"]
     assert first["Options"] == usual
@@ -200,10 +192,7 @@ def test_limits_that_are_not_named_are_no_wider_than_the_device_has():
     host = replace(HOST, ulimits=(("nofile", 9), ("nproc", 7)))
     workload = a_workload(ulimits={"nofile": Ulimit(soft=1, hard=2)})
     found = container_spec.render(a_replica(workload=workload), host)["r_limits"]
-    assert [(e["type"], e["soft"], e["hard"]) for e in found] == [
-        ("nofile", 1, 2),
-        ("nproc", 7, 7),
-    ]
+    assert [(e["type"], e["soft"], e["hard"]) for e in found] == [("nofile", 1, 2), ("nproc", 7, 7)]
     assert "r_limits" not in container_spec.render(a_replica(), host)
 
 
@@ -298,11 +287,7 @@ def test_what_shapes_a_container_is_drift(change):
         {"takers": 9},
         {"health": Health(tcp=":1")},
         {"failover": "available"},
-        {
-            "image": msgspec.structs.replace(
-                image(), tag="x", digest="sha256:" + "e" * 64
-            )
-        },
+        {"image": msgspec.structs.replace(image(), tag="x", digest="sha256:" + "e" * 64)},
     ],
 )
 def test_what_does_not_shape_a_container_is_no_drift(change):
@@ -323,9 +308,7 @@ def test_another_device_or_vault_is_drift():
 
 WORDS = st.from_regex(r"\A[a-z0-9]([a-z0-9-]{0,5}[a-z0-9])?\Z")
 PLACES = st.one_of(
-    st.integers(1, 20).map(lambda n: f".{n}"),
-    WORDS.map("@{}".format),
-    WORDS.map("~{}".format),
+    st.integers(1, 20).map(lambda n: f".{n}"), WORDS.map("@{}".format), WORDS.map("~{}".format)
 )
 
 
@@ -339,9 +322,7 @@ def test_no_two_replicas_share_a_name(drawn):
 
 def test_a_name_is_never_the_beginning_of_an_id():
     """Podman would take it for one, and remove another container."""
-    assert not set(container_spec.container_name(a_replica())) <= set(
-        "0123456789abcdef"
-    )
+    assert not set(container_spec.container_name(a_replica())) <= set("0123456789abcdef")
 
 
 def test_only_who_may_publish_figures_sees_the_socket():

@@ -22,9 +22,7 @@ def test_a_missing_program_is_named():
 
 def test_a_program_that_ends_with_1_is_there():
     """Its log says something else."""
-    assert (
-        exit_status.describe_exit(INIT, 1, "cannot open it") == "ended with exit code 1"
-    )
+    assert exit_status.describe_exit(INIT, 1, "cannot open it") == "ended with exit code 1"
 
 
 def test_out_of_memory_is_named_with_the_limit():

@@ -25,8 +25,5 @@ def test_a_log_may_be_in_memory():
 
 def test_a_file_says_whose_it_is_and_how_large_it_may_be():
     """Also after a restart of the daemon."""
-    assert log_config.parse_file_name("tutti-web_web.1_r1.33.log") == (
-        "tutti-web_web.1_r1",
-        33,
-    )
+    assert log_config.parse_file_name("tutti-web_web.1_r1.33.log") == ("tutti-web_web.1_r1", 33)
     assert log_config.parse_file_name("other.log") == ("", 0)

@@ -41,21 +41,17 @@ def test_what_another_mount_hides_is_not_covered_twice():
 
 def test_what_ran_with_a_private_folder_keeps_it():
     """Only an older version let it in, and it goes on."""
-    assert (
-        masked_paths.paths_to_mask([ContainerMount("/run/podman", "/p")], PRIVATE) == ()
-    )
+    assert masked_paths.paths_to_mask([ContainerMount("/run/podman", "/p")], PRIVATE) == ()
 
 
 def test_what_is_covered_is_found_again():
     """By what Podman shows of a container."""
     seen = [ContainerMount("/srv", "/host"), ContainerMount("", "/data")]
-    assert masked_paths.masked_host_paths(seen, ["/host/a/b", "/data/x"]) == (
-        "/srv/a/b",
-    )
+    assert masked_paths.masked_host_paths(seen, ["/host/a/b", "/data/x"]) == ("/srv/a/b",)
     places = masked_paths.paths_to_mask([ContainerMount("/", "/host")], PRIVATE)
-    assert set(
-        masked_paths.masked_host_paths([ContainerMount("/", "/host")], places)
-    ) < set(PRIVATE)
+    assert set(masked_paths.masked_host_paths([ContainerMount("/", "/host")], places)) < set(
+        PRIVATE
+    )
 
 
 folders = st.lists(st.sampled_from("ab"), max_size=3).map(lambda f: "/" + "/".join(f))

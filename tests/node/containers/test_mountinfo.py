@@ -14,9 +14,7 @@ not a line
 def test_the_deepest_mount_wins():
     """With its options, which say whether it can be swapped."""
     found = mountinfo.find_mount(MOUNTINFO, "/run/tutti/secrets/x")
-    assert found == mountinfo.Mount(
-        "/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap")
-    )
+    assert found == mountinfo.Mount("/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap"))
 
 
 def test_a_later_mount_covers_an_earlier_one_at_the_same_place():

@@ -22,9 +22,7 @@ async def test_what_is_raised_comes_back():
 async def test_a_slow_call_delays_no_other():
     """However many of them hang."""
     gate = threading.Event()
-    slow = [
-        asyncio.ensure_future(podman_api.run_in_thread(gate.wait)) for _ in range(20)
-    ]
+    slow = [asyncio.ensure_future(podman_api.run_in_thread(gate.wait)) for _ in range(20)]
     assert await podman_api.run_in_thread(int, "1") == 1
     gate.set()
     assert await asyncio.gather(*slow) == [True] * 20
@@ -61,7 +59,4 @@ def test_a_folder_that_the_device_lacks_is_told_in_words():
     """Podman's are those of the kernel."""
     said = b'{"message": "statfs /srv/my films: no such file or directory"}'
     told = podman_api.error_message(podman_api.PodmanReply(500, said))
-    assert (
-        told
-        == "/srv/my films does not exist on this device: create it, or use a volume"
-    )
+    assert told == "/srv/my films does not exist on this device: create it, or use a volume"

@@ -160,6 +160,4 @@ async def test_a_probe_of_its_own_published_port_needs_no_host_access():
         server(b"HTTP/1.1 200 OK\r\n\r\n") as container_port,
     ):
         ports = (Port(host=host_port, container=container_port),)
-        assert (
-            await ask(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""
-        )
+        assert await ask(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""

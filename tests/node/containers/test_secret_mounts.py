@@ -31,9 +31,7 @@ def test_a_folder_inside_a_mounted_one_is_part_of_it():
 
 def test_a_file_lies_where_its_mount_shows_it():
     """Below its container's own folder."""
-    places = secret_mounts.host_file_paths(
-        "/v", "c1", ["/run/secrets/db/b", "/run/secrets/a"]
-    )
+    places = secret_mounts.host_file_paths("/v", "c1", ["/run/secrets/db/b", "/run/secrets/a"])
     assert places == {
         "/run/secrets/db/b": "/v/c1/run_secrets/db/b",
         "/run/secrets/a": "/v/c1/run_secrets/a",
@@ -41,16 +39,7 @@ def test_a_file_lies_where_its_mount_shows_it():
 
 
 @pytest.mark.parametrize(
-    "target",
-    [
-        "token",
-        "",
-        "/",
-        "/run/../token",
-        "/run//token",
-        "/run/secrets/",
-        "/a/.",
-    ],
+    "target", ["token", "", "/", "/run/../token", "/run//token", "/run/secrets/", "/a/."]
 )
 def test_a_target_that_is_no_file_in_a_folder_is_refused(target):
     """With an example of one that is."""
@@ -77,10 +66,7 @@ def test_no_two_folders_share_a_place(one, other):
 def test_a_variable_is_a_file_that_a_shell_reads():
     """The words of the program stay as they are."""
     targets = ["$B", "/run/secrets/a", "$A"]
-    assert secret_mounts.secret_folders(targets) == (
-        "/run/secrets",
-        "/run/tutti-secrets",
-    )
+    assert secret_mounts.secret_folders(targets) == ("/run/secrets", "/run/tutti-secrets")
     places = secret_mounts.host_file_paths("/v", "c", ["$A"])
     assert places == {"$A": "/v/c/run_tutti-secrets/A"}
     shell, _, script, _, *program = secret_mounts.wrap_command(targets, ["run", "a b"])
@@ -114,9 +100,7 @@ def test_a_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
     """The image has /app, /tls has a plain file, and /data is a volume."""
     volumes = (Volume(source="data", target="/data"),)
     workload = builders.workload("web", secrets=secrets, volumes=volumes)
-    assert (
-        secret_mounts.unmountable_folders(workload, {"/app"}, ["/tls/cert"]) == expected
-    )
+    assert secret_mounts.unmountable_folders(workload, {"/app"}, ["/tls/cert"]) == expected
 
 
 @pytest.mark.parametrize(
@@ -130,6 +114,4 @@ def test_a_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
 )
 def test_the_images_shell_is_used_where_it_is_enough(environment, has_shell, expected):
     """Containers that work with their own shell do not get another one."""
-    assert (
-        secret_mounts.needs_device_shell(environment, has_shell=has_shell) is expected
-    )
+    assert secret_mounts.needs_device_shell(environment, has_shell=has_shell) is expected

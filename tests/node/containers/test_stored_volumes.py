@@ -31,9 +31,7 @@ def volume(revision: int, generation: int = 0) -> ImageVolume:
     )
 
 
-def sibling(
-    version: int, mounted: ImageVolume, *, is_replaced: bool
-) -> SiblingContainer:
+def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SiblingContainer:
     """Return a running container of the same slot."""
     volumes = frozenset({mounted.data})
     return SiblingContainer(
@@ -69,12 +67,7 @@ def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
 def test_a_record_whose_data_was_removed_is_not_a_volume():
     """`podman volume rm` must not leave an entry that claims to hold data."""
     adopted = replace(volume(1), data=ANONYMOUS)
-    assert (
-        VolumeListing(
-            [PodmanVolume(adopted.record, adopted.labels)]
-        ).deployment_volumes()
-        == ()
-    )
+    assert VolumeListing([PodmanVolume(adopted.record, adopted.labels)]).deployment_volumes() == ()
 
 
 def test_a_new_volume_does_not_take_the_name_of_an_existing_one():
@@ -83,9 +76,7 @@ def test_a_new_volume_does_not_take_the_name_of_an_existing_one():
     assert VolumeListing([PodmanVolume(taken)]).new(SLOT, "/data", 1).data != taken
 
 
-@given(
-    st.from_regex(names.NAME_PATTERN, fullmatch=True), st.sampled_from(".@~"), st.text()
-)
+@given(st.from_regex(names.NAME_PATTERN, fullmatch=True), st.sampled_from(".@~"), st.text())
 def test_every_image_volume_has_a_name_that_commands_accept(workload, mark, path):
     """`edgectl cp` and `volumes remove` take DEPLOYMENT/VOLUME@NODE."""
     slot = f"web/{workload}{mark}1"

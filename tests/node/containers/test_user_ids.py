@@ -34,9 +34,7 @@ def test_users_are_found_as_podman_finds_them(user, expected):
     assert user_ids.resolve(user, PASSWD, GROUP) == expected
 
 
-@pytest.mark.parametrize(
-    "user", ["nobody", "web:nogroup", "4294967295", "1:4294967295"]
-)
+@pytest.mark.parametrize("user", ["nobody", "web:nogroup", "4294967295", "1:4294967295"])
 def test_an_unknown_user_is_refused(user):
     """A secret must not become somebody else's."""
     with pytest.raises(ConfigError, match="cannot give secrets"):

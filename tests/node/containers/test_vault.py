@@ -67,9 +67,7 @@ def test_a_strict_umask_does_not_lock_containers_out(vault):
     before = os.umask(0o077)
     try:
         vault.prepare("c", ["/run/secrets/db/x", "/run/secrets/y"])
-        vault.write_secrets(
-            "c", {"/run/secrets/db/x": b"", "/run/secrets/y": b""}, OWNER, "p"
-        )
+        vault.write_secrets("c", {"/run/secrets/db/x": b"", "/run/secrets/y": b""}, OWNER, "p")
     finally:
         os.umask(before)
     folder = vault.root / "c/run_secrets/db"
@@ -137,9 +135,7 @@ def test_two_folders_of_one_container_are_two_places(vault):
     """Each is mounted by itself."""
     vault.write_secrets("c", {"/a/b/x": b"1", "/a_b/x": b"2"}, OWNER, "p")
     assert {
-        name: content
-        for name, content in files_of(vault).items()
-        if "_digest" not in name
+        name: content for name, content in files_of(vault).items() if "_digest" not in name
     } == {"c/a_b/x": b"1", "c/a__b/x": b"2"}
 
 

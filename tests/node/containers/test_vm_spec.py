@@ -9,14 +9,7 @@ from node.containers import container_spec
 from node.device.passthrough import DeviceNode, ResolvedDevice
 from node.images import retention
 from tests.support.planning import Device
-from tests.support.replicas import (
-    HOST,
-    PodmanModel,
-    a_replica,
-    a_workload,
-    image,
-    image_id,
-)
+from tests.support.replicas import HOST, PodmanModel, a_replica, a_workload, image, image_id
 
 TILL = a_workload(disk=image(7), resources=Resources(memory=128 * MIB))
 REPLICA = a_replica(workload=TILL)
@@ -33,9 +26,7 @@ def test_qemu_has_room_beside_the_guest_and_no_powers():
 
 def test_kvm_is_passed_on_where_it_is():
     """With the group that may use it."""
-    kvm = ResolvedDevice(
-        path="/dev/kvm", nodes=(DeviceNode(major=10, minor=232, group=36),)
-    )
+    kvm = ResolvedDevice(path="/dev/kvm", nodes=(DeviceNode(major=10, minor=232, group=36),))
     spec = container_spec.render(REPLICA, HOST, devices={"/dev/kvm": kvm})
     assert spec["devices"] == [{"path": "/dev/kvm:/dev/kvm:rwm"}]
     assert "36" in spec["groups"]
@@ -60,18 +51,14 @@ def test_files_of_the_guest_hide_none_of_qemu():
 def test_another_disk_or_port_is_another_machine(changes):
     """QEMU learns of them when it starts; plan and device agree on that."""
     other = a_replica(workload=replace(TILL, **changes))
-    assert container_spec.spec_digest(other, HOST) != container_spec.spec_digest(
-        REPLICA, HOST
-    )
+    assert container_spec.spec_digest(other, HOST) != container_spec.spec_digest(REPLICA, HOST)
     assert not replacement.keeps_container(TILL, other.workload)
 
 
 def test_a_new_secret_boots_the_guest_anew():
     """It would not see it otherwise."""
     other = replace(REPLICA, secrets="newer")
-    assert container_spec.spec_digest(other, HOST) != container_spec.spec_digest(
-        REPLICA, HOST
-    )
+    assert container_spec.spec_digest(other, HOST) != container_spec.spec_digest(REPLICA, HOST)
 
 
 @pytest.mark.parametrize("is_ours", [True, False])
@@ -86,7 +73,5 @@ def test_both_images_are_fetched_also_for_a_neighbours_machine(is_ours):
 
 def test_both_images_are_kept():
     """Podman knows of QEMU's alone that a container uses it."""
-    held = retention.RetentionInput(
-        replicas=[REPLICA], deployments={}, revisions={}, proved={}
-    )
+    held = retention.RetentionInput(replicas=[REPLICA], deployments={}, revisions={}, proved={})
     assert retention.retained_images(held, "amd64").needed == BOTH

@@ -48,17 +48,11 @@ def test_without_a_clock_all_stays_as_it_is():
 def test_others_run_always():
     """And wake nobody."""
     always = a_replica()
-    assert active_hours.mark_paused([always], 0.0, frozenset(), has_clock=True) == (
-        always,
-    )
+    assert active_hours.mark_paused([always], 0.0, frozenset(), has_clock=True) == (always,)
     assert active_hours.next_change_at([always], 0.0) is None
 
 
 def test_a_device_is_woken_when_hours_begin_and_end():
     """And not in between."""
-    assert active_hours.next_change_at([OPEN], at("2026-12-18T06:00")) == at(
-        "2026-12-18T07:00"
-    )
-    assert active_hours.next_change_at([OPEN], at("2026-12-18T09:00")) == at(
-        "2026-12-18T19:00"
-    )
+    assert active_hours.next_change_at([OPEN], at("2026-12-18T06:00")) == at("2026-12-18T07:00")
+    assert active_hours.next_change_at([OPEN], at("2026-12-18T09:00")) == at("2026-12-18T19:00")

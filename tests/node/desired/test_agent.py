@@ -30,12 +30,7 @@ def folder(tmp_path):
     keys = identity.create(tmp_path / KEYS, os.urandom)
     device = opened(tmp_path)
     member = documents.Member(
-        fleet=a.FLEET,
-        device=keys.device,
-        name="n1",
-        version=1,
-        voucher="v1",
-        keys=keys.public,
+        fleet=a.FLEET, device=keys.device, name="n1", version=1, voucher="v1", keys=keys.public
     )
     signed = documents.sign(member, a.JOIN, keys.sign)
     for each in (a.signed(a.trusted()), a.signed(a.voucher()), signed):
@@ -65,9 +60,7 @@ ALONE = SiteDecision(permits=Any())
 def agent(folder, site: SiteDecision = ALONE) -> Agent:
     """Return the agent of a fresh start."""
     log = journal.load(folder / "events.jsonl")
-    return Agent(
-        device=opened(folder), journal=log, facts=a.facts(), site_decision=site
-    )
+    return Agent(device=opened(folder), journal=log, facts=a.facts(), site_decision=site)
 
 
 def assigned(who: Agent, *places: object, seq: int = 1) -> bytes:
@@ -133,9 +126,7 @@ def test_the_report_lists_what_is_held(folder):
     """The hub learns which documents it need not send."""
     who = agent(folder)
     who.receive(envelope.bundle([a.signed(a.deployment())]))
-    report = who.build_report(
-        counter=(1, 2), instance="i", address="10.0.0.1", replicas=()
-    )
+    report = who.build_report(counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
     assert "deployment/web" in {each.stream for each in report.held}
     assert (report.boot, report.seq, report.address) == (1, 2, "10.0.0.1")
 
@@ -171,9 +162,7 @@ def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
     who.receive(envelope.bundle([box, a.signed(made), place]))
     who.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
     assert not list((folder / "documents").glob("secret+*"))
-    assert not [
-        each for each in who.stored_documents() if each.stream.startswith("secret/")
-    ]
+    assert not [each for each in who.stored_documents() if each.stream.startswith("secret/")]
     assert not who.receiver.needs_resend
     again = a.deployment("sensor", 3, workloads=(workload,))
     place = assigned(who, a.place("sensor/reader.1", 3), seq=2)
@@ -219,9 +208,7 @@ def test_a_secret_that_vanished_from_disk_is_a_named_refusal(folder):
         path.unlink()
     workload = a.workload("reader", secrets={"token": "/run/s/token"})
     made = a.deployment("sensor", workloads=(workload,))
-    who.receive(
-        envelope.bundle([a.signed(made), assigned(who, a.place("sensor/reader.1"))])
-    )
+    who.receive(envelope.bundle([a.signed(made), assigned(who, a.place("sensor/reader.1"))]))
     with pytest.raises(TrustError, match="not on this disk"):
         who.open_secrets(who.replicas()[0])
 

@@ -38,26 +38,20 @@ def reasons(result: assigned.ValidatedAssignment) -> list[str]:
 
 def test_both_words_together_start_a_replica():
     """A place in a held deployment, assigned by the hub, is run."""
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.1")), law(WEB, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.1")), law(WEB, HERE))
     assert result.places == {"web/web.1": a.place("web/web.1")}
     assert not result.refused
 
 
 def test_a_place_without_the_operators_deployment_is_refused():
     """The hub alone starts nothing."""
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.1")), law({}, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.1")), law({}, HERE))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
 def test_more_replicas_than_signed_are_refused():
     """The fourth of three is the hub's invention."""
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.4")), law(WEB, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.4")), law(WEB, HERE))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
@@ -71,18 +65,14 @@ def test_a_slot_of_another_workload_is_refused():
 def test_a_required_label_this_node_lacks_is_refused():
     """Labels are the operator's: the hub cannot place around them."""
     limited = {"web": a.deployment(workloads=(a.workload(require={"gpu": "yes"}),))}
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.1")), law(limited, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.1")), law(limited, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
 def test_a_site_beyond_the_signed_ones_is_refused():
     """Sites limit as labels do."""
     limited = {"web": a.deployment(workloads=(a.workload(sites=("lab",)),))}
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.1")), law(limited, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.1")), law(limited, HERE))
     assert reasons(result) == ["out-of-limits"]
 
 
@@ -98,9 +88,7 @@ def test_an_every_slot_is_for_the_node_it_names():
 def test_a_numbered_slot_is_none_of_a_workload_of_every_device():
     """It would be one too many."""
     everywhere = {"web": a.deployment(workloads=(a.workload(every="*"),))}
-    result = assigned.apply_assignment(
-        {}, assignment(a.place("web/web.1")), law(everywhere, HERE)
-    )
+    result = assigned.apply_assignment({}, assignment(a.place("web/web.1")), law(everywhere, HERE))
     assert (result.places, reasons(result)) == ({}, ["out-of-limits"])
 
 
@@ -111,13 +99,8 @@ def test_a_relabelled_node_ends_an_older_revision_too():
     held = {"web/web@n1": a.place("web/web@n1")}
     revisions = {("web", 1): old, ("web", 2): new}
     bare = DeviceStatus(name="n1", site="home", labels={})
-    assert not assigned.apply_assignment(
-        held, None, law({"web": new}, bare, revisions)
-    ).places
-    assert (
-        assigned.apply_assignment(held, None, law({"web": new}, HERE, revisions)).places
-        == held
-    )
+    assert not assigned.apply_assignment(held, None, law({"web": new}, bare, revisions)).places
+    assert assigned.apply_assignment(held, None, law({"web": new}, HERE, revisions)).places == held
     assert assigned.apply_assignment(held, None, law({"web": new}, bare)).places == held
 
 
@@ -151,9 +134,7 @@ def test_a_newer_deployment_alone_changes_nothing():
 def test_an_older_revision_is_never_started():
     """Assigning what was replaced is refused; what runs stays."""
     held = {"web/web.1": a.place("web/web.1", 2)}
-    result = assigned.apply_assignment(
-        held, assignment(a.place("web/web.1", 1)), law(WEB2, HERE)
-    )
+    result = assigned.apply_assignment(held, assignment(a.place("web/web.1", 1)), law(WEB2, HERE))
     assert (result.places, reasons(result)) == (held, ["out-of-limits"])
 
 
@@ -188,11 +169,7 @@ def test_without_the_hub_the_share_stays():
 
 
 STAGED = a.deployment(
-    "web",
-    2,
-    workloads=(a.workload("web", replicas=3),),
-    rollout=a.rollout(),
-    fallback=1,
+    "web", 2, workloads=(a.workload("web", replicas=3),), rollout=a.rollout(), fallback=1
 )
 STAGED2 = {"web": STAGED}
 BOTH = {("web", 1): WEB["web"], ("web", 2): STAGED}
@@ -224,9 +201,7 @@ def test_the_version_before_is_placed_while_its_document_is_here():
     offered = assignment(a.place("web/web.1", 1))
     result = assigned.apply_assignment({}, offered, law(STAGED2, LATER_WAVE, BOTH))
     assert result.places == HELD
-    result = assigned.apply_assignment(
-        {}, offered, law(STAGED2, LATER_WAVE, {("web", 2): STAGED})
-    )
+    result = assigned.apply_assignment({}, offered, law(STAGED2, LATER_WAVE, {("web", 2): STAGED}))
     assert (dict(result.places), reasons(result)) == ({}, ["out-of-limits"])
 
 
@@ -247,10 +222,7 @@ def test_going_back_needs_a_cause_and_a_bad_version_is_one():
     result = assigned.apply_assignment(held, offered, law(STAGED2, HERE, BOTH))
     assert (result.places, reasons(result)) == (held, ["out-of-limits"])
     known = staged(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_assignment(held, offered, law(STAGED2, known, BOTH)).places
-        == HELD
-    )
+    assert assigned.apply_assignment(held, offered, law(STAGED2, known, BOTH)).places == HELD
 
 
 def test_a_slot_that_the_version_before_had_not_may_go_with_the_bad_one():
@@ -261,10 +233,7 @@ def test_a_slot_that_the_version_before_had_not_may_go_with_the_bad_one():
     result = assigned.apply_assignment(held, offered, law(STAGED2, HERE, one))
     assert set(result.places) == set(held)
     known = staged(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_assignment(held, offered, law(STAGED2, known, one)).places
-        == HELD
-    )
+    assert assigned.apply_assignment(held, offered, law(STAGED2, known, one)).places == HELD
 
 
 def test_a_slot_that_the_version_before_has_elsewhere_may_go_with_the_bad_one():
@@ -275,12 +244,7 @@ def test_a_slot_that_the_version_before_has_elsewhere_may_go_with_the_bad_one():
     result = assigned.apply_assignment(held, assignment(), law(STAGED2, HERE, narrow))
     assert (result.places, reasons(result)) == (held, ["takes-away"])
     known = staged(HERE, failed_revisions=frozenset({("web", 2)}))
-    assert (
-        assigned.apply_assignment(
-            held, assignment(), law(STAGED2, known, narrow)
-        ).places
-        == {}
-    )
+    assert assigned.apply_assignment(held, assignment(), law(STAGED2, known, narrow)).places == {}
 
 
 def test_a_switch_that_waits_for_its_window_is_told_apart():
@@ -288,9 +252,7 @@ def test_a_switch_that_waits_for_its_window_is_told_apart():
     rollout = a.rollout(window=Window(opens="0 3 * * *", lasts=3_600.0))
     newest = structs.replace(STAGED, rollout=rollout)
     wanted = a.place("web/web.1", 2)
-    result = assigned.apply_assignment(
-        HELD, assignment(wanted), law({"web": newest}, HERE, BOTH)
-    )
+    result = assigned.apply_assignment(HELD, assignment(wanted), law({"web": newest}, HERE, BOTH))
     assert (result.places, result.refused) == (HELD, ())
     assert result.deferred == {"web/web.1": wanted}
     moved = assigned.apply_failover(result, HELD, law({"web": newest}, HERE, BOTH))
@@ -334,9 +296,9 @@ def test_a_share_computed_twice_is_the_same(before, offered):
     """The second run finds nothing to change."""
     held = {each.slot: each for each in before}
     once = assigned.apply_assignment(held, assignment(*offered), law(WEB2, HERE))
-    assert assigned.apply_assignment(
-        once.places, assignment(*offered), law(WEB2, HERE)
-    ).places == (once.places)
+    assert assigned.apply_assignment(once.places, assignment(*offered), law(WEB2, HERE)).places == (
+        once.places
+    )
 
 
 @given(st.lists(places, max_size=4), st.lists(places, max_size=4), st.booleans())
@@ -344,12 +306,8 @@ def test_a_staged_share_computed_twice_is_the_same(before, offered, first):
     """And a later wave never gets the newest from a hub alone."""
     here = HERE if first else LATER_WAVE
     held = {each.slot: each for each in before}
-    once = assigned.apply_assignment(
-        held, assignment(*offered), law(STAGED2, here, BOTH)
-    )
-    again = assigned.apply_assignment(
-        once.places, assignment(*offered), law(STAGED2, here, BOTH)
-    )
+    once = assigned.apply_assignment(held, assignment(*offered), law(STAGED2, here, BOTH))
+    again = assigned.apply_assignment(once.places, assignment(*offered), law(STAGED2, here, BOTH))
     assert again.places == once.places
     if not first:
         had = {slot for slot, each in held.items() if each.version == 2}
@@ -367,13 +325,9 @@ def test_a_hub_scales_only_within_the_signed_range():
 
 
 def test_a_job_may_be_taken_away_only_to_follow_its_service():
-    notes = law(
-        {"notes": a.deployment("notes", workloads=(backup(), database()))}, HERE
-    )
+    notes = law({"notes": a.deployment("notes", workloads=(backup(), database()))}, HERE)
     job, service = a.place("notes/backup.1"), a.place("notes/db.1")
-    beside = assigned.apply_assignment(
-        {job.slot: job, service.slot: service}, assignment(), notes
-    )
+    beside = assigned.apply_assignment({job.slot: job, service.slot: service}, assignment(), notes)
     assert set(beside.places) == {job.slot, service.slot}
     alone = assigned.apply_assignment({job.slot: job}, assignment(), notes)
     assert (alone.places, alone.refused) == ({}, ())

@@ -13,9 +13,7 @@ SLOT = "web/web.1"
 HERE = DeviceStatus(name="n1", site="home", labels={})
 SHAPE = a.workload(failover="available")
 OLD = a.deployment(workloads=(SHAPE,))
-NEW = a.deployment(
-    "web", 2, workloads=(SHAPE,), rollout=a.rollout(order="stop-first"), fallback=1
-)
+NEW = a.deployment("web", 2, workloads=(SHAPE,), rollout=a.rollout(order="stop-first"), fallback=1)
 HELD = {SLOT: a.place(SLOT)}
 GIVEN = a.assignment(a.Device("n1"), replicas=(a.place(SLOT, 2),))
 

@@ -11,8 +11,7 @@ from tests.support.builders import deployment
 from tests.support.stateful import DATA
 
 SENSOR = a.deployment(
-    "sensor",
-    workloads=(a.workload("reader", replicas=1, secrets={"token": "/run/s/token"}),),
+    "sensor", workloads=(a.workload("reader", replicas=1, secrets={"token": "/run/s/token"}),)
 )
 PLACE = a.place("sensor/reader.1")
 
@@ -34,12 +33,8 @@ def test_a_missing_secret_is_waited_for():
 
 def test_a_rotated_secret_shows_in_the_digest():
     """Another version is another digest, so that the vault is refilled."""
-    (one,) = desired_replicas.build_replicas(
-        [PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 1}
-    )
-    (two,) = desired_replicas.build_replicas(
-        [PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 2}
-    )
+    (one,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 1})
+    (two,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 2})
     assert one.secrets != two.secrets
     assert not one.waits_for
 
@@ -47,10 +42,7 @@ def test_a_rotated_secret_shows_in_the_digest():
 def test_a_revision_that_is_not_kept_is_left_out():
     """No signed workload, no replica."""
     assert (
-        desired_replicas.build_replicas(
-            [a.place("web/web.1", 2)], {("web", 1): SENSOR}, {}
-        )
-        == ()
+        desired_replicas.build_replicas([a.place("web/web.1", 2)], {("web", 1): SENSOR}, {}) == ()
     )
 
 
@@ -59,9 +51,7 @@ def test_a_rollout_decides_what_starts_first_and_what_has_proved_itself():
     staged = a.deployment(version=2, rollout=a.rollout())
     places = (a.place("web/web.1", 2), a.place("web/web.2", 2))
     revisions = {("web", 2): staged}
-    first, second = desired_replicas.build_replicas(
-        places, revisions, {}, {"web/web.1": 2}
-    )
+    first, second = desired_replicas.build_replicas(places, revisions, {}, {"web/web.1": 2})
     assert (first.starts_first, first.has_baked) == (True, True)
     assert (second.starts_first, second.has_baked) == (True, False)
     plain = {("web", 2): a.deployment(version=2)}
@@ -96,17 +86,13 @@ def test_what_is_held_is_not_read_again_and_what_is_not_used_goes():
 
 def test_texts_have_the_values_of_this_device():
     """One whose label was lost waits: what runs has the value, and is let be."""
-    workload = a.workload(
-        "web", env={"A": "@{table} @{site}"}, values=("site", "table")
-    )
+    workload = a.workload("web", env={"A": "@{table} @{site}"}, values=("site", "table"))
     held = {("web", 1): deployment(workloads=(workload,))}
     (replica,) = desired_replicas.build_replicas([a.place("web/web.1", 1)], held, {})
     standing = DeviceStatus(name="n1", site="lab", labels={"table": "12"})
     (found,) = desired_replicas.substitute_labels([replica], standing)
     assert (found.workload.env, found.waits_for) == ({"A": "12 lab"}, "")
-    (found,) = desired_replicas.substitute_labels(
-        [replica], structs.replace(standing, labels={})
-    )
+    (found,) = desired_replicas.substitute_labels([replica], structs.replace(standing, labels={}))
     assert "label table is missing" in found.waits_for
 
 

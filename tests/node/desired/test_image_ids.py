@@ -19,10 +19,7 @@ def test_what_was_found_out_outlives_a_restart(tmp_path):
     known = ImageIdCache(tmp_path)
     replica = a_replica(workload=a_workload(image=LATER))
     assert known.apply_to([replica]) == (a_replica(),)
-    assert (known.resolve(MANIFEST), known.resolve(image_id())) == (
-        image_id(),
-        image_id(),
-    )
+    assert (known.resolve(MANIFEST), known.resolve(image_id())) == (image_id(), image_id())
 
 
 def test_a_damaged_file_is_as_good_as_none(tmp_path):

@@ -32,9 +32,7 @@ def test_neighbours_are_not_listed_one_by_one():
     own = {"trust", "voucher/v1", f"member/{N1.id}", f"node/{N1.id}"}
     shared = {"deployment/web", "voters/home", "plan/home"}
     assert streams(ledger) == own | shared
-    plan = next(
-        e for e in inventory.stored_documents(ledger, set()) if e.stream == "plan/home"
-    )
+    plan = next(e for e in inventory.stored_documents(ledger, set()) if e.stream == "plan/home")
     assert (plan.version, plan.digest) == (7, a.digest(PLAN))
 
 

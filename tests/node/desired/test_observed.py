@@ -8,8 +8,4 @@ def test_a_slot_serves_in_the_version_that_is_healthy():
     """A copy that starts serves nobody yet."""
     starting = a.status("web/web.2", 3, healthy=False)
     here = ObservedState(statuses=(a.status("web/web.1", 2), starting))
-    assert [here.healthy_revision(f"web/web.{number}") for number in (1, 2, 3)] == [
-        2,
-        0,
-        0,
-    ]
+    assert [here.healthy_revision(f"web/web.{number}") for number in (1, 2, 3)] == [2, 0, 0]

@@ -15,9 +15,7 @@ N1, N2, N3 = (a.Device(f"n{n}") for n in (1, 2, 3))
 
 def intake() -> DocumentVerifier:
     """Return the gate of n1 after its enrolment."""
-    return DocumentVerifier(
-        ledger=a.ledger_of(a.enrolled(N1), me=N1.id, counts_uses=False)
-    )
+    return DocumentVerifier(ledger=a.ledger_of(a.enrolled(N1), me=N1.id, counts_uses=False))
 
 
 def test_a_bundle_is_accepted_in_order():
@@ -199,9 +197,5 @@ def test_what_cannot_run_here_is_reported_with_its_reason():
     both = [a.signed(a.deployment()), a.signed(a.assignment(N1, replicas=places))]
     gate.receive(envelope.bundle(both), a.NOW)
     (status,) = gate.rejected_statuses(())
-    assert (status.slot, status.state, status.reason) == (
-        "web/web.1",
-        "failed",
-        "it looks",
-    )
+    assert (status.slot, status.state, status.reason) == ("web/web.1", "failed", "it looks")
     assert gate.rejected_statuses([status]) == ()

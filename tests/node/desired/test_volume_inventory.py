@@ -91,10 +91,6 @@ def test_a_volume_that_a_fresh_one_replaced_is_reported_and_detached():
     new = StoredVolume("notes", "db-1-new", "notes/db.1")
     for mounted, unmounted in ((old, new), (new, old)):
         running = a_container(a_replica("notes/db.1"), volumes=(mounted.data,))
-        reported = volume_inventory.volume_statuses(
-            [old, new], (), NOTES, [], [running]
-        )
+        reported = volume_inventory.volume_statuses([old, new], (), NOTES, [], [running])
         node = NodeView(name="n1", site="home", volumes=reported)
-        assert left_behind.detached_volumes(NOTES, [node]) == (
-            f"notes/{unmounted.volume}@n1",
-        )
+        assert left_behind.detached_volumes(NOTES, [node]) == (f"notes/{unmounted.volume}@n1",)

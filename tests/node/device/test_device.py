@@ -16,11 +16,7 @@ def join(fleet: str = a.FLEET) -> joinfile.JoinFile:
     """Return a join file of a fleet."""
     voucher = documents.sign(a.voucher(fleet=fleet), a.OPERATOR)
     return joinfile.JoinFile(
-        fleet=fleet,
-        root=a.empty_ledger().anchor,
-        hubs=(),
-        seed=a.JOIN.seed,
-        voucher=voucher,
+        fleet=fleet, root=a.empty_ledger().anchor, hubs=(), seed=a.JOIN.seed, voucher=voucher
     )
 
 

@@ -7,9 +7,7 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 from tests.support.replicas import a_workload
 
-WIDE = FreeSpace(
-    disk_free=2048 * MIB, memory_total=1024 * MIB, memory_available=512 * MIB
-)
+WIDE = FreeSpace(disk_free=2048 * MIB, memory_total=1024 * MIB, memory_available=512 * MIB)
 
 
 def test_enough_room_is_no_problem():

@@ -23,8 +23,7 @@ UDP = """  sl  local_address rem_address   st tx_queue rx_queue tr
 
 
 @pytest.mark.parametrize(
-    ("machine", "expected"),
-    [("x86_64", "amd64"), ("aarch64", "arm64"), ("mips", "mips")],
+    ("machine", "expected"), [("x86_64", "amd64"), ("aarch64", "arm64"), ("mips", "mips")]
 )
 def test_architectures_are_spelled_as_images_spell_them(machine, expected):
     """An unknown one is told as it is."""
@@ -32,8 +31,7 @@ def test_architectures_are_spelled_as_images_spell_them(machine, expected):
 
 
 @pytest.mark.parametrize(
-    ("machine", "runs"),
-    [("aarch64", "arm/v7"), ("armv7l", "arm/v7"), ("armv6l", "arm/v6")],
+    ("machine", "runs"), [("aarch64", "arm/v7"), ("armv7l", "arm/v7"), ("armv6l", "arm/v6")]
 )
 def test_a_32_bit_system_runs_32_bit_images(machine, runs):
     """Also on a 64-bit kernel, as Raspberry Pi OS has it."""

@@ -10,9 +10,7 @@ def test_events_are_read_back(tmp_path):
     """A restart keeps the story."""
     log = journal.load(tmp_path / "events.jsonl")
     log.add("refused", "web", "not signed", 1.0)
-    assert [each.text for each in journal.load(tmp_path / "events.jsonl").events] == [
-        "not signed"
-    ]
+    assert [each.text for each in journal.load(tmp_path / "events.jsonl").events] == ["not signed"]
 
 
 def test_the_same_sentence_is_written_once_a_minute(tmp_path):

@@ -3,16 +3,11 @@
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
 
-STICK = ResolvedDevice(
-    path="/dev/ttyUSB0", nodes=(DeviceNode(major=188, minor=0, group=20),)
-)
+STICK = ResolvedDevice(path="/dev/ttyUSB0", nodes=(DeviceNode(major=188, minor=0, group=20),))
 SOUND = ResolvedDevice(
     path="/dev/snd",
     is_folder=True,
-    nodes=(
-        DeviceNode(major=116, minor=1, group=29),
-        DeviceNode(major=116, minor=2, group=0),
-    ),
+    nodes=(DeviceNode(major=116, minor=1, group=29), DeviceNode(major=116, minor=2, group=0)),
 )
 BY_ID = "/dev/serial/by-id/usb-stick"
 
@@ -52,9 +47,7 @@ def test_a_container_is_made_anew_when_its_name_stands_for_another_device():
     """Not while the stick is out: it may come back as it was."""
     then = passthrough.encode_label({BY_ID: STICK, "/dev/snd": SOUND, "/dev/kvm": None})
     assert passthrough.names_in_label(then) == (BY_ID,)
-    moved = ResolvedDevice(
-        path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),)
-    )
+    moved = ResolvedDevice(path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),))
     assert not passthrough.numbers_differ(then, then)
     assert not passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: None}))
     assert passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: moved}))

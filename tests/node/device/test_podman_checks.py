@@ -36,13 +36,9 @@ def test_a_missing_program_is_named_with_its_package():
 
 def test_a_podman_for_another_system_is_named():
     """It would fetch images that were not signed for this device."""
-    found = podman_checks.find_problem(
-        info(arch="arm"), "arm64", {"iptables"}.__contains__
-    )
+    found = podman_checks.find_problem(info(arch="arm"), "arm64", {"iptables"}.__contains__)
     assert "Podman is built for arm, edge-node for arm64" in found
-    assert not podman_checks.find_problem(
-        info(arch="arm"), "arm/v7", {"iptables"}.__contains__
-    )
+    assert not podman_checks.find_problem(info(arch="arm"), "arm/v7", {"iptables"}.__contains__)
 
 
 def test_a_podman_without_roots_rights_is_named():

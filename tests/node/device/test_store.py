@@ -136,8 +136,7 @@ def test_a_box_that_comes_before_the_next_deployment_of_its_name_stays(tmp_path)
     store.prune(book, ())
     assert store.lacks_secrets_for(a.deployment(version=3))
     store.save_documents(
-        DocumentVerifier(ledger=book).receive(envelope.bundle([TOKEN]), a.NOW).known,
-        book,
+        DocumentVerifier(ledger=book).receive(envelope.bundle([TOKEN]), a.NOW).known, book
     )
     store.prune(book, ())
     assert boxes(tmp_path) == ["web/token"]

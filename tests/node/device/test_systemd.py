@@ -59,12 +59,8 @@ def test_nobody_listening_is_no_fault(tmp_path):
     assert not gone.exists()
 
 
-@pytest.mark.parametrize(
-    ("said", "seconds"), [("90000000", 30.0), ("", 0.0), ("soon", 0.0)]
-)
+@pytest.mark.parametrize(("said", "seconds"), [("90000000", 30.0), ("", 0.0), ("soon", 0.0)])
 def test_signs_of_life_come_three_times_as_often_as_asked(said, seconds):
     """One may get lost in a busy moment."""
-    assert systemd.watchdog_interval(
-        {systemd.WATCHDOG_VARIABLE: said}
-    ) == pytest.approx(seconds)
+    assert systemd.watchdog_interval({systemd.WATCHDOG_VARIABLE: said}) == pytest.approx(seconds)
     assert systemd.watchdog_interval({}) == 0.0

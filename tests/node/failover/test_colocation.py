@@ -19,9 +19,7 @@ from tests.support import builders as a
 
 ME, HOLDER = "d-1", "d-2"
 DB, WEB = SLOTS = Slot("shop/db.1"), Slot("shop/web.1")
-RUNS = LocalReplicaState(
-    is_running=True, is_healthy=True, running_for=50.0, is_prepared=True
-)
+RUNS = LocalReplicaState(is_running=True, is_healthy=True, running_for=50.0, is_prepared=True)
 
 
 def scene(state: PeerState, *, memory: int = 1024, **changes: Any) -> FailoverInput:
@@ -60,9 +58,7 @@ def scene(state: PeerState, *, memory: int = 1024, **changes: Any) -> FailoverIn
     return FailoverInput(**(given | changes))
 
 
-def stepped(
-    failover: FailoverMachine, seen: FailoverInput, *times: float
-) -> FailoverOutcome:
+def stepped(failover: FailoverMachine, seen: FailoverInput, *times: float) -> FailoverOutcome:
     """Return what the last of several steps comes to."""
     outcomes = [colocation.step(failover, seen, now) for now in times]
     return outcomes[-1]

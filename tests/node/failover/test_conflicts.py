@@ -63,9 +63,7 @@ def leased() -> FailoverMachine:
     """Return a machine that has the lease of its strict slot, in term 1."""
     machine = failover()
     outcome = machine.step(strict(view("alive", "alive")), 100.0)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     machine.receive(HOLDER, LeaseGranted(SLOT, 1, request.round), 100.1)
     return machine
 
@@ -89,16 +87,9 @@ def test_of_two_that_took_a_slot_in_one_race_one_gives_way() -> None:
 def test_who_claims_a_slot_after_the_race_does_not_get_it() -> None:
     """Nor does it help to claim what the hub gave out first."""
     machine = failover()
-    after(
-        machine, scene(view("dead", "alive"), local={}), 100.0, 100.0 + 2 * RANK_DELAY
-    )
+    after(machine, scene(view("dead", "alive"), local={}), 100.0, 100.0 + 2 * RANK_DELAY)
     machine.step(scene(view("dead", "alive"), local={SLOT: RUNS}), 100.0 + RACE_WINDOW)
-    assert (
-        SLOT
-        in machine.step(
-            claimed_by(OTHER, 3), 101.0 + 2 * RANK_DELAY + RACE_WINDOW
-        ).owned
-    )
+    assert SLOT in machine.step(claimed_by(OTHER, 3), 101.0 + 2 * RANK_DELAY + RACE_WINDOW).owned
     fresh = failover()
     given = {"planned": {SLOT: (ME, 1)}, "offered": {SLOT: 1}}
     for now in (100.0, 101.0):
@@ -207,9 +198,7 @@ def test_drained_device_is_relieved_by_one_neighbour_without_a_gap() -> None:
     asked = scene(seen)
     drained = msgspec.structs.replace(asked.nodes[HOLDER], scheduling="drained")
     asked = replace(asked, nodes={**asked.nodes, HOLDER: drained})
-    takers = {
-        me: after(failover(me), as_seen_by(me, asked), 100.0) for me in (ME, OTHER)
-    }
+    takers = {me: after(failover(me), as_seen_by(me, asked), 100.0) for me in (ME, OTHER)}
     (first,) = [me for me, outcome in takers.items() if SLOT in outcome.owned]
     second = OTHER if first == ME else ME
     said = {HOLDER: claim(HOLDER, 1), first: claim(first, 2, state="starting")}

@@ -1,15 +1,7 @@
 """What the hub's plan says of a slot, and what follows when its holder is not there."""
 
 from node.failover.owners import SlotOwner
-from tests.node.failover.test_state_machine import (
-    HOLDER,
-    SLOT,
-    after,
-    failover,
-    kinds,
-    scene,
-    view,
-)
+from tests.node.failover.test_state_machine import HOLDER, SLOT, after, failover, kinds, scene, view
 
 
 def test_slot_that_left_the_site_is_taken_by_nobody_of_it() -> None:

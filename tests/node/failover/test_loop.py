@@ -98,9 +98,7 @@ def give(site: FailoverLoop, **workload: Any) -> None:
     """Assign the slot to this device."""
     shape = a.workload(failover="available", **workload)
     document = a.signed(a.deployment(workloads=(shape,)))
-    assert site.agent.receive(
-        envelope.bundle([document, assigned(site.agent, a.place(SLOT))])
-    )
+    assert site.agent.receive(envelope.bundle([document, assigned(site.agent, a.place(SLOT))]))
 
 
 def test_idle_turns_write_no_file(start: Start, folder: Path, tmp_path: Path) -> None:
@@ -189,9 +187,7 @@ def test_slot_of_another_is_not_refused_as_taken_away(start: Start) -> None:
     assert not site.agent.intake.refusals["assignment: takes-away"]
 
 
-def test_people_see_who_holds_a_slot_although_nothing_changes_here(
-    start: Start,
-) -> None:
+def test_people_see_who_holds_a_slot_although_nothing_changes_here(start: Start) -> None:
     """What neighbours settle among themselves is no news for the hub, and shown."""
     site = start()
     give(site)
@@ -220,9 +216,7 @@ def test_damaged_memory_is_told_and_begun_anew(start: Start) -> None:
     assert any(each.kind == "damaged" for each in again.agent.journal.events)
 
 
-def test_promise_outlives_the_daemon_and_not_the_reboot(
-    start: Start, tmp_path: Path
-) -> None:
+def test_promise_outlives_the_daemon_and_not_the_reboot(start: Start, tmp_path: Path) -> None:
     """After a restart the voter still knows; after a reboot it abstains."""
     site = start()
     me = site.failover.me
@@ -270,9 +264,7 @@ def strict(start: Start, monkeypatch: pytest.MonkeyPatch) -> FailoverLoop:
     site = start()
     shape = a.workload(failover="strict", lease=8.0)
     document = a.signed(a.deployment(workloads=(shape,)))
-    assert site.agent.receive(
-        envelope.bundle([document, assigned(site.agent, a.place(SLOT))])
-    )
+    assert site.agent.receive(envelope.bundle([document, assigned(site.agent, a.place(SLOT))]))
     made_at[0] = 120.0
     site.failover.voter.set_voters(1, [site.failover.me], 0.0)
     site.step()
@@ -328,9 +320,7 @@ def test_strict_replica_does_not_start_when_the_guard_is_late(
         asyncio.run(site.admit(SLOT, "c1", inspect))
 
 
-async def test_who_was_answered_sleeps_on(
-    start: Start, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_who_was_answered_sleeps_on(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     """A request that is not answered is sent again after half a second."""
     site = strict(start, monkeypatch)
     site.failover.voter.set_voters(2, [site.failover.me, N2.id, "d-3"], 120.0)
@@ -341,9 +331,7 @@ async def test_who_was_answered_sleeps_on(
     asked = protocol.decode(site.mesh.told[-1][1])
     assert isinstance(asked, LeaseRequest)
     assert wakes_within(site) <= protocol.RESEND_INTERVAL
-    site.receive(
-        [(N2.id, protocol.encode(LeaseGranted(SLOT, asked.term, asked.round)))]
-    )
+    site.receive([(N2.id, protocol.encode(LeaseGranted(SLOT, asked.term, asked.round)))])
     assert wakes_within(site) > 2.0
     working.cancel()
 

@@ -25,20 +25,12 @@ from node.failover.state_machine import (
     FailoverMachine,
 )
 from node.failover.takeover_order import HALF_SITE_DELAY, RANK_DELAY
-from node.lease.protocol import (
-    LeaseDenied,
-    LeaseGranted,
-    LeaseReleased,
-    LeaseRequest,
-    Voter,
-)
+from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseReleased, LeaseRequest, Voter
 from tests.support import builders
 
 ME, HOLDER, OTHER = "d-1", "d-2", "d-3"
 SLOT = Slot("web/web.1")
-RUNS = LocalReplicaState(
-    is_running=True, is_healthy=True, running_for=50.0, is_prepared=True
-)
+RUNS = LocalReplicaState(is_running=True, is_healthy=True, running_for=50.0, is_prepared=True)
 
 
 def failover(me: str = ME, *, started_at: float = 0.0) -> FailoverMachine:
@@ -48,29 +40,19 @@ def failover(me: str = ME, *, started_at: float = 0.0) -> FailoverMachine:
 
 def movable(**fields: Any) -> MovableSlot:
     """Return what is in the slot."""
-    workload: Workload = builders.workload(
-        name="web", replicas=1, failover="available", **fields
-    )
+    workload: Workload = builders.workload(name="web", replicas=1, failover="available", **fields)
     return MovableSlot(slot=SLOT, deployment="web", version=1, workload=workload)
 
 
 def view(
-    *states: PeerState,
-    at: float = 100.0,
-    said: Mapping[str, Claim] | None = None,
-    **peer: Any,
+    *states: PeerState, at: float = 100.0, said: Mapping[str, Claim] | None = None, **peer: Any
 ) -> MeshView:
     """Return a site of d-1 and its peers in these states."""
     peers = {
-        f"d-{number}": Peer(
-            device=f"d-{number}", name=f"n{number}", state=state, since=0.0, **peer
-        )
+        f"d-{number}": Peer(device=f"d-{number}", name=f"n{number}", state=state, since=0.0, **peer)
         for number, state in enumerate(states, start=2)
     }
-    rumours = {
-        device: {claim.slot: claims.encode(claim)}
-        for device, claim in (said or {}).items()
-    }
+    rumours = {device: {claim.slot: claims.encode(claim)} for device, claim in (said or {}).items()}
     return MeshView(at=at, peers=peers, gossip=rumours)
 
 
@@ -78,10 +60,7 @@ def scene(seen: MeshView, **fields: Any) -> FailoverInput:
     """Return a scene in which n2 holds the slot by the hub's plan."""
     nodes = {
         device: NodeView(name=NodeName(name), site=SiteName("lab"), architecture="")
-        for device, name in [
-            (ME, "n1"),
-            *((p.device, p.name) for p in seen.peers.values()),
-        ]
+        for device, name in [(ME, "n1"), *((p.device, p.name) for p in seen.peers.values())]
     }
     given: dict[str, Any] = {
         "view": seen,
@@ -103,9 +82,7 @@ def kinds(outcome: FailoverOutcome) -> list[str]:
     return [each.kind for each in outcome.events]
 
 
-def after(
-    machine: FailoverMachine, asked: FailoverInput, *moments: float
-) -> FailoverOutcome:
+def after(machine: FailoverMachine, asked: FailoverInput, *moments: float) -> FailoverOutcome:
     """Return the outcome of the last of several looks."""
     outcome = FailoverOutcome()
     for now in moments:
@@ -177,13 +154,8 @@ def test_port_that_is_taken_leaves_the_slot_homeless_and_says_so() -> None:
     """Instead of failing to start a container."""
     second = Slot("web/web.2")
     wanted = movable(ports=(Port(host=8080, container=80),))
-    both = {
-        SLOT: wanted,
-        second: replace(wanted, slot=second),
-    }
-    asked = scene(
-        view("dead"), movable=both, planned={SLOT: (HOLDER, 1), second: (ME, 1)}
-    )
+    both = {SLOT: wanted, second: replace(wanted, slot=second)}
+    asked = scene(view("dead"), movable=both, planned={SLOT: (HOLDER, 1), second: (ME, 1)})
     outcome = failover().step(asked, 100.0)
     assert "port 8080" in outcome.unschedulable[SLOT]
     assert "homeless" in kinds(outcome)
@@ -295,9 +267,7 @@ def test_device_named_late_is_listened_for_as_long() -> None:
     seen = view("unknown", "alive")
     peers = {who: replace(each, since=named_at) for who, each in seen.peers.items()}
     asked = scene(replace(seen, peers=peers))
-    assert not after(
-        machine, asked, named_at, named_at + UNKNOWN_PEER_TIMEOUT * 0.9
-    ).owned
+    assert not after(machine, asked, named_at, named_at + UNKNOWN_PEER_TIMEOUT * 0.9).owned
     gone = named_at + UNKNOWN_PEER_TIMEOUT
     assert after(machine, asked, gone, gone + RANK_DELAY).owned == {SLOT: 2}
 
@@ -328,9 +298,7 @@ def as_seen_by(me: str, asked: FailoverInput) -> FailoverInput:
 def strict(seen: MeshView, **fields: Any) -> FailoverInput:
     """Return a scene with a strict slot of ours and three voters."""
     workload = builders.workload(name="web", replicas=1, failover="strict")
-    voters = Voters(
-        fleet="shop", site="lab", version=1, voters=(ME, HOLDER, OTHER), issued_at=1.0
-    )
+    voters = Voters(fleet="shop", site="lab", version=1, voters=(ME, HOLDER, OTHER), issued_at=1.0)
     given = {
         "movable": {SLOT: replace(movable(), workload=workload)},
         "voters": voters,
@@ -345,9 +313,7 @@ def test_strict_slot_waits_for_a_majority() -> None:
     outcome = machine.step(asked, 100.0)
     assert "1 of 2 grants" in outcome.waits[SLOT]
     assert outcome.claims[SLOT].state == "prepared"
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     machine.receive(HOLDER, LeaseGranted(SLOT, 1, request.round), 100.1)
     outcome = machine.step(asked, 100.1)
     assert SLOT not in outcome.waits
@@ -358,9 +324,7 @@ def test_strict_slot_lapses_with_its_lease() -> None:
     """Nobody renews it: it must not run a moment longer."""
     machine = failover()
     outcome = machine.step(strict(view("alive", "alive")), 100.0)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     machine.receive(HOLDER, LeaseGranted(SLOT, 1, request.round), 100.1)
     running = strict(view("dead", "dead"), local={SLOT: RUNS})
     assert not machine.step(running, 100.2).lapsed
@@ -371,9 +335,7 @@ def test_leaving_strict_holder_stops_once_a_taker_is_prepared() -> None:
     """Prepare, stop, transfer, start: the gap is as short as that allows."""
     machine = failover()
     outcome = machine.step(strict(view("alive", "alive")), 100.0)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     machine.receive(HOLDER, LeaseGranted(SLOT, 1, request.round), 100.1)
     leaving = strict(view("alive", "alive"), local={SLOT: RUNS}, is_leaving=True)
     assert not machine.step(leaving, 100.2).lapsed
@@ -382,9 +344,7 @@ def test_leaving_strict_holder_stops_once_a_taker_is_prepared() -> None:
     outcome = machine.step(replace(leaving, view=seen), 100.3)
     assert outcome.lapsed == {SLOT}
     assert not any(isinstance(said, LeaseReleased) for _, said in outcome.messages)
-    stopped = replace(
-        leaving, view=seen, local={SLOT: LocalReplicaState(is_prepared=True)}
-    )
+    stopped = replace(leaving, view=seen, local={SLOT: LocalReplicaState(is_prepared=True)})
     outcome = machine.step(stopped, 100.9)
     assert any(isinstance(said, LeaseReleased) for _, said in outcome.messages)
 
@@ -395,14 +355,10 @@ def taken(*deniers: str) -> tuple[FailoverMachine, dict[str, Any]]:
     given: dict[str, Any] = {"assigned": {}, "planned": {SLOT: (HOLDER, 1)}}
     gone = strict(view("dead", "alive"), **given)
     outcome = after(machine, gone, 100.0, 100.0 + 2 * RANK_DELAY)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     assert request.term == 2
     for voter in deniers:
-        machine.receive(
-            voter, LeaseDenied(SLOT, 1, request.round, "held", HOLDER), 101.5
-        )
+        machine.receive(voter, LeaseDenied(SLOT, 1, request.round, "held", HOLDER), 101.5)
     return machine, given
 
 
@@ -469,9 +425,7 @@ def test_slot_whose_holder_claims_nothing_for_long_is_taken() -> None:
     machine, asked = failover(), scene(view("alive"))
     assert not after(machine, asked, 100.0, 100.0 + UNCLAIMED_TIMEOUT * 0.9).owned
     late = 100.0 + UNCLAIMED_TIMEOUT
-    assert after(machine, asked, late, late + HALF_SITE_DELAY + RANK_DELAY).owned == {
-        SLOT: 2
-    }
+    assert after(machine, asked, late, late + HALF_SITE_DELAY + RANK_DELAY).owned == {SLOT: 2}
 
 
 def test_strict_slot_is_kept_while_its_old_holder_is_gone() -> None:
@@ -486,9 +440,7 @@ def test_strict_slot_that_the_hub_moves_here_is_waited_for() -> None:
     """Its old holder is there, and hands over when we are ready."""
     machine, given = taken(OTHER)
     said = {HOLDER: claim(HOLDER, 1)}
-    moved = strict(
-        view("alive", "alive", said=said), **(given | {"assigned": {SLOT: 2}})
-    )
+    moved = strict(view("alive", "alive", said=said), **(given | {"assigned": {SLOT: 2}}))
     assert SLOT in after(machine, moved, 101.6, 101.6 + RECLAIM_DELAY).owned
 
 
@@ -506,16 +458,12 @@ def test_strict_slot_stays_whatever_a_rebooted_voter_remembers() -> None:
     machine.ownership.owners[SLOT] = SlotOwner(device=ME, term=2, original=HOLDER)
     asked = strict(view("alive", "alive"), planned={}, assigned={})
     outcome = machine.step(asked, 100.0)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     machine.receive(OTHER, LeaseGranted(SLOT, 2, request.round), 100.1)
     claimed = view("alive", "alive", said={HOLDER: claim(HOLDER, 1)})
     running = strict(claimed, planned={}, assigned={}, local={SLOT: RUNS})
     outcome = machine.step(running, 102.2)
-    request = next(
-        said for _, said in outcome.messages if isinstance(said, LeaseRequest)
-    )
+    request = next(said for _, said in outcome.messages if isinstance(said, LeaseRequest))
     denied = LeaseDenied(SLOT, 1, request.round, "abstaining", HOLDER)
     machine.receive(HOLDER, denied, 102.3)
     assert machine.step(running, 102.4).owned == {SLOT: 2}

@@ -32,10 +32,7 @@ def view(*states):
 
 def order(candidates, owners=None, **node):
     """Who may take the slot, the first first."""
-    nodes = {
-        each: NodeView(name=NodeName(each), site=SiteName("home"), **node)
-        for each in IDS
-    }
+    nodes = {each: NodeView(name=NodeName(each), site=SiteName("home"), **node) for each in IDS}
     return takeover_order.rank_candidates(MOVABLE, candidates, nodes, {}, owners or {})
 
 
@@ -83,9 +80,7 @@ def test_a_device_that_is_out_of_the_question_says_why():
 def outcome(*states, holder="d-2", can_take=True):
     """What d-1 decides, after every rank had its turn."""
     seen = view(*states)
-    nodes = {
-        each: NodeView(name=NodeName(each), site=SiteName("home")) for each in IDS[:3]
-    }
+    nodes = {each: NodeView(name=NodeName(each), site=SiteName("home")) for each in IDS[:3]}
     scene = FailoverInput(
         view=seen,
         movable={SLOT: MOVABLE},
@@ -128,7 +123,5 @@ def test_a_job_is_only_taken_over_beside_its_service(holder, takers):
     ledger = a.ledger_of([*a.enrolled(a.Device("n1")), a.signed(notes)])
     (job,) = site_config.movable_slots(ledger, ["notes/backup.1"]).values()
     nodes = {e: NodeView(name=NodeName(e), site=SiteName("home")) for e in IDS}
-    ranking = takeover_order.rank_candidates(
-        job, IDS, nodes, {}, {Slot("notes/db.1"): holder}
-    )
+    ranking = takeover_order.rank_candidates(job, IDS, nodes, {}, {Slot("notes/db.1"): holder})
     assert ranking.order == takers

@@ -36,9 +36,7 @@ def device(start: Start, **rollout: object) -> FailoverLoop:
     return site
 
 
-def runs(
-    site: FailoverLoop, versions: dict[str, int], *, has_images: bool = True
-) -> None:
+def runs(site: FailoverLoop, versions: dict[str, int], *, has_images: bool = True) -> None:
     """Have these slots healthy on it, and the images of all it may have to run."""
     who = site.agent
     images = {

@@ -24,26 +24,10 @@ HELD = {"replicas": {"10.9.8.7 . tcp . 1883 . 5": "240.0.5.2 . 1883"}}
             broker_lookup.BrokerAddress("240.0.5.2", 1883, PROBE_MARK),
         ),
         (MessageSource("broker", 1883, "a"), {}, "waiting for site/broker"),
-        (
-            MessageSource("broker", 8883, "a"),
-            HELD,
-            "site/broker does not serve port 8883",
-        ),
-        (
-            MessageSource("10.0.0.1", 1, "a"),
-            HELD,
-            broker_lookup.BrokerAddress("10.0.0.1", 1),
-        ),
-        (
-            MessageSource("mqtt.lan", 1, "a"),
-            HELD,
-            broker_lookup.BrokerAddress("mqtt.lan", 1),
-        ),
-        (
-            MessageSource("other", 1, "a"),
-            HELD,
-            "may not call other: add `serves` there, or",
-        ),
+        (MessageSource("broker", 8883, "a"), HELD, "site/broker does not serve port 8883"),
+        (MessageSource("10.0.0.1", 1, "a"), HELD, broker_lookup.BrokerAddress("10.0.0.1", 1)),
+        (MessageSource("mqtt.lan", 1, "a"), HELD, broker_lookup.BrokerAddress("mqtt.lan", 1)),
+        (MessageSource("other", 1, "a"), HELD, "may not call other: add `serves` there, or"),
     ],
 )
 def test_a_broker_is_found_or_it_is_said_why_not(source, held, found):

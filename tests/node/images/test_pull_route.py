@@ -51,8 +51,4 @@ def test_registry_without_tls_is_asked_without() -> None:
         each: pull_route.proxy_access(each, settings, None)
         for each in ("r.example/web", "r.example/open/web", "box.lan/web")
     }
-    assert [bool(each and each.is_plain) for each in found.values()] == [
-        False,
-        True,
-        True,
-    ]
+    assert [bool(each and each.is_plain) for each in found.values()] == [False, True, True]

@@ -13,12 +13,7 @@ from node.containers.runtime import ProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.puller import ImagePuller
-from node.images.registry_proxy.messages import (
-    ImageReady,
-    ProxyReply,
-    PullError,
-    ServeImage,
-)
+from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImage
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 

@@ -23,9 +23,7 @@ from node.images.retention import (
 from tests.support import builders as a
 from tests.support.replicas import a_replica, image, image_id
 
-WIDE = FreeSpace(
-    disk_free=LOW_DISK_BYTES, memory_total=1024 * MIB, memory_available=512 * MIB
-)
+WIDE = FreeSpace(disk_free=LOW_DISK_BYTES, memory_total=1024 * MIB, memory_available=512 * MIB)
 FULL = replace(WIDE, disk_free=LOW_DISK_BYTES - 1)
 WEB = "web/web.1"
 FIRST, SECOND, THIRD = (image_id(number) for number in (1, 2, 3))
@@ -110,9 +108,7 @@ def test_unused_image_goes_after_an_hour() -> None:
     """Since it was first seen to be unused."""
     first = retention.choose_removal([FIRST], NOTHING, {}, WIDE, 100.0)
     assert (first.image, first.wake_at) == ("", 100.0 + UNUSED_TTL)
-    later = retention.choose_removal(
-        [FIRST], NOTHING, first.idle, WIDE, 100.0 + UNUSED_TTL
-    )
+    later = retention.choose_removal([FIRST], NOTHING, first.idle, WIDE, 100.0 + UNUSED_TTL)
     assert later.image == FIRST
     assert later.reason == "not needed for 60 min"
 
@@ -121,13 +117,8 @@ def test_spare_image_is_kept_for_a_day() -> None:
     """Going back at once needs no registry."""
     spare = RetainedImages(spare=frozenset({FIRST}))
     idle = {FIRST: 0.0}
-    assert not retention.choose_removal(
-        [FIRST], spare, idle, WIDE, ROLLBACK_IMAGE_TTL - 1
-    ).image
-    assert (
-        retention.choose_removal([FIRST], spare, idle, WIDE, ROLLBACK_IMAGE_TTL).image
-        == FIRST
-    )
+    assert not retention.choose_removal([FIRST], spare, idle, WIDE, ROLLBACK_IMAGE_TTL - 1).image
+    assert retention.choose_removal([FIRST], spare, idle, WIDE, ROLLBACK_IMAGE_TTL).image == FIRST
 
 
 def test_image_that_has_no_room_hurries() -> None:
@@ -140,9 +131,7 @@ def test_image_that_has_no_room_hurries() -> None:
 def test_nearly_full_disk_hurries() -> None:
     """A pull may be waiting for room."""
     spare = RetainedImages(spare=frozenset({FIRST}))
-    assert not retention.choose_removal(
-        [FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_TTL - 1
-    ).image
+    assert not retention.choose_removal([FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_TTL - 1).image
     found = retention.choose_removal([FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_TTL)
     assert found.image == FIRST
     assert found.reason.endswith("the disk is nearly full")
@@ -169,16 +158,10 @@ SETS = st.frozensets(st.sampled_from("abcdef"), max_size=6)
     now=st.floats(1e5, 1e6),
 )
 def test_only_ours_that_nothing_needs_and_that_waited_goes(
-    stock: frozenset[str],
-    need: RetainedImages,
-    idle: Mapping[str, float],
-    free: int,
-    now: float,
+    stock: frozenset[str], need: RetainedImages, idle: Mapping[str, float], free: int, now: float
 ) -> None:
     """Whatever is asked; and what is ripe is found, or the time it will be."""
-    found = retention.choose_removal(
-        stock, need, idle, replace(WIDE, disk_free=free), now
-    )
+    found = retention.choose_removal(stock, need, idle, replace(WIDE, disk_free=free), now)
     unused = stock - need.needed
     assert found.idle.keys() == unused
     if found.image:
@@ -228,6 +211,4 @@ def test_long_tag_is_cut() -> None:
     tag = retention.local_name(found, found.platforms[0]).rpartition(":")[2]
     assert len(tag) == retention.TAG_MAX
     bare = msgspec.structs.replace(found, tag="")
-    assert retention.local_name(bare, found.platforms[0]).endswith(
-        tag[-13:].replace("-", ":")
-    )
+    assert retention.local_name(bare, found.platforms[0]).endswith(tag[-13:].replace("-", ":"))

@@ -22,18 +22,12 @@ def test_device_that_takes_nothing_unsigned(tmp_path: Path) -> None:
     """Not from 127.0.0.1 either."""
     file = tmp_path / "policy.json"
     open_there = '"docker": {"r.example": [{"type": "insecureAcceptAnything"}]}'
-    file.write_text(
-        f'{{"default": [{{"type": "reject"}}], "transports": {{{open_there}}}}}'
-    )
+    file.write_text(f'{{"default": [{{"type": "reject"}}], "transports": {{{open_there}}}}}')
     assert not signature_policy.load_policy([file]).accepts_unsigned("r.example/web")
 
 
 def test_device_without_a_rule(tmp_path: Path) -> None:
     """Podman says what it misses."""
-    assert signature_policy.load_policy([tmp_path / "none.json"]).accepts_unsigned(
-        "r.example/web"
-    )
+    assert signature_policy.load_policy([tmp_path / "none.json"]).accepts_unsigned("r.example/web")
     (tmp_path / "bad.json").write_bytes(b"{")
-    assert signature_policy.load_policy([tmp_path / "bad.json"]).accepts_unsigned(
-        "r.example/web"
-    )
+    assert signature_policy.load_policy([tmp_path / "bad.json"]).accepts_unsigned("r.example/web")

@@ -73,9 +73,7 @@ def guarded(leases: LeaseGuard) -> LeaseGuard:
 def test_a_daemon_that_starts_again_reads_what_it_wrote(leases):
     """It must not forget what the guard will end."""
     leases.write(SLOT, 12.345, Path("/run/x/pidfile"), CONTAINER)
-    lease = GuardedLease(
-        deadline=12.35, pidfile=Path("/run/x/pidfile"), container=CONTAINER
-    )
+    lease = GuardedLease(deadline=12.35, pidfile=Path("/run/x/pidfile"), container=CONTAINER)
     assert leases.read_all() == {SLOT: lease}
 
 

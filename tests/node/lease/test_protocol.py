@@ -133,9 +133,7 @@ def test_a_plan_takes_no_lease_away() -> None:
     held.receive(request(2), "d-a", 10.0)
     held.planned = frozenset()
     assert not why(held.receive(request(2, number=2), "d-a", 12.0))
-    assert not why(held.receive(request(2, number=3), "d-a", 50.0)), (
-        "after a reboot too"
-    )
+    assert not why(held.receive(request(2, number=3), "d-a", 50.0)), "after a reboot too"
     assert why(held.receive(request(3), "d-b", 100.0)) == "not-planned"
     assert why(held.receive(request(3), "d-a", 100.0)) == "not-planned"
 
@@ -311,9 +309,7 @@ class Site:
         self.holders: dict[str, LeaseHolder] = {}
         self.mail: list[tuple[float, str, str, protocol.LeaseMessage]] = []
 
-    def post(
-        self, now: float, sender: str, to: str, said: protocol.LeaseMessage
-    ) -> None:
+    def post(self, now: float, sender: str, to: str, said: protocol.LeaseMessage) -> None:
         """Put a message on its way, or lose it."""
         if self.rng.random() >= self.loss:
             self.mail.append((now + self.rng.uniform(0, 3), sender, to, said))
@@ -332,9 +328,7 @@ class Site:
             whom = {name, *holder.recipients(frozenset(self.names))}
             for each in sorted(whom) if asked else ():
                 self.post(now, name, each, asked or request())
-        due = sorted(
-            (each for each in self.mail if each[0] <= now), key=lambda each: each[:3]
-        )
+        due = sorted((each for each in self.mail if each[0] <= now), key=lambda each: each[:3])
         self.mail = [each for each in self.mail if each[0] > now]
         for _, sender, to, message in due:
             self.deliver(now, sender, to, message)
@@ -345,9 +339,7 @@ class Site:
         self.voters[name].abstain(now)
         self.holders.pop(name, None)
 
-    def deliver(
-        self, now: float, sender: str, to: str, message: protocol.LeaseMessage
-    ) -> None:
+    def deliver(self, now: float, sender: str, to: str, message: protocol.LeaseMessage) -> None:
         """Hand a message over."""
         if isinstance(message, LeaseRequest):
             answer = self.voters[to].receive(message, sender, now)
@@ -359,9 +351,7 @@ class Site:
 
 def named(version: int, *voters: str) -> Voters:
     """The operator's word on who votes."""
-    return Voters(
-        fleet="f", site="a", version=version, voters=voters, issued_at=1_800_000_000.0
-    )
+    return Voters(fleet="f", site="a", version=version, voters=voters, issued_at=1_800_000_000.0)
 
 
 def test_who_has_no_lease_waits_for_one_after_a_change_of_the_voters() -> None:
@@ -389,9 +379,7 @@ def test_a_lease_outlives_a_change_of_the_voters() -> None:
 
 
 @given(st.integers(0, 2**32), st.integers(2, 5), st.floats(0.0, 0.5))
-def test_leases_of_two_devices_never_overlap(
-    seed: int, count: int, loss: float
-) -> None:
+def test_leases_of_two_devices_never_overlap(seed: int, count: int, loss: float) -> None:
     """Under loss, delay, reordering and voters that lose their memory."""
     site = Site(seed, count, loss)
     for step in range(400):
@@ -420,9 +408,7 @@ def test_a_holder_knows_what_was_begun_before_it() -> None:
     assert second.is_note_recorded("run#2")
 
 
-def collect(
-    holder: LeaseHolder, voters: dict[str, Voter], reached: set[str], now: float
-) -> None:
+def collect(holder: LeaseHolder, voters: dict[str, Voter], reached: set[str], now: float) -> None:
     """Hold a round in which these voters answer."""
     asked = holder.next_request(1, now)
     assert asked is not None
@@ -445,9 +431,7 @@ def test_voters_of_an_earlier_release_write_nothing_down() -> None:
 
 
 @given(st.integers(0, 2**32), st.integers(2, 5), st.floats(0.0, 0.5))
-def test_no_moment_of_a_schedule_is_begun_twice(
-    seed: int, count: int, loss: float
-) -> None:
+def test_no_moment_of_a_schedule_is_begun_twice(seed: int, count: int, loss: float) -> None:
     """Whoever has the lease, and whatever is lost or rebooted meanwhile."""
     site, begun, wishes = Site(seed, count, loss), list[str](), dict[str, str]()
     for step in range(800):

@@ -10,10 +10,7 @@ from edge.errors import WireError
 from node.logs import messages
 from node.logs.messages import LogCaughtUp, LogChunk, LogStreamDecoder
 
-SAID = (
-    LogChunk(source="abc", packed=messages.compress(b"x" * 99)),
-    LogCaughtUp(now=1.0),
-)
+SAID = (LogChunk(source="abc", packed=messages.compress(b"x" * 99)), LogCaughtUp(now=1.0))
 
 
 @given(st.integers(1, 30))

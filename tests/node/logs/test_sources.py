@@ -44,9 +44,7 @@ def test_logs_are_those_of_a_device_or_of_a_replica(tmp_path, slot, slots):
     """All that runs on a device comes with its own log."""
     found = shelf(tmp_path, WEB, WEB_2, DB).find(slot)
     assert [each.slot for each in found] == slots
-    assert [each.name for each in found if not each.slot] == [DEVICE_SOURCE] * (
-        not slot
-    )
+    assert [each.name for each in found if not each.slot] == [DEVICE_SOURCE] * (not slot)
 
 
 @pytest.mark.parametrize("kept", ["disk", "memory"])

@@ -28,9 +28,7 @@ def said(pieces) -> dict[str, list[str]]:
     return found
 
 
-async def served(
-    asked: DeviceLogsRequest, here: LogCatalog
-) -> list[LogChunk | LogCaughtUp]:
+async def served(asked: DeviceLogsRequest, here: LogCatalog) -> list[LogChunk | LogCaughtUp]:
     """Return all that one call sends."""
     sent: list[bytes] = []
 
@@ -44,11 +42,7 @@ async def served(
 async def test_a_call_that_does_not_follow_ends_with_all_there_is(tmp_path):
     """The clock tells how old a line is, whatever time a device believes in."""
     *pieces, pause = await served(DeviceLogsRequest(lines=1), shelf(tmp_path, WEB, DB))
-    assert said(pieces) == {
-        "edge-node": [],
-        WEB.id[:12]: [WEB.name],
-        DB.id[:12]: [DB.name],
-    }
+    assert said(pieces) == {"edge-node": [], WEB.id[:12]: [WEB.name], DB.id[:12]: [DB.name]}
     assert pause == LogCaughtUp(now=50.0)
 
 
@@ -64,9 +58,7 @@ async def test_each_source_has_its_turn(tmp_path):
     """One that writes gigabytes silences nobody."""
     here = shelf(tmp_path, WEB, DB)
     write(here, WEB, lines(range(20_000)))
-    order = [
-        each.source for each in LogSession(DeviceLogsRequest(), here, 0.0).next_chunks()
-    ]
+    order = [each.source for each in LogSession(DeviceLogsRequest(), here, 0.0).next_chunks()]
     assert order == ["edge-node", WEB.id[:12], DB.id[:12]]
 
 
@@ -99,16 +91,10 @@ def test_a_container_that_takes_the_place_of_another_is_followed(tmp_path):
     running[:] = [WEB_2]
     read.refresh()
     found = said(piece for _ in range(3) for piece in read.next_chunks())
-    assert found == {
-        "edge-node": [],
-        WEB.id[:12]: ["bye"],
-        WEB_2.id[:12]: [WEB_2.name],
-    }
+    assert found == {"edge-node": [], WEB.id[:12]: ["bye"], WEB_2.id[:12]: [WEB_2.name]}
     running[:] = [WEB, WEB_2]
     read.refresh()
-    assert said(read.next_chunks()) == {
-        WEB.id[:12]: []
-    }  # known again, and nothing twice
+    assert said(read.next_chunks()) == {WEB.id[:12]: []}  # known again, and nothing twice
     read.close()
 
 
@@ -121,9 +107,7 @@ async def test_who_follows_gets_new_lines_until_he_goes(tmp_path):
     while not isinstance(LogStreamDecoder().feed(await came.get())[0], LogCaughtUp):
         pass
     write(here, WEB, line(3, "new"))
-    assert said([LogStreamDecoder().feed(await came.get())[0]]) == {
-        WEB.id[:12]: ["new"]
-    }
+    assert said([LogStreamDecoder().feed(await came.get())[0]]) == {WEB.id[:12]: ["new"]}
     task.cancel()
     await asyncio.wait([task])
     assert task.cancelled()

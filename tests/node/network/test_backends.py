@@ -24,14 +24,10 @@ def status(*, healthy):
     )
 
 
-@pytest.mark.parametrize(
-    ("healthy", "expected"), [(False, FIRST.name), (True, SECOND.name)]
-)
+@pytest.mark.parametrize(("healthy", "expected"), [(False, FIRST.name), (True, SECOND.name)])
 def test_the_old_copy_serves_until_the_new_one_is_healthy(healthy, expected):
     """No connection goes to one that does not answer yet."""
-    found = select_backends(
-        [SECOND, FIRST], [status(healthy=healthy)], {NEW.slot: NEW}, {}
-    )
+    found = select_backends([SECOND, FIRST], [status(healthy=healthy)], {NEW.slot: NEW}, {})
     assert found == {expected}
 
 
@@ -49,8 +45,6 @@ def test_one_copy_serves_when_its_probe_is_content():
     assert select_backends([SECOND], [status(healthy=False)], newer, {}) == frozenset()
     assert select_backends([SECOND], [status(healthy=True)], newer, {}) == {SECOND.name}
     plain = {NEW.slot: replace(NEW, workload=a_workload())}
-    assert select_backends([SECOND], [status(healthy=False)], plain, {}) == {
-        SECOND.name
-    }
+    assert select_backends([SECOND], [status(healthy=False)], plain, {}) == {SECOND.name}
     stopped = replace(SECOND, state="exited")
     assert select_backends([stopped], [status(healthy=True)], newer, {}) == frozenset()

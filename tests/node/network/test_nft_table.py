@@ -62,10 +62,7 @@ def test_a_port_keeps_its_address():
         Port(host=81, container=81, address="0.0.0.0"),
     )
     found = nft_table.build_table(NetworkState(published=[plug(ports=ports)]))
-    assert found["ports"] == {
-        "tcp . 8080": "240.0.0.2 . 80",
-        "tcp . 81": "240.0.0.2 . 81",
-    }
+    assert found["ports"] == {"tcp . 8080": "240.0.0.2 . 80", "tcp . 81": "240.0.0.2 . 81"}
     assert found["ports6"] == {"tcp . 8080": "fd54:7574:7469::2 . 80"}
     assert found["ports_at"] == {"127.0.0.1 . tcp . 8086": "240.0.0.2 . 86"}
     assert found["ports6_at"] == {"2001:db8::5 . udp . 53": "fd54:7574:7469::2 . 53"}
@@ -81,9 +78,7 @@ def test_the_container_that_comes_has_the_port():
 
 SERVES = (Serve(port=80),)
 SERVICE = Service(deployment="shop", workload="db", address="241.1.2.3", serves=SERVES)
-REACHED = {
-    ("shop", "web"): (ServiceRecord(name="db", address="241.1.2.3", service=SERVICE),)
-}
+REACHED = {("shop", "web"): (ServiceRecord(name="db", address="241.1.2.3", service=SERVICE),)}
 FAR = RemoteReplica(deployment="shop", workload="db", address="240.0.7.9")
 
 
@@ -105,9 +100,7 @@ def test_connections_go_round_healthy_replicas():
 
 def test_what_runs_elsewhere_is_called_there():
     """Only where none is healthy here; without any the table refuses at once."""
-    wires = NetworkState(
-        endpoints=[plug(2, "db"), plug(5)], allowed=REACHED, remotes=[FAR]
-    )
+    wires = NetworkState(endpoints=[plug(2, "db"), plug(5)], allowed=REACHED, remotes=[FAR])
     assert set(nft_table.build_table(wires)["replicas"].values()) == {"240.0.7.9 . 80"}
     alone = NetworkState(endpoints=[plug(2, "db"), plug(5)], allowed=REACHED)
     assert nft_table.build_table(alone)["replicas"] == {}
@@ -124,13 +117,9 @@ def test_a_port_of_the_site_leads_to_neighbours():
     assert set(alone["shared_to"].values()) == {"240.0.7.9 . 80"}
     mine = plug(2, "db", ports=PORTS)
     for healthy, led in (({mine.name}, {"tcp . 8080"}), (set(), set())):
-        wires = NetworkState(
-            published=[mine], healthy=healthy, remotes=[FAR], site_ports=shared
-        )
+        wires = NetworkState(published=[mine], healthy=healthy, remotes=[FAR], site_ports=shared)
         assert set(nft_table.build_table(wires)["ports"]) == led
-    last = NetworkState(
-        published=[mine], site_ports=shared
-    )  # nobody else: it may yet answer
+    last = NetworkState(published=[mine], site_ports=shared)  # nobody else: it may yet answer
     assert nft_table.build_table(last)["ports"] == {"tcp . 8080": "240.0.0.2 . 80"}
 
 
@@ -138,19 +127,13 @@ def test_neighbours_enter_where_something_is_served():
     """By the address that they know; programs of a device only where one may call."""
     served = {("shop", "db"): SERVES}
     plugs = [plug(2, "db"), plug(3)]
-    found = nft_table.build_table(
-        NetworkState(endpoints=plugs, served=served, number=258)
-    )
+    found = nft_table.build_table(NetworkState(endpoints=plugs, served=served, number=258))
     assert found["inbound"] == {"240.1.2.2": "240.0.0.2", "240.1.2.3": "240.0.0.3"}
     assert found["outbound"] == {"240.0.0.2": "240.1.2.2", "240.0.0.3": "240.1.2.3"}
     assert found["may_enter"] == {"240.0.0.2 . tcp . 80": ""}
     assert found["devices_may_enter"] == {}
-    by = NetworkState(
-        endpoints=plugs, served=served, number=258, open_to_devices={("shop", "db")}
-    )
-    assert nft_table.build_table(by)["devices_may_enter"] == {
-        "240.0.0.2 . tcp . 80": ""
-    }
+    by = NetworkState(endpoints=plugs, served=served, number=258, open_to_devices={("shop", "db")})
+    assert nft_table.build_table(by)["devices_may_enter"] == {"240.0.0.2 . tcp . 80": ""}
 
 
 def test_a_containers_questions_go_to_who_knows_its_names():
@@ -161,9 +144,7 @@ def test_a_containers_questions_go_to_who_knows_its_names():
 
 def test_a_container_on_the_devices_network_has_no_entry():
     """It has names, and no address of its own."""
-    wires = NetworkState(
-        endpoints=[plug(2, address="")], published=[plug(2, address="")]
-    )
+    wires = NetworkState(endpoints=[plug(2, address="")], published=[plug(2, address="")])
     assert not any(nft_table.build_table(wires).values())
 
 
@@ -182,13 +163,8 @@ def test_connections_end_with_what_allowed_them():
 def test_containers_that_connections_go_to_are_known():
     """By service or by port, so that both end when one is gone."""
     ports = (Port(host=8080, container=80),)
-    wires = NetworkState(
-        published=[plug(3, ports=ports)], allowed=REACHED, remotes=[FAR]
-    )
-    assert nft_table.backend_addresses(nft_table.build_table(wires)) == {
-        "240.0.0.3",
-        "240.0.7.9",
-    }
+    wires = NetworkState(published=[plug(3, ports=ports)], allowed=REACHED, remotes=[FAR])
+    assert nft_table.backend_addresses(nft_table.build_table(wires)) == {"240.0.0.3", "240.0.7.9"}
 
 
 def test_callers_share_out_all_replicas():
@@ -206,9 +182,7 @@ def test_callers_share_out_all_replicas():
             value
             for number in range(1, 71)
             for value in nft_table.build_table(
-                NetworkState(
-                    number=number, remotes=remotes, allowed={("a", "b"): (name,)}
-                )
+                NetworkState(number=number, remotes=remotes, allowed={("a", "b"): (name,)})
             )["replicas"].values()
         )
         assert len(called) == count
@@ -219,16 +193,11 @@ def test_a_function_is_led_to_where_a_device_listens():
     """Here before elsewhere, and never into the container of a run."""
     own = ("shop", "hook")
     service = Service(
-        deployment="shop",
-        workload="hook",
-        address="241.0.0.1",
-        serves=(Serve(port=80),),
+        deployment="shop", workload="hook", address="241.0.0.1", serves=(Serve(port=80),)
     )
     name = ServiceRecord(name="hook", address=service.address, service=service)
     running = plug(2, "hook")
-    far = RemoteReplica(
-        deployment="shop", workload="hook", function_endpoint="240.0.7.1 . 4712"
-    )
+    far = RemoteReplica(deployment="shop", workload="hook", function_endpoint="240.0.7.1 . 4712")
     ears = [FunctionPort(slot="shop/hook.1", workload_key=own, port=4711)]
 
     def led(**more):

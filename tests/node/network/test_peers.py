@@ -16,8 +16,7 @@ GIVEN = {ONE: 1, OTHER: 258}
 def plan(*given):
     """A site with devices of these numbers."""
     members = tuple(
-        SiteMember(name=f"n{device[-1]}", device=device, number=number)
-        for device, number in given
+        SiteMember(name=f"n{device[-1]}", device=device, number=number) for device, number in given
     )
     return Plan(fleet="shop", site="a", generation=1, term=1, seq=1, members=members)
 
@@ -78,8 +77,7 @@ def test_a_copy_that_leaves_is_only_let_finish():
 
 
 @pytest.mark.parametrize(
-    ("containers", "address"),
-    [(b"", ""), (peers.encode_endpoints("240.0.0.9"), "240.1.2.9")],
+    ("containers", "address"), [(b"", ""), (peers.encode_endpoints("240.0.0.9"), "240.1.2.9")]
 )
 def test_a_function_is_asked_at_its_device(containers, address):
     """With a run under way or without, while that has its slot."""
@@ -115,7 +113,5 @@ def test_a_scopes_site_wide_port_stays_on_its_devices_and_yields_to_the_fleets()
         RemoteReplica(deployment="cafe", workload="web", address="240.0.2.2"),
         RemoteReplica(deployment="front", workload="web", address="240.0.1.2"),
     ]
-    rules = nft_table.build_table(
-        nft_table.NetworkState(site_ports=shared, remotes=remotes)
-    )
+    rules = nft_table.build_table(nft_table.NetworkState(site_ports=shared, remotes=remotes))
     assert set(rules["shared_to"].values()) == {"240.0.1.2 . 80"}

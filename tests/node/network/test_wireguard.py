@@ -26,9 +26,7 @@ def test_a_dump_says_how_each_neighbour_was_heard():
     ]
     dump = "".join("\t".join(words) + "\n" for words in lines)
     assert wireguard.parse_dump(dump, [end(0), end(1), end(2)]) == (
-        TunnelStats(
-            device="d-0", endpoint=there, last_handshake=1767225600, received=5, sent=7
-        ),
+        TunnelStats(device="d-0", endpoint=there, last_handshake=1767225600, received=5, sent=7),
         TunnelStats(device="d-1", sent=148),
         TunnelStats(device="d-2"),
     )

@@ -28,8 +28,7 @@ def crashes(count: int, apart: float = 1.0) -> RestartRecord:
 
 
 @pytest.mark.parametrize(
-    ("failures", "seconds"),
-    [(0, 0), (1, 0), (2, 1), (3, 2), (4, 4), (7, 32), (8, 60), (10**6, 60)],
+    ("failures", "seconds"), [(0, 0), (1, 0), (2, 1), (3, 2), (4, 4), (7, 32), (8, 60), (10**6, 60)]
 )
 def test_the_first_restart_is_immediate_then_it_doubles_to_a_minute(failures, seconds):
     """A single crash costs nothing, a loop one start a minute."""

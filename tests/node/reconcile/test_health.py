@@ -105,9 +105,7 @@ def test_a_look_is_read_from_status_past_and_probes():
     """What a probe said comes before what the back-off counted."""
     status = a.status("web/web.1", 2, healthy=False)
     assert not health.health_sample(status, RestartRecord(), None).has_begun
-    pulse = replace(
-        health.initial_state(0.0, HEALTH), verdict="unhealthy", reason="answered 500"
-    )
+    pulse = replace(health.initial_state(0.0, HEALTH), verdict="unhealthy", reason="answered 500")
     trail = RestartRecord(process_key="x", failures=1, restarts=3, problem="ended")
     look = health.health_sample(status, trail, pulse)
     assert (look.has_begun, look.is_unhealthy, look.failures) == (True, True, 3)
@@ -120,8 +118,6 @@ def test_one_that_starts_slowly_is_told_of_its_start_period():
     slow = health.unhealthy_reason(probed(LATE, "cannot connect"), LATE)
     assert slow.startswith("unhealthy: cannot connect; if it needs longer to start")
     assert "raise health.start_period (10 s now)" in slow
-    assert "start_period (none now)" in health.unhealthy_reason(
-        probed(CHECK, "no"), CHECK
-    )
+    assert "start_period (none now)" in health.unhealthy_reason(probed(CHECK, "no"), CHECK)
     broken = probed(CHECK, "", "cannot connect")
     assert health.unhealthy_reason(broken, CHECK) == "unhealthy: cannot connect"

@@ -6,15 +6,7 @@ from msgspec.structs import replace
 from edge.errors import ConfigError
 from edge.model import ReplicaStatus, Run
 from edge.names import Slot
-from node.containers.actions import (
-    Create,
-    ProvideSecrets,
-    Pull,
-    Remove,
-    Start,
-    Stop,
-    WipeSecrets,
-)
+from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Replica
 from node.reconcile import job_step, outcome, planner, start_order
 from node.runs.scheduler import JobScheduler
@@ -115,9 +107,11 @@ def test_a_run_ends_in_its_own_version(device):
     newer = replace(job(env={"A": "2"}), version=2)
     assert device.work(newer).statuses[0].state == "running"
     device.end()
-    assert kinds(device.look(newer)) == [Remove, Create, Start] or kinds(
-        device.look(newer)
-    ) == [Create, Start, Remove]
+    assert kinds(device.look(newer)) == [Remove, Create, Start] or kinds(device.look(newer)) == [
+        Create,
+        Start,
+        Remove,
+    ]
 
 
 def test_what_takes_too_long_is_stopped(device):
@@ -165,9 +159,7 @@ def test_a_service_that_becomes_a_job_is_stopped_first(device):
 
 def test_a_trial_hears_of_a_job_that_failed():
     """One that runs has its own time-out."""
-    status = ReplicaStatus(
-        slot="a/b.1", deployment="a", workload="b", version=1, state="failed"
-    )
+    status = ReplicaStatus(slot="a/b.1", deployment="a", workload="b", version=1, state="failed")
     assert job_step.health_sample(status).is_unhealthy
     running = job_step.health_sample(replace(status, state="running"))
     assert (running.is_unhealthy, running.has_begun) == (False, False)
@@ -218,9 +210,7 @@ def test_two_replicas_of_a_job_may_share_a_device(device):
     """Each has its own run."""
     one, other = job(), replace(job(), slot=Slot("web/web.2"))
     device.work(one, other)
-    assert (
-        len(device.model.running("web/web.1") + device.model.running("web/web.2")) == 2
-    )
+    assert len(device.model.running("web/web.1") + device.model.running("web/web.2")) == 2
 
 
 def test_a_job_of_each_version_can_be_called_as_well(device):

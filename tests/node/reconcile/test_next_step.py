@@ -18,9 +18,7 @@ WEB = a_replica()
 def a_case(current: Container | None, **changes) -> ReplicaInput:
     """Return the case of one replica with its container, followed for long enough."""
     trail = RestartRecord(process_key=current.process_key if current else "")
-    made = ReplicaInput(
-        replica=WEB, host=HOST, current=current, record=trail, now=100.0
-    )
+    made = ReplicaInput(replica=WEB, host=HOST, current=current, record=trail, now=100.0)
     return replace(made, **changes)
 
 
@@ -31,8 +29,7 @@ def test_what_runs_as_wanted_needs_nothing():
 
 
 @pytest.mark.parametrize(
-    ("ran_for", "shown"),
-    [(0.9, ("starting", False)), (backoff.MIN_UPTIME, ("running", True))],
+    ("ran_for", "shown"), [(0.9, ("starting", False)), (backoff.MIN_UPTIME, ("running", True))]
 )
 def test_what_nobody_probes_is_healthy_when_it_lasts(ran_for, shown):
     """A program that ends at once must not pass for one that works."""
@@ -55,10 +52,7 @@ def test_a_second_container_of_a_running_slot_goes():
     """However it came to be; the wanted one stays."""
     other = a_container(WEB, 2, name="tutti-web_web.1_r0", spec="old")
     step = next_step.plan_replica(a_case(a_container(WEB), others=(other,)))
-    assert [(type(a), a.container) for a in step.actions] == [
-        (Stop, other.id),
-        (Remove, other.id),
-    ]
+    assert [(type(a), a.container) for a in step.actions] == [(Stop, other.id), (Remove, other.id)]
 
 
 def test_leaving_wipes_only_what_was_provided():
@@ -87,9 +81,7 @@ def test_a_pause_is_told_with_its_length_and_its_cause():
 
 def test_what_is_provided_late_is_not_restarted_for_it():
     """While it pauses after a failure, a running container goes on."""
-    wanted = a_replica(
-        workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
-    )
+    wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     current = a_container(wanted)
     trail = RestartRecord(
         process_key=current.process_key, failures=3, failed_at=99.0, problem="full"
@@ -124,18 +116,12 @@ def test_a_container_that_cannot_be_started_is_made_anew():
     broken = exited(a_container(WEB))
     twice = RestartRecord(failed_actions=backoff.RECREATE_AFTER_FAILURES - 1)
     assert [
-        type(each)
-        for each in next_step.plan_replica(a_case(broken, record=twice)).actions
+        type(each) for each in next_step.plan_replica(a_case(broken, record=twice)).actions
     ] == [Start]
     often = RestartRecord(failed_actions=backoff.RECREATE_AFTER_FAILURES)
     assert [
-        type(each)
-        for each in next_step.plan_replica(a_case(broken, record=often)).actions
-    ] == [
-        Remove,
-        Create,
-        Start,
-    ]
+        type(each) for each in next_step.plan_replica(a_case(broken, record=often)).actions
+    ] == [Remove, Create, Start]
 
 
 def test_a_container_made_by_an_older_revision_keeps_its_name():
@@ -155,19 +141,14 @@ NEXT = a_replica(version=2, starts_first=True)
 def test_where_it_starts_first_the_old_one_is_left_alone():
     """It is made and started beside it; nothing is stopped."""
     case = a_case(None, replica=NEXT, others=(OLD,))
-    assert [type(each) for each in next_step.plan_replica(case).actions] == [
-        Create,
-        Start,
-    ]
+    assert [type(each) for each in next_step.plan_replica(case).actions] == [Create, Start]
 
 
 def test_the_old_one_leaves_when_the_new_one_is_healthy():
     """Not before, and people read why."""
     current = a_container(NEXT, 3)
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
-    step = next_step.plan_replica(
-        a_case(current, replica=NEXT, others=(OLD,), record=fresh)
-    )
+    step = next_step.plan_replica(a_case(current, replica=NEXT, others=(OLD,), record=fresh))
     assert (step.actions, step.is_healthy) == ((), False)
     assert step.reason == "revision 1 serves until this one is healthy"
     step = next_step.plan_replica(a_case(current, replica=NEXT, others=(OLD,)))
@@ -190,7 +171,5 @@ def test_what_is_gone_back_from_leaves_at_once():
     back = replace(WEB, starts_first=True)
     current = replace(OLD, spec=container_spec.spec_digest(WEB, HOST))
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
-    step = next_step.plan_replica(
-        a_case(current, replica=back, others=(bad,), record=fresh)
-    )
+    step = next_step.plan_replica(a_case(current, replica=back, others=(bad,), record=fresh))
     assert [each.container for each in step.actions] == [bad.id, bad.id]

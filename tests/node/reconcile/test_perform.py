@@ -6,15 +6,7 @@ import pytest
 
 from edge.errors import TrustError
 from edge.names import Slot
-from node.containers.actions import (
-    Create,
-    ProvideSecrets,
-    Pull,
-    Remove,
-    Start,
-    Stop,
-    WipeSecrets,
-)
+from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Replica
 from node.containers.user_ids import UserIds
 from node.containers.vault import SecretAccess, Vault
@@ -23,9 +15,7 @@ from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_replica, a_workload, image
 
 SLOT = Slot("web/web.1")
-SECRET = a_replica(
-    workload=a_workload(secrets={"token": "/run/secrets/token"}), secrets="p"
-)
+SECRET = a_replica(workload=a_workload(secrets={"token": "/run/secrets/token"}), secrets="p")
 
 
 def opened(replica: Replica) -> dict[str, bytes]:

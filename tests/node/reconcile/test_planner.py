@@ -3,15 +3,7 @@
 import msgspec
 from msgspec.structs import replace
 
-from node.containers.actions import (
-    Create,
-    ProvideSecrets,
-    Pull,
-    Remove,
-    Start,
-    Stop,
-    WipeSecrets,
-)
+from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Replica
 from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, outcome, planner
@@ -81,9 +73,7 @@ def test_a_new_term_restarts_a_strict_replica_only():
 
 def test_an_unwanted_container_is_stopped_and_removed():
     """Its secrets go with it."""
-    wanted = a_replica(
-        workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
-    )
+    wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     device = ready(wanted)
     plan = device.plan([])
     assert kinds(plan) == [Stop, Remove, WipeSecrets]
@@ -94,17 +84,13 @@ def test_secrets_are_provided_after_creation_and_before_the_start():
     """A container never starts without them."""
     model = PodmanModel()
     model.images = {image_id(1)}
-    wanted = a_replica(
-        workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
-    )
+    wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     assert kinds(Device(model).plan([wanted])) == [Create, ProvideSecrets, Start]
 
 
 def test_a_new_container_gets_its_secrets_though_old_ones_lie_there():
     """They may belong to another user: its image was another."""
-    wanted = a_replica(
-        workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
-    )
+    wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     device = Device(PodmanModel())
     device.model.images = {image_id(1)}
     device.model.provided["tutti-web_web.1_r1"] = "p"
@@ -121,9 +107,7 @@ def test_a_new_value_is_provided_without_a_restart():
 
 def test_after_a_reboot_secrets_are_provided_before_the_start():
     """The vault is memory: it comes back empty."""
-    wanted = a_replica(
-        workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p"
-    )
+    wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     device = ready(wanted)
     device.model.crash(running(device.model, wanted))
     rebooted = Device(device.model)
@@ -174,9 +158,7 @@ def test_a_failed_pull_is_tried_again_after_a_pause():
     device = Device(PodmanModel())
     for _ in range(2):
         plan = device.plan([a_replica()])
-        device.history = outcome.chain_failed(
-            device.history, plan.chains[0], "refused", device.now
-        )
+        device.history = outcome.chain_failed(device.history, plan.chains[0], "refused", device.now)
     plan = device.plan([a_replica()])
     assert (plan.actions, plan.wake_at) == ((), device.now + 1)
     assert plan.statuses[0].reason == "refused"
@@ -196,16 +178,13 @@ def test_a_slow_pull_says_how_far_it_is():
     """Whoever deploys sees that it goes on."""
     device, replica = Device(PodmanModel()), a_replica()
     image_id = replica.workload.image.platforms[0].image_id
-    plan = device.plan(
-        [replica], pull_progress={planner.PULL_KEY_PREFIX + image_id: "5 of 50 MiB"}
-    )
+    plan = device.plan([replica], pull_progress={planner.PULL_KEY_PREFIX + image_id: "5 of 50 MiB"})
     assert plan.statuses[0].state == "pulling"
     assert plan.statuses[0].reason == "5 of 50 MiB"
 
 
 LATER = tuple(
-    a_replica(f"db/db.{number}", workload=a_workload(image=image(number)))
-    for number in (3, 4)
+    a_replica(f"db/db.{number}", workload=a_workload(image=image(number))) for number in (3, 4)
 )
 
 
@@ -224,15 +203,11 @@ def test_an_image_that_cannot_be_fetched_ahead_holds_up_no_other():
     device = ready(a_replica())
     for _ in range(3):
         (chain,) = device.plan([a_replica()], standbys=LATER).chains
-        device.history = outcome.chain_failed(
-            device.history, chain, "no such image", device.now
-        )
+        device.history = outcome.chain_failed(device.history, chain, "no such image", device.now)
         device.plan([a_replica()], standbys=LATER, busy={"web/web.2"})
     assert chain.subject == "db/db.4:1"
     plan = device.plan([a_replica()], standbys=LATER)
-    device.history = outcome.chain_failed(
-        device.history, chain, "no such image", device.now
-    )
+    device.history = outcome.chain_failed(device.history, chain, "no such image", device.now)
     plan = device.plan([a_replica()], standbys=LATER)
     assert (plan.actions, plan.wake_at) == ((), device.now + 1)
 

@@ -65,9 +65,7 @@ def test_one_that_ends_is_started_again_and_the_other_one_left_alone():
         gone = shown(device, number)
         device.model.crash(gone)
         plan = device.plan(BOTH)
-        assert [(type(each), each.container) for each in plan.actions] == [
-            (Start, gone.id)
-        ]
+        assert [(type(each), each.container) for each in plan.actions] == [(Start, gone.id)]
         device.settle(BOTH)
 
 
@@ -125,9 +123,7 @@ def test_a_third_version_after_the_switch_takes_the_place_of_the_first():
     """On its ports, mostly: they go back and forth."""
     device = beside()
     third = a_replica(
-        version=3,
-        workload=a_workload(ports=OLD.workload.ports, env={"A": "3"}),
-        starts_first=True,
+        version=3, workload=a_workload(ports=OLD.workload.ports, env={"A": "3"}), starts_first=True
     )
     wanted = (third, replace(NEW, is_blue=True))
     device.settle(wanted)

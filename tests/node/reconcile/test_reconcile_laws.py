@@ -108,9 +108,7 @@ def test_a_converged_device_gets_an_empty_plan(model, wanted):
 
 
 @given(model=devices(), all_of_them=wishes(), order=st.data(), kept=st.integers(0, 4))
-def test_what_was_made_ahead_stops_nothing_and_is_taken_up(
-    model, all_of_them, order, kept
-):
+def test_what_was_made_ahead_stops_nothing_and_is_taken_up(model, all_of_them, order, kept):
     """Whatever was got ready for neighbours, it converges when that is taken over."""
     wanted, standbys = all_of_them[:kept], all_of_them[kept:]
     device = Device(model)
@@ -136,11 +134,7 @@ def test_a_restarted_daemon_changes_nothing(model, wanted):
 def test_secrets_are_in_the_vault_for_running_containers_and_no_others(model, wanted):
     """What is provided is what is wanted now; the rest is wiped."""
     Device(model).settle(wanted)
-    expected = {
-        running(model, each).name: each.secrets
-        for each in wanted
-        if each.workload.secrets
-    }
+    expected = {running(model, each).name: each.secrets for each in wanted if each.workload.secrets}
     kept = {n: d for n, d in model.provided.items() if expected.get(n)}
     assert kept == expected
     assert model.provided.keys() <= {each.name for each in model.containers.values()}
@@ -152,9 +146,7 @@ def test_a_back_off_never_delays_a_newer_revision(model, old, new, failures):
     device = Device(model)
     for _ in range(failures):
         for chain in device.plan(old).chains:
-            device.history = outcome.chain_failed(
-                device.history, chain, "no", device.now
-            )
+            device.history = outcome.chain_failed(device.history, chain, "no", device.now)
     newer = [replace(each, version=each.version + 10) for each in new]
     waited_from = device.now
     device.settle(newer)

@@ -18,11 +18,7 @@ def test_images_that_are_missing_are_named_once():
 
 
 @pytest.mark.parametrize(
-    "changes",
-    [
-        {"failover": "strict"},
-        {"volumes": (Volume(source="data", target="/data"),)},
-    ],
+    "changes", [{"failover": "strict"}, {"volumes": (Volume(source="data", target="/data"),)}]
 )
 def test_what_would_differ_or_leave_something_is_not_made_ahead(changes):
     """A term inside, a volume beside."""

@@ -14,11 +14,7 @@ WEB = a_replica(workload=a_workload(needs=("db", "migrate")))
 
 
 def status(
-    name: str,
-    state: ReplicaState = "running",
-    version: int = 1,
-    *,
-    healthy: bool = True,
+    name: str, state: ReplicaState = "running", version: int = 1, *, healthy: bool = True
 ) -> ReplicaStatus:
     """Return how a workload of the deployment is."""
     return ReplicaStatus(
@@ -59,9 +55,7 @@ def test_what_waits_for_something_else_says_that():
 def test_steps_know_their_turn_themselves():
     """Only services are awaited here."""
     step = a_replica(
-        "web/s.1",
-        workload=a_workload(name="s", run=Run(), needs=("migrate",)),
-        inputs=("migrate",),
+        "web/s.1", workload=a_workload(name="s", run=Run(), needs=("migrate",)), inputs=("migrate",)
     )
     assert start_order.wait_for_needs([MIGRATE, step], []) == (MIGRATE, step)
 

@@ -40,9 +40,7 @@ def test_only_what_runs_and_has_a_limit_is_watched():
     one, other = a_replica(workload=limited), a_replica("web/web.2")
     made = a_container(a_replica(), 1)
     containers = [made, a_container(other, 2)]
-    assert storage_limits.container_limits([one, other], containers, HOST) == {
-        made.id: MIB
-    }
+    assert storage_limits.container_limits([one, other], containers, HOST) == {made.id: MIB}
     assert storage_limits.container_limits([one], [exited(made)], HOST) == {}
 
 

@@ -28,9 +28,7 @@ async def _tunnels():
 
 async def test_a_device_without_podman_tells_the_rest(tmp_path):
     """That may be what the report is about; of its decisions it has the newest."""
-    events = [
-        Event(seq=n, at=1.0, kind="failed", subject="x", text="y") for n in range(5)
-    ]
+    events = [Event(seq=n, at=1.0, kind="failed", subject="x", text="y") for n in range(5)]
     place = SimpleNamespace(
         agent=SimpleNamespace(journal=SimpleNamespace(events=deque(events))),
         podman=f"unix://{tmp_path}/podman.sock",

@@ -113,9 +113,7 @@ class Caller:
         self.say(frames.GREETING, handshake.encode_greeting(self.fresh))
         content = (await self.receive()).content
         sign = self.site.keys.public.sign
-        self.theirs = handshake.verify_introduction(
-            self.call, self.fresh, content, sign
-        )
+        self.theirs = handshake.verify_introduction(self.call, self.fresh, content, sign)
         self.line = CallChannel(key=self.fresh.shared_key(self.theirs), is_device=False)
 
     def command(self, signer=a.OPERATOR, **changes):
@@ -135,9 +133,7 @@ class Caller:
         self.say(frames.SEALED, self.sealed)
 
     async def encode_end(self):
-        while not isinstance(
-            heard := self.line.receive((await self.receive()).content), CallEnd
-        ):
+        while not isinstance(heard := self.line.receive((await self.receive()).content), CallEnd):
             pass
         return heard
 
@@ -187,9 +183,7 @@ async def test_an_operators_word_is_done_and_noted(site, board):
     assert await caller.encode_end() == CallEnd()
     assert site.stops[0].container == CONTAINER.id
     noted = [each for each in site.agent.journal.events if each.kind == "called"]
-    assert [(e.subject, e.text) for e in noted] == [
-        (SLOT, "restart, signed by operator")
-    ]
+    assert [(e.subject, e.text) for e in noted] == [(SLOT, "restart, signed by operator")]
 
 
 async def test_a_command_that_comes_again_does_nothing(site, board):
@@ -253,9 +247,7 @@ async def test_who_asks_after_a_lost_command_hears_of_it(site, board):
             await caller.greet()
             caller.line.seal(caller.command())
         else:
-            caller.line = CallChannel(
-                key=caller.fresh.shared_key(a.HUB.public), is_device=False
-            )
+            caller.line = CallChannel(key=caller.fresh.shared_key(a.HUB.public), is_device=False)
         caller.say(frames.SEALED, caller.line.encode_credit())
         assert (await caller.receive()).kind == frames.UNKNOWN
 

@@ -9,13 +9,7 @@ from msgspec.structs import replace
 
 from edge.errors import WireError
 from node.rollout import bake_time
-from node.rollout.bake_time import (
-    NO_BAKE_TIME,
-    BakeCriteria,
-    BakeState,
-    BakeTracker,
-    HealthSample,
-)
+from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker, HealthSample
 from node.rollout.failures import LOGS_MAX, FailureLog
 from tests.support import builders as a
 
@@ -23,13 +17,7 @@ SLOT = "web/web.1"
 TERMS = BakeCriteria(version=2, healthy_for=10.0, deadline=60.0, can_roll_back=True)
 NO_WAY_BACK = replace(TERMS, can_roll_back=False)
 WELL = HealthSample(
-    slot=SLOT,
-    version=2,
-    has_begun=True,
-    is_healthy=True,
-    is_unhealthy=False,
-    failures=0,
-    reason="",
+    slot=SLOT, version=2, has_begun=True, is_healthy=True, is_unhealthy=False, failures=0, reason=""
 )
 STARTING = replace(WELL, is_healthy=False)
 PULLING = replace(STARTING, has_begun=False)
@@ -108,9 +96,7 @@ def test_what_is_not_healthy_at_the_deadline_is_bad():
     trials.evaluate([STARTING], 100.0)
     assert trials.wake_at() == 160.0
     assert not trials.evaluate([STARTING], 159.0).failing
-    assert trials.evaluate([STARTING], 160.0).failing == {
-        SLOT: "not healthy within 60 s"
-    }
+    assert trials.evaluate([STARTING], 160.0).failing == {SLOT: "not healthy within 60 s"}
 
 
 def test_fetching_an_image_is_no_fault_of_the_version():
@@ -182,9 +168,7 @@ def test_a_failure_is_told_until_a_newer_version_proved_itself():
 @pytest.mark.parametrize(
     ("heads", "is_told"), [({"web": 2}, True), ({"web": 3}, False), ({}, False)]
 )
-def test_a_slot_that_went_elsewhere_is_told_while_its_version_is_the_newest(
-    heads, is_told
-):
+def test_a_slot_that_went_elsewhere_is_told_while_its_version_is_the_newest(heads, is_told):
     """It must not come back here in that version."""
     trials = condemned()
     trials.set_slots({}, heads)

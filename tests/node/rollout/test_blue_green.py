@@ -25,12 +25,8 @@ def test_a_slot_that_comes_here_belongs_to_both_sets():
     """It was moved, or its device died: its old copy is missed as well."""
     moved = replace(NEW, previous=0)
     assert blue_green.choose_blue(moved, None) == BlueReplica(beside=2, version=1)
-    assert blue_green.choose_blue(replace(moved, rollback=0), None) == BlueReplica(
-        beside=2
-    )
-    assert blue_green.choose_blue(
-        replace(moved, is_promoted=True), None
-    ) == BlueReplica(beside=2)
+    assert blue_green.choose_blue(replace(moved, rollback=0), None) == BlueReplica(beside=2)
+    assert blue_green.choose_blue(replace(moved, is_promoted=True), None) == BlueReplica(beside=2)
 
 
 def test_one_that_was_promoted_already_leaves_the_old_one_its_time():
@@ -90,9 +86,9 @@ def test_it_leaves_when_it_was_kept_for_long_enough():
 
 def test_one_that_is_not_to_be_kept_leaves_at_the_switch():
     """Nothing is counted."""
-    assert blue_green.advance_timer(
-        BlueReplica(beside=2, version=1), 0.0, 50.0
-    ) == BlueReplica(beside=2)
+    assert blue_green.advance_timer(BlueReplica(beside=2, version=1), 0.0, 50.0) == BlueReplica(
+        beside=2
+    )
 
 
 def test_before_the_switch_nobody_knows_when_it_leaves():
@@ -127,9 +123,7 @@ def test_it_never_leaves_early_and_leaves_at_last(keep_for, uptime, steps):
         if not elder.version:
             assert passed >= keep_for - 1e-6
             return
-    elder = (
-        blue_green.advance_timer(elder, keep_for, uptime) if elder.version else elder
-    )
+    elder = blue_green.advance_timer(elder, keep_for, uptime) if elder.version else elder
     if elder.version:
         last = blue_green.expires_at(elder, keep_for)
         assert last is not None

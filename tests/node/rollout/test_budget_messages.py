@@ -25,18 +25,14 @@ def test_intent_comes_back_from_the_wire() -> None:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-def test_messages_come_back_and_are_no_lease_messages(
-    message: BudgetRequest | BudgetReply,
-) -> None:
+def test_messages_come_back_and_are_no_lease_messages(message: BudgetRequest | BudgetReply) -> None:
     """Both kinds of mail arrive at one door."""
     body = budget_messages.encode_message(message)
     assert budget_messages.decode_message(body) == message
     assert len(body) <= budget_messages.MESSAGE_MAX <= wire.BODY_MAX
     assert protocol.decode(body) is None
     assert (
-        budget_messages.decode_message(
-            protocol.encode(protocol.LeaseReleased("web/web.1", 1, 1))
-        )
+        budget_messages.decode_message(protocol.encode(protocol.LeaseReleased("web/web.1", 1, 1)))
         is None
     )
 
@@ -48,10 +44,7 @@ def longer(body: bytes) -> bytes:
 
 def test_a_newer_neighbour_may_say_more() -> None:
     """Of its intent, and when it asks or answers."""
-    assert (
-        budget_messages.decode_intent(longer(budget_messages.encode_intent(INTENT)))
-        == INTENT
-    )
+    assert budget_messages.decode_intent(longer(budget_messages.encode_intent(INTENT))) == INTENT
     for message in MESSAGES:
         body = longer(budget_messages.encode_message(message))
         assert budget_messages.decode_message(body) == message

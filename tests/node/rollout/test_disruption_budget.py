@@ -26,9 +26,7 @@ from node.rollout.disruption_budget import (
 from tests.support.switch_site import SwitchSite, Weather
 
 NOW = 1000.0
-LATE, MID, FIRST = sorted(
-    ("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True
-)
+LATE, MID, FIRST = sorted(("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True)
 """By lot: the last one first."""
 IDLE = UpdateIntent(fixed=1)
 
@@ -150,10 +148,7 @@ def test_device_never_heard_counts_while_its_site_may_be_booting() -> None:
 
 def test_silent_device_is_given_up_in_the_end() -> None:
     """At once where nobody says that it has a replica, late where it has one."""
-    for quiet, within in (
-        (other("n9", intent=None), SILENCE_GRACE),
-        (other("n9"), 60.0),
-    ):
+    for quiet, within in ((other("n9", intent=None), SILENCE_GRACE), (other("n9"), 60.0)):
         machine, asked = permit(), moment(quiet, timeout=60.0)
         now = NOW
         while not machine.step(asked, [], now).is_granted:
@@ -267,10 +262,7 @@ def test_device_stops_nothing_until_what_it_may_have_promised_is_over() -> None:
 
 def test_copies_that_are_down_do_not_wait_for_each_other() -> None:
     """The version that mends them would never get in."""
-    machine, around = (
-        permit(),
-        moment(other("n9", intent=UpdateIntent(fixed=1, down=1))),
-    )
+    machine, around = (permit(), moment(other("n9", intent=UpdateIntent(fixed=1, down=1))))
     assert not machine.step(around, [], NOW).is_granted
     assert machine.step(replace(around, is_down=True), [], NOW + 1).is_granted
 
@@ -297,20 +289,14 @@ def test_one_that_waits_before_us_for_ever_is_no_longer_waited_for() -> None:
 def test_idle_machine_may_be_forgotten_and_one_that_promised_may_not() -> None:
     """Forgetting a promise would break it."""
     machine, late = permit(), other(LATE, intent=waiting(7))
-    machine.step(
-        moment(late, wants_update=False),
-        [(late.device, BudgetRequest("web", 7, 1))],
-        NOW,
-    )
+    machine.step(moment(late, wants_update=False), [(late.device, BudgetRequest("web", 7, 1))], NOW)
     assert not machine.is_idle(NOW + 1)
     assert machine.is_idle(NOW + PROMISE_TTL)
 
 
 # Laws, over whole sites in virtual time: each example plays minutes of one.
 FEW = settings(max_examples=max(3, settings().max_examples // 3))
-LIMITS = st.sampled_from(
-    (Limit(count=1), Limit(count=2), Limit(count=3), Limit(share=4000))
-)
+LIMITS = st.sampled_from((Limit(count=1), Limit(count=2), Limit(count=3), Limit(share=4000)))
 WEATHER = st.builds(
     Weather,
     devices=st.integers(1, 6),
@@ -345,9 +331,7 @@ def play(site: SwitchSite, mishaps: list[tuple[str, int, float, float]]) -> None
             site.at(ends, lambda: site.part(dict.fromkeys(site.devices, 0)))
             continue
         site.at(begins, lambda name=name: site.cut(name))
-        site.at(
-            begins + 0.1 if kind == "restart" else ends, lambda n=name: site.boot(n)
-        )
+        site.at(begins + 0.1 if kind == "restart" else ends, lambda n=name: site.boot(n))
 
 
 @pytest.mark.slow
@@ -370,9 +354,7 @@ def test_never_more_are_stopped_than_the_limit_allows(
 
 @FEW
 @given(weather=WEATHER, seed=st.integers(0, 2**32), who=st.integers(1, 6))
-def test_nobody_holds_up_the_others_for_ever(
-    weather: Weather, seed: int, who: int
-) -> None:
+def test_nobody_holds_up_the_others_for_ever(weather: Weather, seed: int, who: int) -> None:
     """One is cut off for good, on one the new version is never healthy."""
     sick = frozenset({"n1"})
     weather = dataclasses.replace(weather, sick=sick, patience=60.0, rounds=1)

@@ -26,9 +26,7 @@ from tests.support import builders as a
 
 __all__ = ["folder"]
 KEEP_FOR = 60.0
-BLUE_GREEN = a.rollout(
-    strategy="blue-green", waves=(Wave(share=10_000),), keep_for=KEEP_FOR
-)
+BLUE_GREEN = a.rollout(strategy="blue-green", waves=(Wave(share=10_000),), keep_for=KEEP_FOR)
 GREEN = a.workload(ports=(a.port(8081),))
 
 
@@ -244,6 +242,4 @@ def test_a_slot_that_is_taken_over_is_in_both_sets(folder, is_promoted, beside):
     who.site_decision = replace(word, waits={SLOT: "w"})
     who.decide()
     assert (versions(who), older(who)) == ([2], beside)
-    assert all(
-        each.waits_for == "w" for each in (*who.replicas(), *who.blue_replicas())
-    )
+    assert all(each.waits_for == "w" for each in (*who.replicas(), *who.blue_replicas()))

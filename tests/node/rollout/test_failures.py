@@ -8,18 +8,14 @@ from node.rollout import failures
 from node.rollout.failures import FailureHistory, FailureLog
 
 BOX = SealedText(box="box", keys={})
-seen = st.lists(
-    st.tuples(st.integers(1, 6), st.integers(1, 9), st.booleans()), max_size=60
-)
+seen = st.lists(st.tuples(st.integers(1, 6), st.integers(1, 9), st.booleans()), max_size=60)
 
 
 def after(failed) -> FailureHistory:
     """Return what is remembered of slots and versions that failed in this order."""
     known = FailureHistory(bad={}, lines={})
     for at, (slot, version, is_loud) in enumerate(failed):
-        failure = Failure(
-            slot=f"web/web.{slot}", deployment="web", version=version, at=float(at)
-        )
+        failure = Failure(slot=f"web/web.{slot}", deployment="web", version=version, at=float(at))
         words = FailureLog(plain="boom", sealed=BOX) if is_loud else failures.EMPTY_LOG
         known = failures.add(known.bad, known.lines, failure, words)
     return known
@@ -30,9 +26,7 @@ def test_what_is_remembered_is_bounded_and_of_one_piece(failed):
     """A few versions of a slot, a few logs; a box where there are lines, only there."""
     known = after(failed)
     versions = [each.slot for each in known.bad.values()]
-    assert all(
-        versions.count(slot) <= failures.MAX_FAILURES_PER_SLOT for slot in versions
-    )
+    assert all(versions.count(slot) <= failures.MAX_FAILURES_PER_SLOT for slot in versions)
     assert len(known.lines) <= failures.LOGS_MAX
     boxed = {name for name, each in known.bad.items() if each.sealed_log}
     assert boxed == known.lines.keys()
@@ -43,9 +37,7 @@ def test_lines_go_with_their_failure(failed):
     """Whoever forgets a failure forgets what it said."""
     known = after(failed)
     rest = dict(list(known.bad.items())[::2])
-    assert (
-        failures.trim_logs(rest, known.lines).keys() == rest.keys() & known.lines.keys()
-    )
+    assert failures.trim_logs(rest, known.lines).keys() == rest.keys() & known.lines.keys()
 
 
 def test_the_newest_are_told_in_the_order_of_their_slots():

@@ -46,9 +46,7 @@ def versions(who: Agent) -> list[int]:
 def look(version: int = 2, **changes: Any) -> HealthSample:
     """Return how the slot is doing: well."""
     fields = {"has_begun": True, "is_healthy": True, "is_unhealthy": False}
-    return HealthSample(
-        slot=SLOT, version=version, failures=0, reason="", **{**fields, **changes}
-    )
+    return HealthSample(slot=SLOT, version=version, failures=0, reason="", **{**fields, **changes})
 
 
 def events(who: Agent) -> list[str]:
@@ -365,9 +363,7 @@ def test_a_damaged_newest_version_forgets_no_failure(folder):
 
 def settled(**word: Any) -> SiteDecision:
     """A site that has settled whose the slot is, and lets any copy be stopped."""
-    return SiteDecision(
-        ownership=SlotOwnership(**word), standby={SLOT: 2}, permits=ALONE.permits
-    )
+    return SiteDecision(ownership=SlotOwnership(**word), standby={SLOT: 2}, permits=ALONE.permits)
 
 
 @pytest.mark.parametrize(("had", "runs"), [(1, 1), (2, 2), (0, 2)])

@@ -30,9 +30,7 @@ def reports(*devices: str, is_bad: bool = False) -> HealthProofs:
         "failures": (failure,) if is_bad else (),
         "replicas": () if is_bad else (a.status(SLOT, 3, proved=True),),
     }
-    known.add_reports(
-        [a.report(a.Device(each), **said) for each in devices], {"web": NEWEST}
-    )
+    known.add_reports([a.report(a.Device(each), **said) for each in devices], {"web": NEWEST})
     return known
 
 
@@ -78,18 +76,14 @@ def test_a_promote_opens_the_waves_up_to_its_own(wave, opens):
 def test_a_word_on_another_version_has_no_effect():
     """Neither a promote nor an abort."""
     for action in ("promote", "abort"):
-        said = RolloutGates(
-            controls={"web": a.control(action=action, target=2, wave=9)}
-        )
+        said = RolloutGates(controls={"web": a.control(action=action, target=2, wave=9)})
         assert ask(3, 2, said).problem
         assert ask(3, 2, said, node=CANARY) == ALLOWED
 
 
 def test_what_is_bad_here_does_not_come_back():
     """Whoever proved it elsewhere."""
-    known = RolloutGates(
-        proofs=reports(CANARY), failed_revisions=frozenset({("web", 3)})
-    )
+    known = RolloutGates(proofs=reports(CANARY), failed_revisions=frozenset({("web", 3)}))
     assert "already failed on this device" in ask(3, 2, known).problem
     assert "already failed on this device" in ask(3, 0, known, node=CANARY).problem
 
@@ -128,9 +122,7 @@ def test_without_a_rollout_everybody_changes_at_once():
 @pytest.mark.parametrize("version", [1, 2, 3, 4])
 def test_what_is_here_may_stay(version):
     """Whatever was said meanwhile."""
-    said = RolloutGates(
-        controls=word("abort"), failed_revisions=frozenset({("web", 3)})
-    )
+    said = RolloutGates(controls=word("abort"), failed_revisions=frozenset({("web", 3)}))
     assert ask(version, version, said) == ALLOWED
 
 
@@ -206,14 +198,9 @@ def test_a_taker_runs_what_its_neighbour_had(had, node, staging, version):
 def test_a_taker_without_the_version_before_runs_the_newest():
     """Service comes first."""
     only = {("web", 3): NEWEST}
-    assert (
-        revision_rules.takeover_revision(NEWEST, 2, only, RolloutGates(), LATECOMER)
-        == 3
-    )
+    assert revision_rules.takeover_revision(NEWEST, 2, only, RolloutGates(), LATECOMER) == 3
     plain = a.deployment(version=3)
-    assert (
-        revision_rules.takeover_revision(plain, 2, HELD, RolloutGates(), LATECOMER) == 3
-    )
+    assert revision_rules.takeover_revision(plain, 2, HELD, RolloutGates(), LATECOMER) == 3
 
 
 stagings = st.builds(

@@ -37,9 +37,7 @@ def switches(**wants: int) -> UpdatePermits:
 def copy(version: int = OLD, serves: int | None = None, **fields: Any) -> LocalReplica:
     """A copy that is well."""
     well = version if serves is None else serves
-    return LocalReplica(
-        deployment="web", version=version, healthy_revision=well, **fields
-    )
+    return LocalReplica(deployment="web", version=version, healthy_revision=well, **fields)
 
 
 def around(
@@ -55,13 +53,9 @@ def around(
         for each in (ME, *others)
     }
     peers = {
-        each: Peer(device=each, name=f"n{each[2:]}", state="alive", since=0.0)
-        for each in others
+        each: Peer(device=each, name=f"n{each[2:]}", state="alive", since=0.0) for each in others
     }
-    rumours = {
-        each: {KEY: budget_messages.encode_intent(intent)}
-        for each, intent in said.items()
-    }
+    rumours = {each: {KEY: budget_messages.encode_intent(intent)} for each, intent in said.items()}
     return PermitInput(
         replicas=copies,
         roster=Roster(site="s", members=entries),
@@ -144,9 +138,7 @@ def test_one_that_is_down_is_overtaken_at_once() -> None:
     machine.set_pending({WEB: NEW + 1})
     assert machine.step(hangs, [], NOW + 2).granted == {WEB: NEW + 1}
     well = around({WEB: copy(NEW)})
-    assert told(machine.step(well, [], NOW + 3).intents) == UpdateIntent(
-        fixed=1, down=1
-    )
+    assert told(machine.step(well, [], NOW + 3).intents) == UpdateIntent(fixed=1, down=1)
 
 
 def test_copy_that_is_gone_needs_no_grant() -> None:
@@ -163,19 +155,14 @@ def test_copy_that_never_gets_well_counts_for_one_deadline_only() -> None:
     machine = switches()
     ill = around({WEB: copy(serves=0)}, OTHER, rollout=short)
     assert told(machine.step(ill, [], NOW).intents) == UpdateIntent(fixed=1, down=1)
-    assert told(machine.step(ill, [], NOW + 49).intents) == UpdateIntent(
-        fixed=1, down=1
-    )
+    assert told(machine.step(ill, [], NOW + 49).intents) == UpdateIntent(fixed=1, down=1)
     assert told(machine.step(ill, [], NOW + 50).intents) == UpdateIntent(fixed=1)
 
 
 def replace_deadline(seconds: float) -> Rollout:
     """A rollout that gives a device so long."""
     return Rollout(
-        strategy="rolling",
-        waves=ROLLOUT.waves,
-        healthy_for=1.0,
-        progress_deadline=seconds,
+        strategy="rolling", waves=ROLLOUT.waves, healthy_for=1.0, progress_deadline=seconds
     )
 
 
@@ -183,9 +170,7 @@ def test_neighbours_are_told_what_cannot_move() -> None:
     """What can move, the plan and claims say, also when we are gone."""
     machine = switches()
     copies = {WEB: copy(can_move=True), API: copy()}
-    assert told(machine.step(around(copies, OTHER), [], NOW).intents) == UpdateIntent(
-        fixed=1
-    )
+    assert told(machine.step(around(copies, OTHER), [], NOW).intents) == UpdateIntent(fixed=1)
 
 
 def test_nothing_is_told_where_no_rollout_asks_for_it() -> None:
@@ -193,9 +178,7 @@ def test_nothing_is_told_where_no_rollout_asks_for_it() -> None:
     machine = switches()
     quiet = around({WEB: copy()}, OTHER, rollout=None)
     assert machine.step(quiet, [], NOW).intents == {}
-    asked = around(
-        {WEB: copy()}, OTHER, rollout=None, said={OTHER: UpdateIntent(ticket=3)}
-    )
+    asked = around({WEB: copy()}, OTHER, rollout=None, said={OTHER: UpdateIntent(ticket=3)})
     assert told(machine.step(asked, [], NOW).intents) == UpdateIntent(fixed=1)
 
 
@@ -224,9 +207,7 @@ def test_holders_of_movable_slots_count_though_they_say_nothing() -> None:
 
 def test_limit_of_the_newest_rollout_counts() -> None:
     """Two at once where two may be unavailable."""
-    two = Rollout(
-        strategy="rolling", waves=ROLLOUT.waves, max_unavailable=Limit(count=2)
-    )
+    two = Rollout(strategy="rolling", waves=ROLLOUT.waves, max_unavailable=Limit(count=2))
     machine = switches()
     machine.set_pending({WEB: NEW, API: NEW})
     seen = around({WEB: copy(), API: copy()}, rollout=two)

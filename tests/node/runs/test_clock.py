@@ -11,9 +11,7 @@ def test_after_five_minutes_any_clock_has_to_do():
 
 
 @pytest.mark.parametrize("has_file", [True, False])
-def test_systemd_says_so_where_the_kernel_may_not_be_asked(
-    has_file, tmp_path, monkeypatch
-):
+def test_systemd_says_so_where_the_kernel_may_not_be_asked(has_file, tmp_path, monkeypatch):
     """As in our own unit."""
     sign = tmp_path / "synchronized"
     if has_file:

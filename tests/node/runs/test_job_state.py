@@ -16,9 +16,7 @@ ONCE = JobConfig(name="a/b", node="n1", version=1, run=Run(retries=2))
 DAILY = replace(ONCE, run=Run(at="0 2 * * *", zone="Europe/Berlin"))
 
 
-def of(
-    job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW
-) -> JobState:
+def of(job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW) -> JobState:
     """Return how a job with this one run stands."""
     return derive_state(JobRecord(runs=(run,) if run else ()), job, now)
 

@@ -31,9 +31,7 @@ def runs(tmp_path, told) -> JobScheduler:
         wall=lambda: WALL,
         floor=lambda: WALL - 1,
         clock=lambda: 1000.0,
-        emit_event=lambda kind, subject, text, **_: told.append(
-            f"{kind} {subject} {text}"
-        ),
+        emit_event=lambda kind, subject, text, **_: told.append(f"{kind} {subject} {text}"),
         wake_reconciler=lambda: None,
         record_note=lambda *_: None,
     )

@@ -31,9 +31,7 @@ class Device:
 
     def now(self, **changes) -> JobObservation:
         """Return what is seen."""
-        moment = JobObservation(
-            wall=self.wall, since_boot=self.boot, container=self.container
-        )
+        moment = JobObservation(wall=self.wall, since_boot=self.boot, container=self.container)
         return replace(moment, **changes)
 
     def turn(self, **changes) -> None:
@@ -49,21 +47,13 @@ class Device:
     def begin(self, attempt: JobAttempt, *, is_cut: bool = False) -> None:
         """Start an attempt, or lose power just before its process is there."""
         assert not (self.container and self.container.is_running)
-        self.record = state_machine.mark_started(
-            self.record, self.job.version, self.now()
-        )
-        made = a_container(
-            a_replica(), state="created", pid=0, is_alive=False, attempt=attempt
-        )
+        self.record = state_machine.mark_started(self.record, self.job.version, self.now())
+        made = a_container(a_replica(), state="created", pid=0, is_alive=False, attempt=attempt)
         self.container = replace(made, started_at=0, version=self.job.version)
         if not is_cut:
             self.starts[attempt.run] += 1
             self.container = replace(
-                self.container,
-                state="running",
-                pid=7,
-                is_alive=True,
-                started_at=int(self.wall),
+                self.container, state="running", pid=7, is_alive=True, started_at=int(self.wall)
             )
 
     def end(self, code: int) -> None:
@@ -173,9 +163,7 @@ def test_the_next_one_is_skipped_while_one_runs():
     device.turn()
     device.wait(3600)
     device.turn()
-    assert (
-        "is skipped: shop/migrate@2027-01-15T09:00Z has not finished" in device.told[-1]
-    )
+    assert "is skipped: shop/migrate@2027-01-15T09:00Z has not finished" in device.told[-1]
     device.end(0)
     device.turn()
     assert sum(device.starts.values()) == 1
@@ -259,9 +247,7 @@ def test_a_call_runs_a_job_now():
     device.turn()
     assert not device.starts
     for _ in range(2):
-        device.record = state_machine.add_manual_run(
-            device.record, device.job, device.now()
-        )
+        device.record = state_machine.add_manual_run(device.record, device.job, device.now())
         device.turn()
         device.end(0)
         device.turn()

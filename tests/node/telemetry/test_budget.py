@@ -10,8 +10,7 @@ from node.telemetry.budget import BURST_DAYS, DAY, BandwidthBudget
 
 
 @given(
-    st.lists(st.tuples(st.floats(0, 7200), st.integers(1, 5000)), max_size=200),
-    st.floats(1e4, 1e6),
+    st.lists(st.tuples(st.floats(0, 7200), st.integers(1, 5000)), max_size=200), st.floats(1e4, 1e6)
 )
 def test_no_stretch_of_time_costs_more_than_it_may(tries, daily):
     """Whatever is asked for, and when."""

@@ -17,9 +17,7 @@ def test_curl_is_understood():
     """However its request arrives."""
     whole = CURL + b'{"water_c": 21.5}'
     assert custom_metrics.parse_body(whole) == b'{"water_c": 21.5}'
-    assert all(
-        custom_metrics.parse_body(whole[:end]) is None for end in range(len(whole))
-    )
+    assert all(custom_metrics.parse_body(whole[:end]) is None for end in range(len(whole)))
 
 
 @pytest.mark.parametrize(
@@ -40,9 +38,7 @@ def test_other_requests_are_told_what_is_missing(request_, status):
 
 def test_names_get_a_mark_of_their_own():
     """No later key of ours is one of theirs."""
-    assert custom_metrics.parse_metrics(b'{"cpu_percent": 1}') == {
-        "app_cpu_percent": 1.0
-    }
+    assert custom_metrics.parse_metrics(b'{"cpu_percent": 1}') == {"app_cpu_percent": 1.0}
 
 
 @pytest.mark.parametrize(

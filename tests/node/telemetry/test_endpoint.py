@@ -83,9 +83,7 @@ async def test_figures_do_not_pile_up(tmp_path):
     async with serving(endpoint):
         for start in (0, 20):
             names = range(start, start + 20)
-            answer = await post(
-                folder, str({f"a{n}": 1 for n in names}).replace("'", '"')
-            )
+            answer = await post(folder, str({f"a{n}": 1 for n in names}).replace("'", '"'))
         assert b"at most 32" in answer
 
 

@@ -84,8 +84,7 @@ async def live(part, seconds):
 
 
 @pytest.mark.parametrize(
-    ("uplink", "days", "most"),
-    [("lan", 0.1, 90e6), ("wan", 1.0, 5e6), ("metered", 1.0, 0.3e6)],
+    ("uplink", "days", "most"), [("lan", 0.1, 90e6), ("wan", 1.0, 5e6), ("metered", 1.0, 0.3e6)]
 )
 def test_a_month_costs_what_its_profile_says(tmp_path, uplink, days, most):
     """Even where many workloads have something to say."""
@@ -97,9 +96,7 @@ def test_a_month_costs_what_its_profile_says(tmp_path, uplink, days, most):
         pace = Settings(uplink=uplink)
         part = device(tmp_path, line, pace, lambda _: dict.fromkeys(names, values))
         await live(part, days * DAY)
-        spent = sum(
-            telemetry.budget.wire_size(leaf, told) for _, leaf, told in line.said
-        )
+        spent = sum(telemetry.budget.wire_size(leaf, told) for _, leaf, told in line.said)
         assert spent <= most / 30 * (days + telemetry.budget.BURST_DAYS)
         told = {leaf for _, leaf, _ in line.said}
         assert len(told) == len(names)
@@ -174,10 +171,7 @@ async def away(folder, seconds, settings):
         await order()
 
     with suppress(TimeoutError):
-        async with (
-            asyncio.timeout(seconds + HOUR / 4 + seconds / 90),
-            asyncio.TaskGroup() as group,
-        ):
+        async with asyncio.timeout(seconds + HOUR / 4 + seconds / 90), asyncio.TaskGroup() as group:
             group.create_task(part.run())
             group.create_task(watch())
             group.create_task(back())
@@ -186,11 +180,7 @@ async def away(folder, seconds, settings):
 
 @pytest.mark.parametrize(
     ("days", "every"),
-    [
-        (0.05, 1.0),
-        pytest.param(7.0, 60.0, marks=NIGHT),
-        pytest.param(7.0, 1.0, marks=NIGHT),
-    ],
+    [(0.05, 1.0), pytest.param(7.0, 60.0, marks=NIGHT), pytest.param(7.0, 1.0, marks=NIGHT)],
     ids=["hour", "week", "week-of-seconds"],
 )
 def test_a_time_without_a_hub_is_told_afterwards(tmp_path, days, every):
@@ -256,10 +246,7 @@ def test_what_a_wrong_clock_dated_is_dated_anew(tmp_path):
 
         asyncio.get_running_loop().call_later(HOUR, line.mend)
         part = device(
-            tmp_path,
-            line,
-            Settings(),
-            wall=lambda: now() + (1.8e9 if now() > HOUR + 10 else 0.0),
+            tmp_path, line, Settings(), wall=lambda: now() + (1.8e9 if now() > HOUR + 10 else 0.0)
         )
         await live(part, 2 * HOUR)
         assert line.heard(PAST_LEAF)

@@ -29,9 +29,7 @@ def test_nobody_is_told_of_before_the_time():
     """The pace is of each."""
     pending = held(DEVICE_KEY)
     pending.mark_sent(DEVICE_KEY, 0.0)
-    pending.add(
-        DEVICE_KEY, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0)
-    )
+    pending.add(DEVICE_KEY, aggregation.window_from_sample({"restarts": 1.0}, 0.0, 10.0))
     assert pending.next_due(59.0) is None
     assert pending.next_due(60.0) == DEVICE_KEY
 

@@ -55,10 +55,7 @@ NET = """Inter-|   Receive                     |  Transmit
 def test_what_containers_say_to_each_other_is_no_uplink():
     """A bridge would count every byte twice."""
     counts = system.parse_network(NET)
-    assert system.sum_traffic(counts, ["eth0"]) == {
-        "net_rx_bytes": 100,
-        "net_tx_bytes": 20,
-    }
+    assert system.sum_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
 
 
 def test_without_hardware_all_but_the_loopback_count():

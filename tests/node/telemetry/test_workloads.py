@@ -65,9 +65,7 @@ def test_shares_are_of_the_whole_device(tmp_path, count):
 def test_version_2_knows_who_wears_out_the_flash(tmp_path):
     """Version 1 counts only what went past the cache."""
     version_2(tmp_path, WEB, 1)
-    found = WorkloadSampler(cores=1, root=tmp_path).read(
-        [WEB], ReplicaHealthStats(), 1.0
-    )
+    found = WorkloadSampler(cores=1, root=tmp_path).read([WEB], ReplicaHealthStats(), 1.0)
     assert found[NAME]["disk_written_bytes"] == 4096
 
 
@@ -75,9 +73,7 @@ def test_on_the_devices_own_network_nobody_is_told_apart(tmp_path):
     """The device's figures have it."""
     version_2(tmp_path, WEB, 1)
     begin(tmp_path, WEB, network="net:[1]")
-    found = WorkloadSampler(cores=1, root=tmp_path).read(
-        [WEB], ReplicaHealthStats(), 1.0
-    )
+    found = WorkloadSampler(cores=1, root=tmp_path).read([WEB], ReplicaHealthStats(), 1.0)
     assert "net_rx_bytes" not in found[NAME]
 
 
@@ -87,8 +83,7 @@ def test_two_replicas_are_one_workload(tmp_path):
     for each in (WEB, other):
         version_2(tmp_path, each, 1)
     known = ReplicaHealthStats(
-        restarts={WEB.slot: 1, other.slot: 2},
-        probes={WEB.slot: 0.5, other.slot: 0.25},
+        restarts={WEB.slot: 1, other.slot: 2}, probes={WEB.slot: 0.5, other.slot: 0.25}
     )
     found = WorkloadSampler(cores=1, root=tmp_path).read([WEB, other], known, 1.0)[NAME]
     assert (found["mem_used_bytes"], found["restarts"]) == (1400, 3)
@@ -99,14 +94,12 @@ def test_a_number_that_another_process_got_tells_nothing(tmp_path):
     """A container ended, and nobody looked since."""
     version_2(tmp_path, WEB, 1)
     put(tmp_path, f"proc/{WEB.pid}/cgroup", "0::/user.slice\n")
-    assert WorkloadSampler(cores=1, root=tmp_path).read(
-        [WEB], ReplicaHealthStats(), 1.0
-    ) == {NAME: {}}
+    assert WorkloadSampler(cores=1, root=tmp_path).read([WEB], ReplicaHealthStats(), 1.0) == {
+        NAME: {}
+    }
 
 
 def test_what_does_not_run_uses_nothing(tmp_path):
     """It is not told of at all."""
-    found = WorkloadSampler(cores=1, root=tmp_path).read(
-        [exited(WEB)], ReplicaHealthStats(), 1.0
-    )
+    found = WorkloadSampler(cores=1, root=tmp_path).read([exited(WEB)], ReplicaHealthStats(), 1.0)
     assert found == {}

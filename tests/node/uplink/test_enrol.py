@@ -58,9 +58,7 @@ def stranger(request):
     os.write(descriptor, authority.issue_server(ca, ["127.0.0.1"], key, LASTS) + key)
     context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     os.close(descriptor)
-    handler = type(
-        "Now", (Stranger,), {"code": request.param[0], "body": request.param[1]}
-    )
+    handler = type("Now", (Stranger,), {"code": request.param[0], "body": request.param[1]})
     server = http.server.HTTPServer(("127.0.0.1", 0), handler)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()

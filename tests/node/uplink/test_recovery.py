@@ -60,10 +60,7 @@ def test_a_question_is_a_list_of_streams(payload, streams):
 WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
 
 
-@given(
-    st.binary(max_size=200)
-    | WORDS.map(lambda words: msgspec.json.encode({"streams": words}))
-)
+@given(st.binary(max_size=200) | WORDS.map(lambda words: msgspec.json.encode({"streams": words})))
 def test_no_question_breaks_it(payload):
     """Whoever may write at the broker may ask: for streams, each once, not too many."""
     streams = recovery.requested_streams(payload)

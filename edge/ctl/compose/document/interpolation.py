@@ -10,13 +10,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.document.nodes import (
-    ListNode,
-    MapNode,
-    ScalarNode,
-    UnsetVariable,
-    YamlNode,
-)
+from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, UnsetVariable, YamlNode
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
 
@@ -47,9 +41,7 @@ def interpolate_tree(node: YamlNode, values: Mapping[str, str]) -> YamlNode:
     return _interpolate(node, values, {})
 
 
-def _interpolate(
-    node: YamlNode, values: Mapping[str, str], done: dict[int, YamlNode]
-) -> YamlNode:
+def _interpolate(node: YamlNode, values: Mapping[str, str], done: dict[int, YamlNode]) -> YamlNode:
     if id(node) not in done:
         if isinstance(node, ScalarNode):
             result: YamlNode = _scalar(node, values) if "$" in node.text else node
@@ -72,9 +64,7 @@ def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
     except _VariableError as error:
         return replace(node, interpolation_error=str(error))
     names = tuple(name for name in _REFERENCE.findall(node.text) if name)
-    return replace(
-        node, text=text, variables=names, unset_variables=tuple(dict.fromkeys(unset))
-    )
+    return replace(node, text=text, variables=names, unset_variables=tuple(dict.fromkeys(unset)))
 
 
 def interpolate_text(
@@ -99,9 +89,7 @@ def interpolate_text(
         elif mark[0] == "$$":
             parts.append("$")
         else:
-            problem = (
-                f"cannot read {quote_value(text[mark.start() :][:20])} as a variable"
-            )
+            problem = f"cannot read {quote_value(text[mark.start() :][:20])} as a variable"
             raise _VariableError(f"{problem}; write $$ for a dollar sign")
     return "".join([*parts, text[at:]])
 
@@ -123,9 +111,7 @@ def _evaluate(
     """Evaluate ``NAME:-default``, ``NAME?message`` and similar expressions."""
     match = _EXPRESSION.fullmatch(expression)
     if match is None or (match["word"] and not match["rule"]):
-        problem = (
-            f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
-        )
+        problem = f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
         raise _VariableError(f'{problem}; write "${{NAME}}" or "${{NAME:-default}}"')
     name, rule = match["name"], match["rule"] or ""
     is_set = bool(values.get(name)) if ":" in rule else name in values
@@ -137,9 +123,7 @@ def _evaluate(
             return interpolate_text(word, values, unset, depth + 1) if is_set else ""
         case "?" if not is_set:
             unset.append(
-                UnsetVariable(
-                    name, interpolate_text(match["word"], values, [], depth + 1)
-                )
+                UnsetVariable(name, interpolate_text(match["word"], values, [], depth + 1))
             )
             return ""
     return _value(name, values, unset)

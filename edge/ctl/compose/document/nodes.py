@@ -27,8 +27,7 @@ YAML_1_1_BOOLS = {
 """Strings in YAML 1.2 that are still accepted where a boolean is expected."""
 _WHOLE = re.compile(r"[-+]?[0-9]{1,18}", re.ASCII)
 _NUMBER = re.compile(
-    r"[-+]?(?:\.[0-9]{1,18}|[0-9]{1,18}(?:\.[0-9]{0,18})?)(?:[eE][-+]?[0-9]{1,2})?",
-    re.ASCII,
+    r"[-+]?(?:\.[0-9]{1,18}|[0-9]{1,18}(?:\.[0-9]{0,18})?)(?:[eE][-+]?[0-9]{1,2})?", re.ASCII
 )
 
 
@@ -91,10 +90,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this node."""
         return ManifestError(
-            problem,
-            path=format_path(self.path),
-            file=self.node.file,
-            line=self.node.line,
+            problem, path=format_path(self.path), file=self.node.file, line=self.node.line
         )
 
     def invalid(self, advice: str) -> ManifestError:
@@ -200,9 +196,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
                 entries = reversed([*cursor.node.entries.items()])
                 stack += [cursor.child(node, key) for key, node in entries]
             elif isinstance(cursor.node, ListNode):
-                items = [
-                    cursor.child(node, at) for at, node in enumerate(cursor.node.items)
-                ]
+                items = [cursor.child(node, at) for at, node in enumerate(cursor.node.items)]
                 stack += reversed(items)
 
     def _check_length(self, count: int, limit: int) -> None:
@@ -215,10 +209,7 @@ def _to_python(cursor: YamlCursor) -> object:
         entries = cursor.node.entries.items()
         return {key: _to_python(cursor.child(node, key)) for key, node in entries}
     if isinstance(cursor.node, ListNode):
-        return [
-            _to_python(cursor.child(node, at))
-            for at, node in enumerate(cursor.node.items)
-        ]
+        return [_to_python(cursor.child(node, at)) for at, node in enumerate(cursor.node.items)]
     text = cursor.text()
     if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
         return text

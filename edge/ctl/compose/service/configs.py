@@ -28,9 +28,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             yield ManifestField(("files", path), name, at)
             yield InlineConfig(name, content.text())
         elif (file := source.get("file")) is not None:
-            yield ManifestField(
-                ("files", path), project.relative_path(resolve_path(file)), at
-            )
+            yield ManifestField(("files", path), project.relative_path(resolve_path(file)), at)
         else:
             raise source.error("cannot find this config: write `file: …`")
     for name, target, at in _references(service, "secrets"):
@@ -50,9 +48,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             yield ComposeNotice(f"set its value: edgectl secret set {full_name}", at)
 
 
-def _references(
-    service: ComposeService, key: str
-) -> Iterator[tuple[str, str, YamlCursor]]:
+def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, YamlCursor]]:
     """Yield name, target path and position of each config or secret reference."""
     for entry in service.fields[key].items() if key in service.fields else ():
         if entry.is_scalar:
@@ -65,9 +61,7 @@ def _references(
         yield name, name if target is None else target.text(), entry
 
 
-def _definition(
-    known: Mapping[str, YamlCursor], name: str, at: YamlCursor
-) -> YamlCursor:
+def _definition(known: Mapping[str, YamlCursor], name: str, at: YamlCursor) -> YamlCursor:
     if name not in known:
         names = ", ".join(sorted(known)) or "none"
         raise at.error(f"cannot find {name!r} at the top level; known: {names}")

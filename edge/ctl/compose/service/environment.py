@@ -6,12 +6,7 @@ from errno import EFBIG
 
 from edge import text_utils
 from edge.ctl.compose.document import interpolation
-from edge.ctl.compose.document.nodes import (
-    FALSE_WORDS,
-    TRUE_WORDS,
-    ScalarNode,
-    YamlCursor,
-)
+from edge.ctl.compose.document.nodes import FALSE_WORDS, TRUE_WORDS, ScalarNode, YamlCursor
 from edge.ctl.compose.models import (
     ComposeNotice,
     ComposeService,
@@ -114,14 +109,10 @@ def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]
         text = text_utils.decode_text(content)
     except ValueError as error:
         raise fields["path"].error(f"cannot read {name}: {error}") from error
-    entries = interpolation.parse_env_file(
-        text, name, service.project.variables, is_raw=is_raw
-    )
+    entries = interpolation.parse_env_file(text, name, service.project.variables, is_raw=is_raw)
     return {key: value for key, value in entries.items() if value is not None}
 
 
 def resolve_path(at: YamlCursor) -> str:
     """Return a path from a Compose file, joined to that file's folder."""
-    return posixpath.normpath(
-        posixpath.join(posixpath.dirname(at.node.file), at.text())
-    )
+    return posixpath.normpath(posixpath.join(posixpath.dirname(at.node.file), at.text()))

@@ -40,9 +40,7 @@ UNSUPPORTED_KEYS = {
 }
 TRANSLATED_DEPLOY_KEYS = frozenset({"mode", "replicas", "resources", "restart_policy"})
 """The keys under ``deploy`` that are translated."""
-IGNORE_REASONS = {
-    "dns": "containers use the device's DNS, which resolves service names"
-}
+IGNORE_REASONS = {"dns": "containers use the device's DNS, which resolves service names"}
 PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 """Keys that are handled before a service is translated."""
 
@@ -55,9 +53,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         if key in IGNORED_KEYS:
             yield IgnoredKey(key, at, IGNORE_REASONS.get(key, ""))
         else:
-            raise unsupported_key_error(
-                key, at, UNSUPPORTED_KEYS, TRANSLATED_KEYS | IGNORED_KEYS
-            )
+            raise unsupported_key_error(key, at, UNSUPPORTED_KEYS, TRANSLATED_KEYS | IGNORED_KEYS)
     yield from _ignored_deploy_keys(service)
 
 

@@ -38,9 +38,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("devices", APPEND), _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
-        yield ManifestField(
-            ("groups", APPEND), int(text) if text.isdecimal() else text, entry
-        )
+        yield ManifestField(("groups", APPEND), int(text) if text.isdecimal() else text, entry)
     for name, at in fields["ulimits"].fields().items() if "ulimits" in fields else ():
         yield ManifestField(("ulimits", name), _ulimit(at), at)
 
@@ -51,9 +49,7 @@ def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
     if at is None:
         return
     if mode is not None and mode.text() == "host":
-        yield ComposeNotice(
-            "sysctls are ignored with host network: set them on the device", at
-        )
+        yield ComposeNotice("sysctls are ignored with host network: set them on the device", at)
         return
     for name, each in key_values(at).items():
         yield ManifestField(("sysctls", name), each.text(), each)
@@ -76,20 +72,14 @@ def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("resources", "pids"), max_pids, pids)
     reserved = resources.get("reservations") if resources is not None else None
     if reserved is not None and reserved.get("devices") is not None:
-        yield ComposeNotice(
-            f"GPU reservations are ignored: {PRIVILEGE_ADVICE}", reserved
-        )
+        yield ComposeNotice(f"GPU reservations are ignored: {PRIVILEGE_ADVICE}", reserved)
     yield from _replicas(service, deploy)
 
 
-def _replicas(
-    service: ComposeService, deploy: YamlCursor | None
-) -> Iterator[TranslationOutcome]:
+def _replicas(service: ComposeService, deploy: YamlCursor | None) -> Iterator[TranslationOutcome]:
     at = deploy.get("replicas") if deploy is not None else None
     at = at or service.fields.get("scale")
-    yield ManifestField(
-        ("replicas",), 1 if at is None else at.as_int(), at or service.at
-    )
+    yield ManifestField(("replicas",), 1 if at is None else at.as_int(), at or service.at)
     mode = deploy.get("mode") if deploy is not None else None
     if mode is not None and mode.text() == "global":
         advice = 'for one on each device write x-edge: { every: "*" }'
@@ -100,11 +90,7 @@ def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
     fields = service.fields
     added = {_capability(each): each for each in service.list_field("cap_add")}
     dropped = {_capability(each) for each in service.list_field("cap_drop")}
-    granted = (
-        {}
-        if ALL_CAPABILITIES in dropped
-        else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
-    )
+    granted = {} if ALL_CAPABILITIES in dropped else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
     granted = {name: at for name, at in granted.items() if name not in dropped} | added
     if ALL_CAPABILITIES in granted:
         yield ComposeNotice(
@@ -117,9 +103,7 @@ def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
-        yield ComposeNotice(
-            f"it will run unprivileged: {PRIVILEGE_ADVICE}", fields["privileged"]
-        )
+        yield ComposeNotice(f"it will run unprivileged: {PRIVILEGE_ADVICE}", fields["privileged"])
     for each in service.list_field("security_opt"):
         if each.text() in SECCOMP_OFF:
             yield ManifestField(("security", "seccomp"), "unconfined", each)

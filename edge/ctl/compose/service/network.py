@@ -38,16 +38,12 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("network",), network, mode)
         for key in {"ports", "expose"} & service.fields.keys():
             why = "all ports are open" if network == "host" else "it has no network"
-            yield IgnoredKey(
-                key, service.fields[key], f"with network_mode {network} {why}"
-            )
+            yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
     for entry in service.list_field("ports"):
         yield ManifestField(("ports", APPEND), _published(entry), entry)
     for text, entry in _served(service).items():
-        yield ManifestField(
-            ("serves", APPEND), int(text) if text.isdecimal() else text, entry
-        )
+        yield ManifestField(("serves", APPEND), int(text) if text.isdecimal() else text, entry)
     if len(service.project.workloads) > 1:
         yield ManifestField(("serves", APPEND), SERVES_EXPOSED, service.at)
         for name, entry in _aliases(service).items():

@@ -12,9 +12,7 @@ from msgspec.structs import replace
 from edge.ctl.compose.models import ManifestField, SecretSource, TranslationOutcome
 from edge.ctl.compose.service import syntax
 
-_SECRET_NAME = re.compile(
-    r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)"
-)
+_SECRET_NAME = re.compile(r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)")
 _HARMLESS_SUFFIX = re.compile(r"(?i)_(?:FILE|PATH|DIR|URL|ID|NAME|USER|LENGTH|EXPIRY)$")
 _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|\d{1,3}")
 _LOGIN = re.compile(r"://[^/@:\s]*:[^/@\s]+@")
@@ -59,9 +57,7 @@ def _sources(groups: Iterable[Sequence[TranslationOutcome]]) -> Iterable[SecretS
     return (e for outcomes in groups for e in outcomes if isinstance(e, SecretSource))
 
 
-def _renamed(
-    outcome: TranslationOutcome, workload: str, ambiguous: set[str]
-) -> TranslationOutcome:
+def _renamed(outcome: TranslationOutcome, workload: str, ambiguous: set[str]) -> TranslationOutcome:
     """Prefix an ambiguous secret name in an outcome with the workload's name."""
     if isinstance(outcome, SecretSource) and outcome.name in ambiguous:
         return replace(outcome, name=syntax.to_name(f"{workload}-{outcome.name}"))

@@ -41,9 +41,7 @@ def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
             arguments = syntax.to_arguments(fields[key])
             if not arguments:
                 yield IgnoredKey(key, fields[key], "empty; the image's default is used")
-            yield from (
-                ManifestField((key, APPEND), arg, fields[key]) for arg in arguments
-            )
+            yield from (ManifestField((key, APPEND), arg, fields[key]) for arg in arguments)
     for key, field in STRING_FIELDS.items():
         if key in fields:
             text = fields[key].text()
@@ -99,9 +97,7 @@ def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
     yield ManifestField(("health", "timeout"), DEFAULT_PROBE_TIMEOUT, at)
     for key, field in (("interval", "every"), ("timeout",) * 2, ("start_period",) * 2):
         if key in fields:
-            yield ManifestField(
-                ("health", field), syntax.to_duration(fields[key]), fields[key]
-            )
+            yield ManifestField(("health", field), syntax.to_duration(fields[key]), fields[key])
     if "retries" in fields and (count := fields["retries"].as_int()):
         yield ManifestField(("health", "fail_after"), count, fields["retries"])
 
@@ -125,9 +121,7 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield job settings if the service may exit, and its dependencies."""
     at = service.fields.get("restart") or _deploy_no_restart(service)
     policy, _, count = at.text().partition(":") if at is not None else ("", "", "")
-    is_job = (
-        policy in JOB_RESTART_POLICIES or service.name in service.project.awaited_jobs
-    )
+    is_job = policy in JOB_RESTART_POLICIES or service.name in service.project.awaited_jobs
     if is_job and not any(key in service.fields for key in SERVER_KEYS):
         place = at or service.at
         retries = RETRIES if policy == "on-failure" else 0
@@ -137,9 +131,7 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
             notice = f"it runs as a job that others wait for, limited to {JOB_TIMEOUT}"
-            yield ComposeNotice(
-                f"{notice}; for a server write `restart: always`", place
-            )
+            yield ComposeNotice(f"{notice}; for a server write `restart: always`", place)
     yield from _needs(service)
 
 
@@ -162,6 +154,4 @@ def _needs(service: ComposeService) -> Iterator[TranslationOutcome]:
     names = at.fields() if at.is_map else {entry.text(): entry for entry in at.items()}
     for name, entry in names.items():
         if name in service.project.workloads:
-            yield ManifestField(
-                ("needs", APPEND), service.project.workloads[name], entry
-            )
+            yield ManifestField(("needs", APPEND), service.project.workloads[name], entry)

@@ -69,14 +69,10 @@ def writable_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:
 
     A service that mounts one of them read-only needs the live data, not a copy.
     """
-    return frozenset(
-        _local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only
-    )
+    return frozenset(_local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only)
 
 
-def nested_mount_notices(
-    services: Mapping[str, YamlCursor],
-) -> Iterator[tuple[str, ComposeNotice]]:
+def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeNotice]]:
     """Yield (service, notice) for each mounted folder inside another mounted folder.
 
     They become separate volumes. That is harmless if nothing writes to them, or if
@@ -113,9 +109,7 @@ def _parents(folder: str) -> Iterator[tuple[str, str]]:
         rest = f"{name}/{rest}"
 
 
-def _bind_mounts(
-    services: Mapping[str, YamlCursor],
-) -> Iterator[tuple[str, ComposeMount]]:
+def _bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeMount]]:
     """Yield each bind mount with its service's name."""
     for service, at in services.items():
         volumes = at.get("volumes")
@@ -147,9 +141,7 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
     if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
         raise at.invalid('write "name:/path/inside" or "./folder:/path/inside:ro"')
     target = posixpath.normpath(parts[1])
-    return ComposeMount(
-        source=parts[0], target=target, is_read_only="ro" in options, at=at
-    )
+    return ComposeMount(source=parts[0], target=target, is_read_only="ro" in options, at=at)
 
 
 def _parse_long_mount(at: YamlCursor) -> ComposeMount:
@@ -168,14 +160,10 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     if kind == "bind" and not name.startswith(("/", ".", "~")):
         name = f"./{name}"
     target_path = posixpath.normpath(target.text())
-    return ComposeMount(
-        source=name, target=target_path, is_read_only=is_read_only, at=at
-    )
+    return ComposeMount(source=name, target=target_path, is_read_only=is_read_only, at=at)
 
 
-def _mount(
-    service: ComposeService, mount: ComposeMount
-) -> Iterator[TranslationOutcome]:
+def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
     """Translate one mount according to the kind of its source."""
     source, at = mount.source, mount.at
     if source.startswith(DOCKER_PATHS):
@@ -205,14 +193,10 @@ def _host_path(mount: ComposeMount, path: str) -> Iterator[TranslationOutcome]:
 
 def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
     suffix = ":ro" if mount.is_read_only else ""
-    return ManifestField(
-        ("volumes", APPEND), f"{source}:{mount.target}{suffix}", mount.at
-    )
+    return ManifestField(("volumes", APPEND), f"{source}:{mount.target}{suffix}", mount.at)
 
 
-def _volume(
-    service: ComposeService, mount: ComposeMount
-) -> Iterator[TranslationOutcome]:
+def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
     """Yield a named volume; one that is bound to a folder becomes a host path."""
     declared = service.project.volumes.get(mount.source)
     if declared is not None and declared.is_map:
@@ -243,9 +227,7 @@ def _external_volume_notice(
         )
 
 
-def _driver_opts_volume(
-    mount: ComposeMount, options: YamlCursor
-) -> Iterator[TranslationOutcome]:
+def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[TranslationOutcome]:
     """Yield a volume whose ``driver_opts`` describe what to mount."""
     device, kind = options.get("device"), options.get("type")
     fs_type = kind.text() if kind is not None else "none"
@@ -255,23 +237,17 @@ def _driver_opts_volume(
     yield from _host_path(mount, device.text())
 
 
-def _local_mount(
-    service: ComposeService, mount: ComposeMount
-) -> Iterator[TranslationOutcome]:
+def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
     """Translate a bind mount of a file or folder next to the Compose file."""
     source = mount.source
     name = _local_path(mount)
     is_outside = False
     try:
         sizes = service.project.files.list_sizes(name)
-    except (
-        PermissionError
-    ):  # outside the project folder, as ../data is: contents unknown
+    except PermissionError:  # outside the project folder, as ../data is: contents unknown
         sizes, is_outside = None, True
     except OSError as error:
-        raise mount.at.invalid(
-            f"{error.strerror or error}; use another path"
-        ) from error
+        raise mount.at.invalid(f"{error.strerror or error}; use another path") from error
     has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
     if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
         yield from _file(service, name, mount.target, mount.at)
@@ -282,9 +258,7 @@ def _local_mount(
             target = posixpath.join(mount.target, file)
             yield from _file(service, posixpath.join(name, file), target, mount.at)
     else:
-        yield from _as_volume(
-            service, mount, name, has_content=is_outside or bool(sizes)
-        )
+        yield from _as_volume(service, mount, name, has_content=is_outside or bool(sizes))
 
 
 def _file(
@@ -309,9 +283,7 @@ def _as_volume(
     mount = msgspec.structs.replace(mount, is_read_only=False) if has_content else mount
     yield _volume_field(mount, name)
     yield VolumeMapping(name, folder, mount.at)
-    notice = (
-        f"{mount.source} becomes the volume {name!r} on the device and starts empty"
-    )
+    notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
     if has_content:
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
         command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
@@ -343,9 +315,7 @@ def _tmpfs_volume(at: YamlCursor) -> ManifestField:
         raise at.error("cannot mount this without `target`")
     size = options.get("size") if options is not None else None
     suffix = f":size={syntax.to_size(size)}" if size is not None else ""
-    return ManifestField(
-        ("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at
-    )
+    return ManifestField(("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at)
 
 
 def _tmpfs(at: YamlCursor) -> str:

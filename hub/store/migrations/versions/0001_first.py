@@ -64,12 +64,5 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    for table in (
-        "meta",
-        "events",
-        "certificates",
-        "placements",
-        "reports",
-        "documents",
-    ):
+    for table in ("meta", "events", "certificates", "placements", "reports", "documents"):
         op.drop_table(table)

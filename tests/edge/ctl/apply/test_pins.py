@@ -28,9 +28,7 @@ def test_a_tag_gets_the_digest_that_runs():
     found = pins.pins_from_deployments(
         [written("docker.io/web")], [running(ONE), running(TWO, "2")]
     )
-    made = pins.apply_pins(
-        written(WEB), pins.parse_lock_file(pins.format_lock_file(found))
-    )
+    made = pins.apply_pins(written(WEB), pins.parse_lock_file(pins.format_lock_file(found)))
     assert manifest.images(made) == (f"{WEB}:latest@{ONE}",)
 
 

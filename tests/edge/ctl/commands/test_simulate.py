@@ -84,18 +84,14 @@ def test_web_of_five_survives_a_device_with_the_hub_cut(ask):
 
 def test_web_of_three_says_why_its_third_replica_has_no_place(story):
     """Its port is taken wherever it could go."""
-    found = replicas(story(WEB, "--site", "a:3", "--kill", "n1@2s", *SHORT))[
-        "web/web.1"
-    ]
+    found = replicas(story(WEB, "--site", "a:3", "--kill", "n1@2s", *SHORT))["web/web.1"]
     assert found["nodes"] == []
     assert "port 8080/tcp is taken by web/web.2" in found["why"]
 
 
 def test_a_strict_replica_never_runs_twice(story):
     """It moves when its lease is over, within lease + 2 s."""
-    found = replicas(
-        story(RECORDER, "--site", "a:3", "--kill", "n1@2s", "--for", "20s")
-    )
+    found = replicas(story(RECORDER, "--site", "a:3", "--kill", "n1@2s", "--for", "20s"))
     recorder = found["recorder/recorder.1"]
     assert recorder["takeovers"] == 1
     assert recorder["doubled_seconds"] == 0.0
@@ -176,9 +172,7 @@ def test_the_manual_names_every_option():
 def test_the_manual_shows_what_is_played(tmp_path):
     """Its command, with the README's manifest, says every line of its output."""
     manual = (Path(__file__).parents[4] / "docs/simulator.md").read_text()
-    command, output, *_ = re.findall(
-        r"^```\n(.*?)^```", manual, re.MULTILINE | re.DOTALL
-    )
+    command, output, *_ = re.findall(r"^```\n(.*?)^```", manual, re.MULTILINE | re.DOTALL)
     file = tmp_path / "web.toml"
     file.write_text(WEB.replace('failover = "available"\n', ""))
     words = [str(file), *command.split()[3:]]

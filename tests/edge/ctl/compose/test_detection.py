@@ -42,8 +42,5 @@ def test_other_yaml_is_none_unless_it_is_called_so(text):
 def test_what_a_file_includes_is_known_in_each_form():
     """By the names that they have beside it."""
     text = "include: [./a.yaml, {path: b.yaml}, {path: [c/d.yaml]}]"
-    assert detection.included_files(text, "f") == (
-        {"a.yaml", "b.yaml", "c/d.yaml"},
-        False,
-    )
+    assert detection.included_files(text, "f") == ({"a.yaml", "b.yaml", "c/d.yaml"}, False)
     assert detection.included_files("services: {}", "f") == (set(), True)

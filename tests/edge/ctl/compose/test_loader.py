@@ -21,11 +21,7 @@ def folder(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("file", "name"),
-    [
-        ("compose.yaml", "my-home"),
-        ("docker-compose-v7.yml", "my-home"),
-        ("radio.yaml", "radio"),
-    ],
+    [("compose.yaml", "my-home"), ("docker-compose-v7.yml", "my-home"), ("radio.yaml", "radio")],
 )
 def test_a_file_is_taken_with_what_is_beside_it(folder, file, name):
     """From wherever a person calls it; its name is the deployment's, if it says one."""
@@ -52,9 +48,7 @@ def test_a_missing_file_has_its_line(folder):
     """As everything else that is wrong."""
     path = folder / "compose.yaml"
     path.write_text("services:\n  w:\n    image: a.b/c\n    volumes: ['./x.ini:/x']\n")
-    with pytest.raises(
-        ManifestError, match=r"yaml:4: services\.w\..*cannot read x\.ini"
-    ):
+    with pytest.raises(ManifestError, match=r"yaml:4: services\.w\..*cannot read x\.ini"):
         manifests.load_manifest(path)
 
 
@@ -65,9 +59,7 @@ def test_another_file_that_compose_would_add_is_named(folder, capsys):
     manifests.load_manifest(folder / "compose.yaml")
     assert "compose.override.yaml is ignored" in capsys.readouterr().err
     (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
-    (told,) = manifests.convert_compose(
-        folder / "compose.yaml", DEFAULT_OPTIONS
-    ).notices
+    (told,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_OPTIONS).notices
     assert "compose.override.yml is ignored" in told
 
 

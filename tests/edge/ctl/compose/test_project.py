@@ -17,14 +17,10 @@ a 1 0.5 true no 80:80 ./a:/b a:/b:ro /c A=1 -1 /dev/a 10s 64m $A ${ [ service:x
 /run/docker.sock é ../x /
 """
 TEXTS = st.sampled_from(["", *WORDS.split()])
-KEYS = st.sampled_from(
-    ["type", "source", "target", "test", "file", "path", "resources"]
-)
+KEYS = st.sampled_from(["type", "source", "target", "test", "file", "path", "resources"])
 VALUES = st.recursive(
     TEXTS | st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False),
-    lambda inside: (
-        st.lists(inside, max_size=3) | st.dictionaries(KEYS | TEXTS, inside, max_size=3)
-    ),
+    lambda inside: st.lists(inside, max_size=3) | st.dictionaries(KEYS | TEXTS, inside, max_size=3),
     max_leaves=6,
 )
 

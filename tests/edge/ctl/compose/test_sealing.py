@@ -167,10 +167,7 @@ def test_an_ordinary_file_stays_signed(name, text):
         ({"volumes": ["./site.conf:/site.conf:ro"]}, "/site.conf"),
         ({"command": ["redis-server", "--requirepass", MARKER]}, "command"),
         (
-            {
-                "environment": {"ADMIN_PW": MARKER},
-                "x-edge": {"require": {"fact.arch": "arm64"}},
-            },
+            {"environment": {"ADMIN_PW": MARKER}, "x-edge": {"require": {"fact.arch": "arm64"}}},
             "ADMIN_PW",
         ),
     ],

@@ -65,9 +65,7 @@ def test_a_name_that_leads_here_gets_nothing() -> None:
     """DNS rebinding: the page of a stranger's domain asks its own name."""
     for host in ("evil.example:8440", "evil.example", "", "127.0.0.1.evil.example"):
         assert access_control.rejection_reason(asked(host=host))
-        assert not DashboardAuth(link="first").log_in(
-            asked("/enter/first", host=host), "c", "n"
-        )
+        assert not DashboardAuth(link="first").log_in(asked("/enter/first", host=host), "c", "n")
     for host in (HOST, "localhost:9000", "127.0.0.1"):
         assert not access_control.rejection_reason(asked(host=host))
 

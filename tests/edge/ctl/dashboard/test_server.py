@@ -33,9 +33,7 @@ class Hub:
         if tag == '"same"':
             return HttpReply(status=304, body=b"", headers={"etag": tag})
         bent = {"set-cookie": "a=b", "location": "//evil", "refresh": "0"}
-        return HttpReply(
-            status=200, body=PAGE, headers={"content-type": "text/html", **bent}
-        )
+        return HttpReply(status=200, body=PAGE, headers={"content-type": "text/html", **bent})
 
     def live(self, path: str) -> Iterator[bytes]:
         self._ask(path)
@@ -54,9 +52,7 @@ class Browser:
     """Keeps its cookie."""
 
     def __init__(self, at: DashboardServer) -> None:
-        self._connection = http.client.HTTPConnection(
-            "127.0.0.1", at.server_port, timeout=60
-        )
+        self._connection = http.client.HTTPConnection("127.0.0.1", at.server_port, timeout=60)
         self.cookie = ""
 
     def get(self, path: str, **headers: str) -> tuple[int, bytes, dict[str, str]]:
@@ -117,13 +113,7 @@ def test_what_is_no_page_never_reaches_the_hub() -> None:
     hub = Hub()
     with serving(hub) as (made, browser):
         browser.get(path_of(made.link))
-        for path in (
-            "/v1/nodes",
-            "/nodes/../v1/nodes",
-            "//v1/nodes",
-            "http://a/",
-            "/x",
-        ):
+        for path in ("/v1/nodes", "/nodes/../v1/nodes", "//v1/nodes", "http://a/", "/x"):
             assert browser.get(path)[0] in {403, 404}, path
         assert browser.get("/", Host="evil.example")[0] == 403
         assert browser.get("/", Sec_Fetch_Site="cross-site")[0] == 403
@@ -144,10 +134,7 @@ def test_a_file_that_did_not_change_is_not_sent_again() -> None:
     """The connection goes on after it."""
     with serving(Hub()) as (made, browser):
         browser.get(path_of(made.link))
-        assert browser.get("/static/tutti.css", If_None_Match='"same"')[:2] == (
-            304,
-            b"",
-        )
+        assert browser.get("/static/tutti.css", If_None_Match='"same"')[:2] == (304, b"")
         assert browser.get("/")[:2] == (200, PAGE)
 
 
@@ -191,6 +178,4 @@ def test_the_kernel_says_whose_connection_it_is() -> None:
 def test_a_line_that_is_cut_off_is_nobodys() -> None:
     """The table is the kernel's, and was read in pieces."""
     assert find_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
-    assert (
-        find_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
-    )
+    assert find_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None

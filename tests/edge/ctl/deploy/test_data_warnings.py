@@ -33,8 +33,7 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
 
 
 @pytest.mark.parametrize(
-    ("line", "count"),
-    [("", 1), ('failover = "available"', 0), ('failover = "none"', 0)],
+    ("line", "count"), [("", 1), ('failover = "available"', 0), ('failover = "none"', 0)]
 )
 def test_a_writable_volume_needs_an_explicit_failover(line, count):
     text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
@@ -79,10 +78,7 @@ def test_services_that_share_a_volume_across_devices_are_a_warning():
 def test_a_label_change_that_evicts_data_is_a_warning(stored, count):
     notes = builders.deployment("notes", workloads=(database(require={"at": "two"}),))
     current = placement.held([notes], {DB: "n1"})
-    assert (
-        len(drain_status.eviction_warnings(fleet(*stored), current, {"notes": notes}))
-        == count
-    )
+    assert len(drain_status.eviction_warnings(fleet(*stored), current, {"notes": notes})) == count
 
 
 def test_another_volume_at_the_same_path_is_a_warning():

@@ -34,10 +34,7 @@ GROUND = ground(version(1, OLD), next_version(NEW), *NODES)
 
 def fetched(plan):
     """Return device → MiB to fetch."""
-    return {
-        each.node: None if each.pull is None else each.pull // MIB
-        for each in plan.changes
-    }
+    return {each.node: None if each.pull is None else each.pull // MIB for each in plan.changes}
 
 
 def test_layers_of_the_old_image_are_there():
@@ -46,8 +43,7 @@ def test_layers_of_the_old_image_are_there():
     assert fetched(plan) == {"n1": 6, "n2": 32, "n3": 6}
     (said,) = plan.pulls
     assert said == (
-        "44 MiB on 3 devices, at most 32 MiB on one;"
-        " revision 1's images are kept for rollback"
+        "44 MiB on 3 devices, at most 32 MiB on one; revision 1's images are kept for rollback"
     )
 
 
@@ -94,9 +90,7 @@ def test_a_slot_that_went_back_has_the_layers_of_what_it_runs():
     bad = a.workload("web", image=image(OTHER, OTHER, digest=OTHER), replicas=3)
     runs = {Slot("web/web.1"): OLD}
     found = ground(version(2, bad), next_version(NEW), *NODES, older_workloads=runs)
-    assert fetched(image_pulls.add_pull_sizes(stays(found, 1), found, SIZES)) == {
-        "n1": 6
-    }
+    assert fetched(image_pulls.add_pull_sizes(stays(found, 1), found, SIZES)) == {"n1": 6}
 
 
 def test_an_old_image_nobody_knows_any_more_counts_as_not_there():
@@ -126,9 +120,7 @@ def test_an_image_of_one_architecture_is_that_one():
     single = a.image(platforms=OLD.image.platforms[:1], digest=OTHER)
     after = next_version(a.workload("web", image=single))
     found = ground(version(1), after, view("n1", architecture=""))
-    assert fetched(image_pulls.add_pull_sizes(stays(found, 1), found, SIZES)) == {
-        "n1": 35
-    }
+    assert fetched(image_pulls.add_pull_sizes(stays(found, 1), found, SIZES)) == {"n1": 35}
 
 
 def test_too_little_disk_is_said():
@@ -149,18 +141,13 @@ def test_a_thousand_devices_ask_for_as_little_as_one():
     found = ground(version(1, OLD), next_version(NEW), *many)
     plan = stays(found, 1000)
     assert len(image_pulls.images_to_measure(plan, found)) == 2
-    assert (
-        image_pulls.add_pull_sizes(plan, found, SIZES)
-        .pulls[0]
-        .startswith("6000 MiB on 1000")
-    )
+    assert image_pulls.add_pull_sizes(plan, found, SIZES).pulls[0].startswith("6000 MiB on 1000")
 
 
 def test_a_new_disk_counts_and_the_same_qemu_does_not():
     """A virtual machine has two images."""
     old, new = (
-        a.workload("web", image=OLD.image, disk=each.image, replicas=3)
-        for each in (OLD, NEW)
+        a.workload("web", image=OLD.image, disk=each.image, replicas=3) for each in (OLD, NEW)
     )
     both = ground(version(1, old), next_version(new), *NODES)
     assert fetched(image_pulls.add_pull_sizes(stays(both, 3), both, SIZES))["n1"] == 6

@@ -26,11 +26,7 @@ def web(**changes):
 def test_each_device_is_told_its_wave():
     """The canary first, counted from 1."""
     plan = stays(ground(OLD, next_version(web()), *THREE), 3)
-    assert {each.node: each.wave for each in plan.changes} == {
-        "n1": 1,
-        "n2": 2,
-        "n3": 2,
-    }
+    assert {each.node: each.wave for each in plan.changes} == {"n1": 1, "n2": 2, "n3": 2}
     assert plan.course[1:] == ("wave 1 (n1): n1", "wave 2 (100%): n2, n3")
 
 
@@ -128,9 +124,7 @@ def test_start_first_loses_nothing():
     """And says why, and what it costs."""
     plan = stays(ground(OLD, next_version(web()), *THREE), 3)
     assert {each.order for each in plan.changes} == {"start-first"}
-    assert plan.losses == (
-        "web: start-first, because old and new do not conflict: no downtime",
-    )
+    assert plan.losses == ("web: start-first, because old and new do not conflict: no downtime",)
 
 
 def test_start_first_costs_memory_meanwhile():
@@ -161,8 +155,7 @@ def test_without_a_rollout_all_are_away_at_once():
 
 
 @pytest.mark.parametrize(
-    ("every", "slot", "said"),
-    [("*", "web/web@n{}", "devices"), ("site", "web/web~s{}", "sites")],
+    ("every", "slot", "said"), [("*", "web/web@n{}", "devices"), ("site", "web/web~s{}", "sites")]
 )
 def test_one_of_each_has_no_stand_in(every, slot, said):
     """Each device, or site, loses its own."""
@@ -192,8 +185,7 @@ def test_new_and_moved_replicas_lose_nothing_here():
 def test_too_little_memory_for_two_copies_is_said():
     """What other deployments were promised counts."""
     other = Held(
-        node=NodeName("n1"),
-        workload=a.workload("other", resources=Resources(memory=500 * MIB)),
+        node=NodeName("n1"), workload=a.workload("other", resources=Resources(memory=500 * MIB))
     )
     after = next_version(web(resources=Resources(memory=300 * MIB)))
     found = ground(OLD, after, *THREE, others={Slot("other/other.1"): other})
@@ -283,11 +275,7 @@ def order(rollout=None, **changes):
 def test_the_plan_says_what_the_devices_do(changes):
     """With their reason."""
     clash = stops_first(a.workload("web", **changes))
-    expected = (
-        ("stop-first", clash)
-        if clash
-        else ("start-first", "old and new do not conflict")
-    )
+    expected = ("stop-first", clash) if clash else ("start-first", "old and new do not conflict")
     assert order(**changes) == expected
 
 
@@ -330,8 +318,7 @@ def test_a_device_that_cannot_read_a_version_is_named():
     serving = a.workload("db", replicas=0, serves=(Serve(port=5432),))
     after = version(2, OLD.workloads[0], serving)
     assert stays(ground(OLD, after, *old), 3).notes[-1] == (
-        "n1 will stay on the previous revision: "
-        "edge-node there is too old for `serves`: upgrade it"
+        "n1 will stay on the previous revision: edge-node there is too old for `serves`: upgrade it"
     )
     said = stays(ground(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in said)
@@ -339,9 +326,7 @@ def test_a_device_that_cannot_read_a_version_is_named():
 
 def test_devices_that_would_hide_a_secrets_folder_are_named():
     """They accept the deployment, and mount all of /etc from memory."""
-    new = msgspec.structs.replace(
-        THREE[0], features=(secret_files.SECRET_FILES_FEATURE,)
-    )
+    new = msgspec.structs.replace(THREE[0], features=(secret_files.SECRET_FILES_FEATURE,))
     after = version(2, web(secrets={"key": "/etc/key"}))
     notes = stays(ground(OLD, after, new, *THREE[1:]), 3).notes
     (note,) = [each for each in notes if "/etc/key" in each]

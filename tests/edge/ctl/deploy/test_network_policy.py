@@ -61,18 +61,13 @@ def test_another_port_is_opened_and_closed_for_itself():
         "calls: all of shop may call db on 5432",
         "opens: all of shop may call db on 53/udp",
     ]
-    assert said(more, CLOSED, "shop")[-1] == (
-        "closes: all of shop may no longer call db on 53/udp"
-    )
+    assert said(more, CLOSED, "shop")[-1] == ("closes: all of shop may no longer call db on 53/udp")
 
 
 def test_the_second_side_opens_the_way():
     """Whichever is deployed last; the first one says what is missing."""
     half = CLOSED | {"shop": OPEN["shop"]}
-    assert said(CLOSED, half, "shop") == [
-        "calls: all of shop may call db on 5432",
-        NOT_CALLED,
-    ]
+    assert said(CLOSED, half, "shop") == ["calls: all of shop may call db on 5432", NOT_CALLED]
     assert said(half, OPEN, "reports") == ["opens: daily may call shop/db on 5432"]
     half = CLOSED | {"reports": OPEN["reports"]}
     assert said(half, OPEN, "shop")[-1] == ("opens: reports/daily may call db on 5432")
@@ -105,12 +100,7 @@ def test_a_program_reads_pairs():
     """With the words that changes of replicas have."""
     pairs = plan_text.plan_to_json(planned(OPEN, OPEN, "reports"))["calls"]
     assert pairs == [
-        {
-            "caller": "reports/daily",
-            "service": "shop/db",
-            "ports": ("5432",),
-            "kind": "unchanged",
-        }
+        {"caller": "reports/daily", "service": "shop/db", "ports": ("5432",), "kind": "unchanged"}
     ]
 
 
@@ -120,9 +110,7 @@ def test_two_services_with_one_address_are_refused():
     both = fleet(a={"w804": {"serves": SQL}, "w9016": {"serves": SQL}})
     with pytest.raises(EdgeError, match=r"a/w804 and a/w9016 have the same address"):
         network_policy.check_address_conflicts(first, both["a"])
-    network_policy.check_address_conflicts(
-        both, msgspec.structs.replace(both["a"], version=2)
-    )
+    network_policy.check_address_conflicts(both, msgspec.structs.replace(both["a"], version=2))
     network_policy.check_address_conflicts(both, first["a"])
 
 

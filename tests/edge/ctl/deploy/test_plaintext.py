@@ -47,9 +47,10 @@ def test_credentials_stay_sealed_where_devices_can_take_them(read):
     """There is nothing to warn about."""
     content = read()
     assert set(content.workloads[0].secrets.values()) == {"$ADMIN_PW", "/app/.env"}
-    assert plaintext.fall_back_to_plaintext(
-        content, None, SealingTargets(nodes=NODES)
-    ) == (content, ())
+    assert plaintext.fall_back_to_plaintext(content, None, SealingTargets(nodes=NODES)) == (
+        content,
+        (),
+    )
 
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
@@ -63,10 +64,7 @@ def test_credentials_fall_back_to_what_earlier_releases_signed(read, obstacle):
     assert (workload.files, workload.secrets) == ({"/app/.env": "A=1\n"}, {})
     assert workload.values == ("node",)
     assert all(word in warning for word in ("ADMIN_PW", "/app/.env", "n2"))
-    assert (
-        plaintext.fall_back_to_plaintext(content, version(1, workload), targets)[0]
-        == result
-    )
+    assert plaintext.fall_back_to_plaintext(content, version(1, workload), targets)[0] == result
 
 
 def test_a_password_that_earlier_releases_sealed_never_falls_back(read):
@@ -83,11 +81,7 @@ def test_another_device_matters_only_if_the_workload_fails_over(read, obstacle):
     pinned, moving = read(), read(f"{COMPOSE}    x-edge: {{failover: available}}")
     targets = running_on("n1", pinned, **{obstacle: frozenset({"n2"})})
     assert plaintext.fall_back_to_plaintext(pinned, None, targets)[0] == pinned
-    assert (
-        not plaintext.fall_back_to_plaintext(moving, None, targets)[0]
-        .workloads[0]
-        .secrets
-    )
+    assert not plaintext.fall_back_to_plaintext(moving, None, targets)[0].workloads[0].secrets
 
 
 def test_a_sealed_value_stays_sealed_when_its_device_looks_outdated(read):
@@ -103,8 +97,6 @@ def test_a_sealed_value_stays_sealed_when_its_device_looks_outdated(read):
 def test_sealing_a_value_that_was_signed_before_warns_to_change_it(read):
     """The revision history and the backups still have it."""
     before = version(1, a.workload("web", env={"ADMIN_PW": "old"}))
-    _, (warning,) = plaintext.fall_back_to_plaintext(
-        read(), before, SealingTargets(nodes=NODES)
-    )
+    _, (warning,) = plaintext.fall_back_to_plaintext(read(), before, SealingTargets(nodes=NODES))
     assert "ADMIN_PW" in warning
     assert "/app/.env" not in warning

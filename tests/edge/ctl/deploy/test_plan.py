@@ -34,8 +34,7 @@ def placed(places=None, unplaced=(), unmatched=()):
     return Placement(
         places={Slot(slot): NodeName(node) for slot, node in (places or {}).items()},
         unplaced=tuple(
-            Unplaced(slot=Slot(slot), reasons={NodeName("n1"): "is drained"})
-            for slot in unplaced
+            Unplaced(slot=Slot(slot), reasons={NodeName("n1"): "is drained"}) for slot in unplaced
         ),
         unmatched=unmatched,
     )
@@ -78,11 +77,7 @@ def test_another_workload_changes_where_it_is():
 
 OTHERWISE = {
     "image": a.image(
-        platforms=(
-            PlatformImage(
-                architecture="amd64", manifest=a.MANIFEST, image_id=a.MANIFEST
-            ),
-        )
+        platforms=(PlatformImage(architecture="amd64", manifest=a.MANIFEST, image_id=a.MANIFEST),)
     ),
     "replicas": 2,
     "every": "*",
@@ -171,13 +166,9 @@ def test_who_serves_where_restarts_nothing(field):
 
 def digest(workload):
     """Return what the container of a workload's replica is known by."""
-    replica = Replica(
-        slot=Slot("web/web.1"), deployment="web", version=1, workload=workload
-    )
+    replica = Replica(slot=Slot("web/web.1"), deployment="web", version=1, workload=workload)
     folders = LogLocations("/var/l", "/run/l")
-    host = HostConfig(
-        fleet="shop", node="n1", architecture="amd64", secrets="/run/s", logs=folders
-    )
+    host = HostConfig(fleet="shop", node="n1", architecture="amd64", secrets="/run/s", logs=folders)
     return container_spec.spec_digest(replica, host)
 
 
@@ -264,8 +255,4 @@ def test_ten_comes_after_two():
     """Replicas are listed as people count."""
     places = {f"web/web.{number}": "n1" for number in (10, 2, 1)}
     plan = made(None, ONE, placed(places))
-    assert [each.slot for each in plan.changes] == [
-        "web/web.1",
-        "web/web.2",
-        "web/web.10",
-    ]
+    assert [each.slot for each in plan.changes] == ["web/web.1", "web/web.2", "web/web.10"]

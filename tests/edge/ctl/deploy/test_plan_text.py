@@ -12,9 +12,7 @@ from tests.support.drafts import ground, next_version, stays, version, view
 
 PLACED = Placement(places={Slot("web/web.1"): NodeName("n1")})
 OLD = version(1, a.workload("web", env={"A": "1", "B": "1"}))
-FOUND = ground(
-    OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1")
-)
+FOUND = ground(OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1"))
 
 
 def test_a_plan_prints_what_changes():
@@ -69,9 +67,7 @@ def test_a_device_says_what_it_fetches():
     """Behind its name."""
     other = a.image(digest="sha256:" + "9" * 64)
     found = ground(OLD, version(2, a.workload("web", image=other)), view("n1"))
-    priced = image_pulls.add_pull_sizes(
-        stays(found, 1), found, {a.MANIFEST: {"x": 3 * MIB}}
-    )
+    priced = image_pulls.add_pull_sizes(stays(found, 1), found, {a.MANIFEST: {"x": 3 * MIB}})
     # Both versions have the same manifest here, so nothing is left to fetch.
     assert "downloads" not in plan_text.format_plan(priced)
     (change,) = priced.changes

@@ -19,9 +19,7 @@ def publishing(name, scope="", port=8080, **fields):
 
 def contested(other, new):
     """Return the clashes where ``front`` runs at the site ``home``."""
-    return list(
-        port_conflicts.find_site_conflicts([other, new], new, {"front/web.1": "home"})
-    )
+    return list(port_conflicts.find_site_conflicts([other, new], new, {"front/web.1": "home"}))
 
 
 def test_a_site_wide_port_needs_a_scope_without_labels():

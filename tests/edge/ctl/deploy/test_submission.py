@@ -26,11 +26,7 @@ def draft(after=None, **changes):
     found = ground(OLD, new, view("n1"))
     plan = msgspec.structs.replace(stays(found, 1), **changes)
     return DeployDraft(
-        deployment=new,
-        before=OLD,
-        plan=plan,
-        secret_changes=SecretChanges(),
-        impact_input=found,
+        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=found
     )
 
 
@@ -40,11 +36,7 @@ def other_project():
     found = ground(OLD, new, view("n1"))
     plan = planned(found, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
     return DeployDraft(
-        deployment=new,
-        before=OLD,
-        plan=plan,
-        secret_changes=SecretChanges(),
-        impact_input=found,
+        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=found
     )
 
 
@@ -160,9 +152,7 @@ def test_a_thousand_reasons_are_a_few_and_a_number():
     """The error stays a sentence."""
     many = tuple(f"cannot place {number}" for number in range(1000))
     with pytest.raises(CommandExit) as caught:
-        submission.check_schedulable(
-            draft(hopeless=("web",), unplaced=many), allow_unplaced=False
-        )
+        submission.check_schedulable(draft(hopeless=("web",), unplaced=many), allow_unplaced=False)
     said = str(caught.value)
     assert said.endswith("2; and 997 more; nothing was signed")
 

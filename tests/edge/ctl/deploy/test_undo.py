@@ -60,8 +60,7 @@ def test_nothing_is_before_the_first_version():
     code, problem = refused(first, (Revision(version=1, is_newest=True),), None)
     assert code == ExitCode.FAILURE
     assert problem == (
-        "cannot undo web: 1 is its first revision;"
-        " `edgectl delete web` removes the deployment"
+        "cannot undo web: 1 is its first revision; `edgectl delete web` removes the deployment"
     )
 
 
@@ -97,13 +96,7 @@ def test_a_device_that_is_gone_is_waited_for_no_more():
             Wave(share=10_000),
         )
     )
-    found = undo.reapply_rollout(
-        a.deployment("web", 4, rollout=limits), FLEET, 3
-    ).rollout
+    found = undo.reapply_rollout(a.deployment("web", 4, rollout=limits), FLEET, 3).rollout
     assert found is not None
-    assert found.waves == (
-        Wave(nodes=("n1",)),
-        Wave(share=1_000),
-        Wave(share=10_000),
-    )
+    assert found.waves == (Wave(nodes=("n1",)), Wave(share=1_000), Wave(share=10_000))
     assert waves.problem(found) == ""

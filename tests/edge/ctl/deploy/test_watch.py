@@ -108,9 +108,7 @@ def test_a_later_version_ends_with_8():
     """Someone else was first."""
     code, problem = ended(ROLLING, stage(version=3))
     assert code == ExitCode.OVERTAKEN
-    assert (
-        problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
-    )
+    assert problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
 
 
 def test_the_version_before_is_not_shown():
@@ -132,9 +130,7 @@ def test_what_goes_everywhere_at_once_has_no_rollout_to_come_back_to():
     """`rollout watch` and `pause` would refuse."""
     hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
     ask = watch.all_at_once_poller(hub, "web", (a.workload("web"),))
-    with pytest.raises(
-        CommandExit, match="web continues: `edgectl ps web` shows"
-    ) as caught:
+    with pytest.raises(CommandExit, match="web continues: `edgectl ps web` shows") as caught:
         watch.watch_rollout(ask, "web", 2, Seen())
     assert caught.value.code == ExitCode.INTERRUPTED
 

@@ -37,9 +37,7 @@ def written(*lines):
 
 def staged(text, fleet=FLEET, deployment=TWO):
     """Return the waves that are signed for ``waves = text``."""
-    found = wave_resolution.apply_rollout(
-        deployment, written(f"waves = {text}"), fleet, 1
-    )
+    found = wave_resolution.apply_rollout(deployment, written(f"waves = {text}"), fleet, 1)
     assert waves.problem(found.rollout) == ""
     return found.rollout.waves
 
@@ -146,9 +144,7 @@ FLEETS = st.lists(
 @given(WRITTEN, COUNTS, SHARES, FLEETS)
 def test_what_is_signed_can_be_followed(labels, counts, shares, drawn):
     """Whatever is written and whoever is there, each wave adds somebody."""
-    fleet = [
-        device(name, "lab" if is_lab else "x", runs=r) for name, is_lab, r in drawn
-    ]
+    fleet = [device(name, "lab" if is_lab else "x", runs=r) for name, is_lab, r in drawn]
     fleet += [device("t1", "lab", role="test")]
     texts = [*labels, *map(str, counts), *(f"{share}%" for share in shares), "100%"]
     found = staged(str(texts).replace("'", '"'), fleet)
@@ -173,10 +169,7 @@ def test_candidates_are_the_devices_that_will_run_it():
     places = {Slot("web/web.1"): NodeName("n1"), Slot("web/web.2"): NodeName("n2")}
     where = {Slot("web/web.1"): NodeName("n1"), Slot("web/web.2"): NodeName("n3")}
     found = wave_resolution.rollout_devices(views, places, where)
-    assert found == (
-        device("n1", role="test"),
-        device("n2", runs=False, role="test"),
-    )
+    assert found == (device("n1", role="test"), device("n2", runs=False, role="test"))
 
 
 def row(revision, *, healthy=True, deployment="web"):
@@ -196,9 +189,7 @@ def row(revision, *, healthy=True, deployment="web"):
 def test_the_way_back_is_the_version_before():
     """None before the first."""
     assert wave_resolution.rollback_target(None, []) == 0
-    assert (
-        wave_resolution.rollback_target(a.deployment("web", 4), [row(3), row(3)]) == 4
-    )
+    assert wave_resolution.rollback_target(a.deployment("web", 4), [row(3), row(3)]) == 4
 
 
 @pytest.mark.parametrize(

@@ -29,12 +29,8 @@ def outlook(*names, places=("n1",), voters=(), others=None, **workload):
     asked = a.workload("web", replicas=len(places), **workload)
     return FailoverInput(
         deployment=a.deployment("web", workloads=(asked,)),
-        nodes=tuple(
-            each if isinstance(each, NodeView) else node(each) for each in names
-        ),
-        places={
-            Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)
-        },
+        nodes=tuple(each if isinstance(each, NodeView) else node(each) for each in names),
+        places={Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)},
         others=others or {},
         voters={"home": tuple(voters)} if voters else {},
     )
@@ -120,9 +116,7 @@ def test_a_port_that_every_device_has_taken_leaves_nowhere_to_move():
 def test_work_that_fits_on_one_device_only_has_nowhere_to_move():
     """The other one says how much it lacks."""
     small = node("n2", memory=128 * MIB)
-    text = said(
-        "n1", small, failover="available", resources=Resources(memory=512 * MIB)
-    )
+    text = said("n1", small, failover="available", resources=Resources(memory=512 * MIB))
     assert "cannot fail over: needs 512 MiB, has 64 MiB free (n2)" in text
 
 
@@ -240,13 +234,7 @@ SPOTS = st.tuples(st.sampled_from(WORKS), st.sampled_from(NAMES))
 def site_of(spots, sizes):
     """Return a site with one slot for each spot."""
     views = [
-        NodeView(
-            name=NodeName(name),
-            site="home",
-            architecture="amd64",
-            memory=size * MIB,
-            cpus=4,
-        )
+        NodeView(name=NodeName(name), site="home", architecture="amd64", memory=size * MIB, cpus=4)
         for name, size in zip(NAMES, sizes, strict=True)
     ]
     running = {
@@ -254,9 +242,7 @@ def site_of(spots, sizes):
         for at, (work, name) in enumerate(spots, 1)
     }
     ids = {NodeName(name): f"d-{name}" for name in NAMES}
-    return SiteSnapshot(
-        name="home", nodes=tuple(views), running=running, ids=ids, voters=()
-    )
+    return SiteSnapshot(name="home", nodes=tuple(views), running=running, ids=ids, voters=())
 
 
 def by_devices(site, lost):
@@ -273,20 +259,14 @@ def by_devices(site, lost):
         for slot, held in site.running.items()
     }
     carried = takeover_order.loads_by_device(
-        {
-            slot: f"d-{held.node}"
-            for slot, held in site.running.items()
-            if slot not in orphans
-        },
+        {slot: f"d-{held.node}" for slot, held in site.running.items() if slot not in orphans},
         everything,
     )
     nodes = {f"d-{each.name}": each for each in site.nodes}
     found = {}
     for slot in orphans:
         alive = [each for each in nodes if each != f"d-{lost}"]
-        order = takeover_order.rank_candidates(
-            movable[slot], alive, nodes, carried, holders
-        ).order
+        order = takeover_order.rank_candidates(movable[slot], alive, nodes, carried, holders).order
         found[slot] = order[0].removeprefix("d-") if order else ""
         if order:
             holders[slot] = order[0]
@@ -303,9 +283,9 @@ def by_devices(site, lost):
 def test_edgectl_and_the_devices_name_the_same_takers(spots, sizes, lost):
     """Whatever runs where, whatever room there is."""
     site = site_of(spots, sizes)
-    assert {
-        way.slot: way.standby for way in predict_takeovers(site, NodeName(lost))
-    } == by_devices(site, lost)
+    assert {way.slot: way.standby for way in predict_takeovers(site, NodeName(lost))} == by_devices(
+        site, lost
+    )
 
 
 def test_what_does_not_move_is_no_way():
@@ -321,10 +301,7 @@ def test_what_a_site_has_one_of_moves_inside_of_it():
         FailoverInput(
             deployment=a.deployment("web", workloads=(asked,)),
             nodes=(node("n1"), node("n2"), node("s1", site="shop")),
-            places={
-                Slot("web/web~home"): NodeName("n1"),
-                Slot("web/web~shop"): NodeName("s1"),
-            },
+            places={Slot("web/web~home"): NodeName("n1"), Slot("web/web~shop"): NodeName("s1")},
         )
     )
     home, shop = found
@@ -339,8 +316,7 @@ def test_what_is_together_moves_together():
         for name in ("db", "web")
     ]
     running = {
-        Slot(f"shop/{each.name}.1"): Held(node=NodeName("n1"), workload=each)
-        for each in works
+        Slot(f"shop/{each.name}.1"): Held(node=NodeName("n1"), workload=each) for each in works
     }
     nodes = (node("n1", memory=4096 * MIB), node("n2", memory=1024 * MIB))
     site = SiteSnapshot(name="home", nodes=nodes, running=running, ids={}, voters=())

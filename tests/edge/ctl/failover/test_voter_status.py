@@ -24,9 +24,7 @@ def row(device, version):
 def standing(*named, held=()):
     """Return how these voters are, their version held by some of them."""
     known = ledger(a.voters(*named)) if named else ledger()
-    return voter_status.site_voter_status(
-        known, "home", [row(each, 1) for each in held]
-    )
+    return voter_status.site_voter_status(known, "home", [row(each, 1) for each in held])
 
 
 def test_nobody_named_is_version_nought():
@@ -82,13 +80,8 @@ def test_voter_that_left_the_site_is_shown_by_its_id():
 def test_difference_is_told_in_names():
     """Who votes, who does no more."""
     one, two = standing(N1, N2), standing(N2, N3)
-    assert (
-        voter_status.describe_voter_change(standing(), one) == "site home: n1, n2 vote"
-    )
-    assert (
-        voter_status.describe_voter_change(one, two)
-        == "site home: n3 votes, n1 no longer votes"
-    )
+    assert voter_status.describe_voter_change(standing(), one) == "site home: n1, n2 vote"
+    assert voter_status.describe_voter_change(one, two) == "site home: n3 votes, n1 no longer votes"
 
 
 def first(known, *sites, **scope):
@@ -117,9 +110,7 @@ def test_operator_names_voters_only_where_it_may():
 def test_names_are_those_held_or_about_to_be():
     """Where nobody votes, a site is left out."""
     begun = {"away": (N3.id,), "home": (N2.id,)}
-    found = voter_status.voter_names(
-        ledger(a.voters(N1)), ("home", "away", "moon"), begun
-    )
+    found = voter_status.voter_names(ledger(a.voters(N1)), ("home", "away", "moon"), begun)
     assert found == {"away": ("n3",), "home": ("n1",)}
 
 

@@ -35,9 +35,7 @@ def ids(*devices):
 
 def chosen(before, found=4, **wish):
     """Return what an operator's wish makes of the voters before."""
-    return voters.resolve_voters(
-        before, VoterRequest(**wish), "home", members(found), NAMES
-    )
+    return voters.resolve_voters(before, VoterRequest(**wish), "home", members(found), NAMES)
 
 
 def test_all_devices_of_a_small_site_vote_at_first():
@@ -98,9 +96,7 @@ def test_two_changes_at_once_are_refused_with_the_names():
 
 def test_a_stranger_gets_no_vote():
     """It is no approved device of the site."""
-    with pytest.raises(
-        ConfigError, match="'n9' a voter: not an approved device of home"
-    ):
+    with pytest.raises(ConfigError, match="'n9' a voter: not an approved device of home"):
         chosen(None, named=("n1", "n9"))
 
 
@@ -136,9 +132,7 @@ def test_two_voters_are_told_of_the_witness():
 
 def test_an_even_number_is_told_why_odd_is_better():
     """Four survive one loss, like three."""
-    assert any(
-        "3 voters tolerate as many" in each for each in voters.quorum_notes(4, 4)
-    )
+    assert any("3 voters tolerate as many" in each for each in voters.quorum_notes(4, 4))
     assert len(voters.quorum_notes(3, 3)) == 1
 
 

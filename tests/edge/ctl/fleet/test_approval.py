@@ -27,11 +27,7 @@ def refusal(ledger, name="n1", first_seen=None, now=a.NOW):
 def test_a_device_without_a_word_is_what_its_token_says():
     """Site and labels come from the voucher until an operator says otherwise."""
     (device,) = approval.devices(fleet(N1))
-    assert (device.name, device.site, device.labels) == (
-        "n1",
-        "home",
-        {"role": "sensor"},
-    )
+    assert (device.name, device.site, device.labels) == ("n1", "home", {"role": "sensor"})
     assert device.node is None
 
 
@@ -79,11 +75,7 @@ def test_the_word_names_the_member_by_its_digest():
     (device,) = approval.devices(fleet(N1))
     word = approval.node_document(device, 4, "", a.NOW)
     assert word.member == a.digest(a.member(N1))
-    assert (word.version, word.labels, word.scheduling) == (
-        4,
-        {"role": "sensor"},
-        "active",
-    )
+    assert (word.version, word.labels, word.scheduling) == (4, {"role": "sensor"}, "active")
 
 
 def test_a_cordon_survives_the_next_word():

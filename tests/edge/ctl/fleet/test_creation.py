@@ -32,11 +32,7 @@ def test_a_new_fleet_has_keys_trust_and_a_context(tmp_path):
     assert found.root.keys == (keys.unlock_root(folder / ROOT_KEY_FILE).public,)
     operator, _ = keys.unlock_operator(folder / OPERATOR_KEY_FILE)
     (named,) = found.operators
-    assert (named.name, named.key, named.seal) == (
-        "anna",
-        operator.public,
-        operator.seal,
-    )
+    assert (named.name, named.key, named.seal) == ("anna", operator.public, operator.seal)
     assert named.expires_at == a.NOW + a.DAY
 
 

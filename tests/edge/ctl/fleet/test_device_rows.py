@@ -49,11 +49,7 @@ def test_site_and_labels_are_what_was_signed():
     """The hub cannot make a device eligible by saying so."""
     word = a.node(N1, labels={"role": "sensor"})
     (view,) = device_rows.node_views([row()], ledger(word))
-    assert (view.site, view.labels["role"], view.scheduling) == (
-        "home",
-        "sensor",
-        "active",
-    )
+    assert (view.site, view.labels["role"], view.scheduling) == ("home", "sensor", "active")
 
 
 def test_without_documents_the_hub_says_who_is_drained():
@@ -91,9 +87,7 @@ def test_where_replicas_are_is_where_they_are_wanted():
     going = replica(slot="web/web.2", wanted=0)
     current = device_rows.current_assignments([replica(), going], [a.deployment()])
     assert list(current) == ["web/web.1"]
-    places = device_rows.deployment_assignments(
-        [replica(), going, replica(deployment="x")], "web"
-    )
+    places = device_rows.deployment_assignments([replica(), going, replica(deployment="x")], "web")
     assert places == {Slot("web/web.1"): NodeName("n1")}
 
 

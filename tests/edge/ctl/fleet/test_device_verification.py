@@ -32,9 +32,7 @@ def test_a_fleet_that_is_as_it_was_costs_no_document():
 
 def test_a_small_fleet_and_an_unknown_one_are_judged_whole():
     """One question for all is cheaper then."""
-    assert (
-        device_verification.devices_to_verify(ROWS[:3], remembering(ROWS[:3])) is None
-    )
+    assert device_verification.devices_to_verify(ROWS[:3], remembering(ROWS[:3])) is None
     assert device_verification.devices_to_verify(ROWS, remembering(())) is None
 
 
@@ -44,14 +42,8 @@ def test_a_small_fleet_and_an_unknown_one_are_judged_whole():
 def test_a_device_that_is_listed_otherwise_is_judged(other):
     """Other keys, another word on it, another name, a revoked token."""
     rows = [replace(ROWS[0], **other), *ROWS[1:]]
-    found = device_verification.devices_to_verify(
-        rows, remembering(ROWS, closed=frozenset("v"))
-    )
-    assert device_verification.device_streams(found) == (
-        "voucher/",
-        "member/d0",
-        "node/d0",
-    )
+    found = device_verification.devices_to_verify(rows, remembering(ROWS, closed=frozenset("v")))
+    assert device_verification.device_streams(found) == ("voucher/", "member/d0", "node/d0")
 
 
 def test_who_is_new_missing_or_revoked_is_judged():

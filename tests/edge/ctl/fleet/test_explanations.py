@@ -122,10 +122,7 @@ def test_an_empty_device_says_why_of_each_workload():
     elsewhere = [replica(workload="api", slot="web/api.1", replica="api.1")]
     view = NodeView(name="n3", site="shop")
     refused = explanations.placement_rejections(view, deployments, elsewhere)
-    assert refused == {
-        "web/api": "could run here, but runs on n2",
-        "web/web": "needs label gpu=1",
-    }
+    assert refused == {"web/api": "could run here, but runs on n2", "web/web": "needs label gpu=1"}
     row = NodeRow(name="n3", id="d-3", site="shop", labels={}, state="ready")
     found = explanations.explain_device(row, elsewhere, refused, LOSS)
     assert found.now == "ready, has nothing to run"

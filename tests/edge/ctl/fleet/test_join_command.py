@@ -68,9 +68,7 @@ def test_without_a_package_edge_node_has_to_be_there():
     assert "PATH=$PATH:/opt/tutti/bin; edge-node install --yes --join join.toml" in line
 
 
-@pytest.mark.parametrize(
-    "hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"]
-)
+@pytest.mark.parametrize("hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"])
 def test_the_shell_does_not_interpret_the_hub_address(tmp_path, hub):
     """The line runs as root."""
     for name, script in {

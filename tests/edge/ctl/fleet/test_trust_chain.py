@@ -64,9 +64,7 @@ def test_a_key_has_one_name():
 def test_an_operator_is_removed():
     """By name."""
     two = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
-    assert trust_chain.without_operator(two, "anna", 3, a.NOW).operators == (
-        a.operator(),
-    )
+    assert trust_chain.without_operator(two, "anna", 3, a.NOW).operators == (a.operator(),)
 
 
 @pytest.mark.parametrize(
@@ -90,6 +88,4 @@ def test_reaching_the_host_waits_for_all_who_could_not_read_it():
     with pytest.raises(ConfigError, match="--host: the hub would"):
         trust_chain.check_host_scope_supported(1, others)
     with pytest.raises(ConfigError, match="--host: n4, n5 would"):
-        trust_chain.check_host_scope_supported(
-            2, [*others, row("n4", 1), row("n5", 1, "offline")]
-        )
+        trust_chain.check_host_scope_supported(2, [*others, row("n4", 1), row("n5", 1, "offline")])

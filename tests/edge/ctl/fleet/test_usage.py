@@ -60,10 +60,7 @@ def test_the_most_needy_come_first_and_who_does_not_tell_last():
     rows = [
         usage.device_usage(
             figures(
-                name,
-                latest={"disk_free_bytes": free, "disk_total_bytes": size}
-                if free
-                else {},
+                name, latest={"disk_free_bytes": free, "disk_total_bytes": size} if free else {}
             )
         )
         for name, (free, size) in disks.items()

@@ -169,7 +169,5 @@ def test_a_variable_chooses_for_one_shell(tmp_path, monkeypatch):
     assert contexts.get(home=path)[0] == "shop"
     assert contexts.get("lab", path)[0] == "lab"
     monkeypatch.setenv("EDGE_CONTEXT", "farm")
-    with pytest.raises(
-        CommandExit, match="'farm' of EDGE_CONTEXT; available: lab, shop"
-    ):
+    with pytest.raises(CommandExit, match="'farm' of EDGE_CONTEXT; available: lab, shop"):
         contexts.get(home=path)

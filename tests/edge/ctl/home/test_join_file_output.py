@@ -61,11 +61,7 @@ def test_a_file_that_others_can_read_is_told(tmp_path, mode, is_said):
     path.chmod(mode)
     with path.open("w") as out:
         done = subprocess.run(
-            [sys.executable, "-c", PRINT],
-            stdout=out,
-            stderr=subprocess.PIPE,
-            check=True,
-            text=True,
+            [sys.executable, "-c", PRINT], stdout=out, stderr=subprocess.PIPE, check=True, text=True
         )
     assert path.read_text() == "seed"
     assert (f"chmod 600 {path}" in done.stderr) is is_said

@@ -70,20 +70,14 @@ def test_a_box_is_opened(ring):
 def test_another_box_stays_closed(ring):
     """The agent answers with a sentence, it does not die."""
     box = sealing.seal(a.opening_key("stranger").public, b"hunter2")
-    assert (
-        "cannot open"
-        in ask(ring, OpenRequest(key=KEY, box=sealing.to_text(box))).problem
-    )
+    assert "cannot open" in ask(ring, OpenRequest(key=KEY, box=sealing.to_text(box))).problem
 
 
 def test_a_key_is_dropped_when_its_time_is_up(ring):
     """Nobody signs from a laptop that was left on."""
     message = sealing.to_text(message_of(a.deployment()))
     assert ask(ring, SignRequest(key=KEY, message=message), now=99.0).value
-    assert (
-        "is locked"
-        in ask(ring, SignRequest(key=KEY, message=message), now=100.0).problem
-    )
+    assert "is locked" in ask(ring, SignRequest(key=KEY, message=message), now=100.0).problem
     assert ring.next_expiry is None
 
 

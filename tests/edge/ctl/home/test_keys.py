@@ -131,12 +131,8 @@ def test_who_has_no_terminal_is_told_what_helps(tmp_path, locked):
     )
     unlock, before, new = done.stdout.splitlines()
     assert unlock.endswith(f"no terminal; set {FILE} to a file that contains it")
-    assert before.endswith(
-        "contains it, or run `edgectl key unlock` at a terminal first"
-    )
-    assert new.endswith(
-        "contains it, or create an unencrypted key with --no-passphrase"
-    )
+    assert before.endswith("contains it, or run `edgectl key unlock` at a terminal first")
+    assert new.endswith("contains it, or create an unencrypted key with --no-passphrase")
 
 
 def test_a_key_file_is_for_its_owner_alone(tmp_path):

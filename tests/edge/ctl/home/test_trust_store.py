@@ -183,11 +183,7 @@ def test_what_counts_passes_the_demand(tmp_path):
 def test_an_approval_that_was_replaced_is_remembered(tmp_path):
     """The hub shows the newest word on a device only, which may be a narrow one."""
     both = (a.operator(), a.operator("seven", scope=Scope(name="seven")))
-    base = (
-        a.signed(a.trusted(operators=both)),
-        a.signed(a.voucher()),
-        a.signed(a.member(N1)),
-    )
+    base = (a.signed(a.trusted(operators=both)), a.signed(a.voucher()), a.signed(a.member(N1)))
     seen(tmp_path, *base, a.signed(a.node(N1)))
     narrow = a.signed(a.node(N1, 2, scope="seven"), a.signing_key("seven"))
     seen(tmp_path, *base, narrow)
@@ -222,9 +218,7 @@ def test_the_number_of_a_removed_operator_is_taken(tmp_path):
     assert isinstance(found.verify_and_record(by_anna, a.NOW), Refused)
     found.record_rejected(by_anna)
     assert found.next_version(document.stream) == 5
-    found.record_rejected(
-        a.signed(a.secret("till/card", N1, version=9), a.signing_key("eve"))
-    )
+    found.record_rejected(a.signed(a.secret("till/card", N1, version=9), a.signing_key("eve")))
     assert found.next_version(document.stream) == 5
 
 
@@ -237,9 +231,7 @@ def test_memory_of_version_0_1_0_learns_who_approved(tmp_path):
     assert kept.pop("approvals")
     path.write_text(json.dumps(kept))
     again = load(tmp_path)
-    assert isinstance(
-        [again.verify_and_record(each, a.NOW) for each in fleet][-1], Known
-    )
+    assert isinstance([again.verify_and_record(each, a.NOW) for each in fleet][-1], Known)
     assert trust.approvers(again.ledger, N1.id) == {""}
     again.save()
     assert load(tmp_path).ledger.approvals.keys() == {N1.id}

@@ -57,9 +57,7 @@ def test_a_hub_elsewhere_is_asked_through_the_proxy(tmp_path, monkeypatch):
     context = ssl.create_default_context(cadata=ca)
     with gate() as proxy, odd(lambda _: Said(body=b"there"), pem) as server:
         monkeypatch.setenv("HTTPS_PROXY", proxy.url)
-        at = http_client.parse_address(
-            f"https://hub.test:{server.name.partition(':')[2]}"
-        )
+        at = http_client.parse_address(f"https://hub.test:{server.name.partition(':')[2]}")
         with http_client.HubConnection(at, context) as connection:
             assert connection.get("/").body == b"there"
     assert proxy.asked == [(f"{at.host}:{at.port}", "Basic bWU6eW91")]
@@ -92,7 +90,5 @@ def test_who_needs_a_hub_that_is_away_is_told(server):
             connection.prefetch(("/",), {})
             with pytest.raises(Unreachable, match=f"cannot reach {at}: "):
                 connection.get("/")
-            connection.at = http_client.parse_address(
-                f"http://127.0.0.1:{server.server_port}"
-            )
+            connection.at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
             assert connection.post("/", b"1").status == 200

@@ -13,10 +13,7 @@ def choose(
 ) -> tuple[str, str]:
     """What root signs for a hub that says where it is."""
     word = HubWord(
-        key="k",
-        ca="c",
-        url=f"https://{said}:8443",
-        broker=broker or f"mqtts://{said}:8883",
+        key="k", ca="c", url=f"https://{said}:8443", broker=broker or f"mqtts://{said}:8883"
     )
     at = f"https://{typed}:8443"
     url, found = signed_address.choose_urls(at, word, is_advertised_ok=is_word_good)

@@ -19,9 +19,7 @@ def metric_names() -> set[str]:
     """Every name that a hub can expose."""
     found = Exposition()
     row = NodeRow(name="n1", id="d", site="s", labels={}, state="ready", last_seen=1.0)
-    latest = dict.fromkeys(METRICS_BY_NAME, 1.0) | {
-        f"a/b/{key}": 1.0 for key in METRICS_BY_NAME
-    }
+    latest = dict.fromkeys(METRICS_BY_NAME, 1.0) | {f"a/b/{key}": 1.0 for key in METRICS_BY_NAME}
     metrics.add_node(found, row, latest, 1.0)
     metrics.add_deployments(found, (DeploymentRow(name="a", version=1),))
     metrics.add_hub(found, "1", {"a": 1})

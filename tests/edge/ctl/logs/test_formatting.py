@@ -9,9 +9,7 @@ AT = 1767322985_123456789
 
 def line(text: bytes = b"ready", **fields) -> LogLine:
     """Return a line of a replica."""
-    return LogLine(
-        **{"at": AT, "node": "n1", "slot": "web/web.1", "text": text, **fields}
-    )
+    return LogLine(**{"at": AT, "node": "n1", "slot": "web/web.1", "text": text, **fields})
 
 
 def test_a_line_alone_is_what_was_written():
@@ -29,10 +27,7 @@ def test_names_and_times_stand_in_front():
 
 def test_each_name_keeps_its_colour():
     """From one command to the next."""
-    shown = {
-        LogFormatter(has_names=True, has_colours=True).format_line(line())
-        for _ in range(2)
-    }
+    shown = {LogFormatter(has_names=True, has_colours=True).format_line(line()) for _ in range(2)}
     assert len(shown) == 1
     assert shown.pop().startswith("\x1b[")
 

@@ -8,10 +8,7 @@ ONE, TWO = LogTarget("n1"), LogTarget("n2")
 
 def lines(node: str, *seconds: float) -> list[LogLine]:
     """Return lines of a device that say when they were written."""
-    return [
-        LogLine(at=int(at * BILLION), node=node, slot="", text=b"%g" % at)
-        for at in seconds
-    ]
+    return [LogLine(at=int(at * BILLION), node=node, slot="", text=b"%g" % at) for at in seconds]
 
 
 def texts(found: list[LogLine]) -> list[str]:

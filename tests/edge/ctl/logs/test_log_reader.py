@@ -51,9 +51,7 @@ def sent(text: str, mark: str) -> bytes:
     record = line(1, text)
     if text.endswith("+"):
         record = record.replace(b" F ", b" P ").replace(b"+\n", b"\n")
-    return messages.encode(
-        LogChunk(source="abc", mark=mark, packed=messages.compress(record))
-    )
+    return messages.encode(LogChunk(source="abc", mark=mark, packed=messages.compress(record)))
 
 
 def test_a_lost_connection_loses_and_doubles_nothing():

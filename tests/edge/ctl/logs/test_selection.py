@@ -41,9 +41,7 @@ def test_labels_and_sites_choose_devices():
     assert found("web", ("role", "till")) == [LogTarget("n2", "web/web.2")]
 
 
-@pytest.mark.parametrize(
-    "asked", [("other",), ("", ("role", "x")), ("db", ("site", "home"))]
-)
+@pytest.mark.parametrize("asked", [("other",), ("", ("role", "x")), ("db", ("site", "home"))])
 def test_what_nobody_is_called_is_not_found(asked):
     """With what to look at."""
     with pytest.raises(CommandExit, match="see `edgectl") as ended:

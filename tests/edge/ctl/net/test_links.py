@@ -3,13 +3,7 @@
 from edge.ctl.net import links
 from edge.ctl.net.links import LinkRow
 
-HEARD = {
-    "node": "n2",
-    "endpoint": "10.0.0.2:8446",
-    "heard_ago": 14,
-    "received": 2**21,
-    "sent": 10,
-}
+HEARD = {"node": "n2", "endpoint": "10.0.0.2:8446", "heard_ago": 14, "received": 2**21, "sent": 10}
 TOLD = {
     "n2": {"status": {}, "tunnels": [{"node": "n1"}]},
     "n1": {"tunnels": [HEARD]},

@@ -7,28 +7,16 @@ from edge.ctl.net import ping
 from edge.ctl.net.ping import PingResult
 
 WELL = PingResult(
-    replica="daily.1",
-    node="n1",
-    to_node="n2",
-    address="240.0.2.7",
-    port=80,
-    seconds=0.0012,
+    replica="daily.1", node="n1", to_node="n2", address="240.0.2.7", port=80, seconds=0.0012
 )
 ILL = PingResult(
-    replica="daily.1",
-    node="n1",
-    to_node="n3",
-    address="240.0.3.7",
-    port=80,
-    problem="no answer",
+    replica="daily.1", node="n1", to_node="n3", address="240.0.3.7", port=80, problem="no answer"
 )
 
 
 def test_people_see_which_replica_does_not_answer():
     """And where to look next: at its program, or at the tunnel."""
-    shown = [
-        " ".join(line.split()) for line in ping.format_results([WELL, ILL]).splitlines()
-    ]
+    shown = [" ".join(line.split()) for line in ping.format_results([WELL, ILL]).splitlines()]
     assert shown[1:] == [
         "daily.1 on n1 n2 240.0.2.7:80 1.2 ms",
         "daily.1 on n1 n3 240.0.3.7:80 no answer",

@@ -29,9 +29,7 @@ def test_a_line_is_cut_to_the_width():
 
 def test_what_does_not_fit_is_counted():
     """The screen never scrolls."""
-    assert drawn(["a", "b", "c", "d"], size=(80, 4)) == (
-        "\x1b[Ja\nb\n  and 2 more lines\n"
-    )
+    assert drawn(["a", "b", "c", "d"], size=(80, 4)) == ("\x1b[Ja\nb\n  and 2 more lines\n")
     assert list(live.fit_lines(["a", "b"], 0)) == ["a", "  and 1 more lines"]
 
 

@@ -4,12 +4,7 @@ import json
 
 from edge import model
 from edge.ctl.output import playback, tables
-from edge.ctl.output.playback import (
-    WARMUP_SECONDS,
-    ReplicaOutcome,
-    SimulationResult,
-    TimelineEntry,
-)
+from edge.ctl.output.playback import WARMUP_SECONDS, ReplicaOutcome, SimulationResult, TimelineEntry
 from edge.sim import fleet
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
@@ -34,9 +29,7 @@ def world(*faults, devices=3, seconds=30.0, **fields):
 
 def test_a_lost_device_is_told_from_its_loss_to_the_answer_elsewhere():
     """With seconds that count from second 0."""
-    story = playback.run_simulation(
-        world(SimFault(kind="kill", at=WARMUP_SECONDS + 10, node="n1"))
-    )
+    story = playback.run_simulation(world(SimFault(kind="kill", at=WARMUP_SECONDS + 10, node="n1")))
     kinds = [each.kind for each in story.timeline if each.kind != "moved"]
     assert kinds[:3] == ["runs", "kill", "ended"]
     assert kinds[-3:] == ["takeover", "started", "answers"]
@@ -53,9 +46,7 @@ def test_the_same_question_has_the_same_answer():
     """To the last datagram, in pieces or at once."""
     asked = world(SimFault(kind="kill", at=WARMUP_SECONDS + 1, node="n1"), seconds=5.0)
     heard: list[float] = []
-    assert playback.run_simulation(asked) == playback.run_simulation(
-        asked, heard.append
-    )
+    assert playback.run_simulation(asked) == playback.run_simulation(asked, heard.append)
     assert sum(heard) == asked.duration
 
 

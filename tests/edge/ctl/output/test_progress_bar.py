@@ -5,9 +5,7 @@ import pytest
 from edge.ctl.output import progress_bar
 
 
-def test_a_script_sees_each_kind_of_step_once(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_a_script_sees_each_kind_of_step_once(capsys: pytest.CaptureFixture[str]) -> None:
     """Two hundred packages are one line of a log."""
     with progress_bar.show_progress("building") as report:
         report("unpacking bash", 0.1)

@@ -75,15 +75,11 @@ def test_a_message_does_not_quote_what_was_removed_elsewhere() -> None:
     command = f"mysql -p{PLANTED}"
     workload = builders.workload("database", command=(command,), env={"A": "database"})
     quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
-    reason = scrub.select(
-        f"database: cannot start {command}", scrub.MessageRule(), quoted
-    )
+    reason = scrub.select(f"database: cannot start {command}", scrub.MessageRule(), quoted)
     assert reason == f"database: cannot start {REMOVED}"
 
 
-@pytest.mark.parametrize(
-    "rule", [scrub.keep, scrub.MessageRule(), {"name": scrub.keep}]
-)
+@pytest.mark.parametrize("rule", [scrub.keep, scrub.MessageRule(), {"name": scrub.keep}])
 def test_a_field_that_grew_into_an_object_is_removed(rule: scrub.Rule) -> None:
     """A newer device may send more under a name that is allowed."""
     assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))

@@ -125,21 +125,12 @@ def test_a_healthy_replica_is_called_so():
         reason="exit code 1",
     )
     first, second = tables.format_replicas([REPLICA, ill], a.NOW).splitlines()[1:]
-    assert first.split() == [
-        "web/web.1",
-        "2",
-        "n1",
-        "home",
-        "healthy",
-        "2h",
-        "10.0.0.1",
-    ]
+    assert first.split() == ["web/web.1", "2", "n1", "home", "healthy", "2h", "10.0.0.1"]
     assert second.endswith("exit code 1")
 
 
 @pytest.mark.parametrize(
-    ("at", "text"),
-    [(0.0, ""), (99.5, "0s"), (41, "59s"), (40, "1m"), (200, "0s"), (-1e6, "11d")],
+    ("at", "text"), [(0.0, ""), (99.5, "0s"), (41, "59s"), (40, "1m"), (200, "0s"), (-1e6, "11d")]
 )
 def test_an_age_is_in_its_largest_unit(at, text):
     """A clock that is ahead is no negative age."""

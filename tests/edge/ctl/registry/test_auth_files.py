@@ -20,11 +20,7 @@ def user(content, registry="quay.io", repository="shop/till"):
     """Whose login an image gets, "" for nobody's."""
     file = auth_files.parse_auth_file(json.dumps(content).encode(), "auth.json")
     found = auth_files.find_login(file, registry, repository)
-    return (
-        found.username
-        if isinstance(found, RegistryAccess)
-        else (found and found.name) or ""
-    )
+    return found.username if isinstance(found, RegistryAccess) else (found and found.name) or ""
 
 
 def test_the_longest_name_wins():
@@ -44,13 +40,7 @@ def test_the_longest_name_wins():
 
 
 @pytest.mark.parametrize(
-    "key",
-    [
-        "https://index.docker.io/v1/",
-        "docker.io",
-        "index.docker.io",
-        "docker.io/library",
-    ],
+    "key", ["https://index.docker.io/v1/", "docker.io", "index.docker.io", "docker.io/library"]
 )
 def test_docker_hub_has_many_names(key):
     """`docker login` writes the oldest."""
@@ -80,9 +70,7 @@ def test_helpers_know_what_files_do_not():
 
 def test_a_token_may_stand_for_a_password():
     """Some registries give one to keep; helpers have a word for it."""
-    file = auth_files.parse_auth_file(
-        b'{"auths":{"a.b":{"identitytoken":"t"}}}', "auth.json"
-    )
+    file = auth_files.parse_auth_file(b'{"auths":{"a.b":{"identitytoken":"t"}}}', "auth.json")
     assert auth_files.find_login(file, "a.b", "c") == RegistryAccess(identity_token="t")
     answer = b'{"ServerURL":"a.b","Username":"<token>","Secret":"t"}'
     assert auth_files.parse_helper_output(answer) == RegistryAccess(identity_token="t")

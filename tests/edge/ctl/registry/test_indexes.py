@@ -22,18 +22,13 @@ def entries(*names):
 def chosen(names, *wanted):
     """What is chosen, by architecture."""
     there = indexes.entries_by_architecture(entries(*names))
-    return {
-        name: there[name].digest for name in indexes.needed_architectures(there, wanted)
-    }
+    return {name: there[name].digest for name in indexes.needed_architectures(there, wanted)}
 
 
 def test_only_what_the_fleet_has():
     """An official image is there for nine architectures."""
     there = ("amd64", "arm/v5", "arm/v7", "arm64/v8", "386", "s390x", "unknown")
-    assert chosen(there, "amd64", "arm64", "riscv64") == {
-        "amd64": "amd64",
-        "arm64": "arm64/v8",
-    }
+    assert chosen(there, "amd64", "arm64", "riscv64") == {"amd64": "amd64", "arm64": "arm64/v8"}
 
 
 @pytest.mark.parametrize(
@@ -80,13 +75,8 @@ def image(digest, *architectures):
 def test_what_was_signed_stays_signed():
     """The same manifest again changes nothing, whoever looked it up."""
     before = image("1", "amd64", "s390x")
-    assert (
-        indexes.merge_with_signed(image("1", "amd64"), [image("2", "386"), before])
-        == before
-    )
-    assert indexes.merge_with_signed(image("2", "amd64"), [before]) == image(
-        "2", "amd64"
-    )
+    assert indexes.merge_with_signed(image("1", "amd64"), [image("2", "386"), before]) == before
+    assert indexes.merge_with_signed(image("2", "amd64"), [before]) == image("2", "amd64")
 
 
 def test_what_was_signed_for_later_serves_when_its_device_is_here():

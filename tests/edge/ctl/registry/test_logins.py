@@ -27,11 +27,7 @@ def home(tmp_path):
 def logins(home, **content):
     """The logins of a home with this Docker file."""
     (home / "config.json").write_text(json.dumps(content))
-    said = {
-        "HOME": str(home),
-        "DOCKER_CONFIG": str(home),
-        "PATH": f"{home}:/usr/bin:/bin",
-    }
+    said = {"HOME": str(home), "DOCKER_CONFIG": str(home), "PATH": f"{home}:/usr/bin:/bin"}
     return LocalLogins({**said, "XDG_RUNTIME_DIR": str(home)})
 
 
@@ -39,9 +35,7 @@ def test_a_helper_is_asked_once(home):
     """It may ask a person to unlock something."""
     known = logins(home, credsStore="vault")
     for repository in ("a", "b"):
-        assert known.find("quay.io", repository) == RegistryAccess(
-            username="me", password="hidden"
-        )
+        assert known.find("quay.io", repository) == RegistryAccess(username="me", password="hidden")
     assert (home / "asked").read_text() == "quay.io\n"
 
 

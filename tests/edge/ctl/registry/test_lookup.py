@@ -31,13 +31,9 @@ class Shelf(dict):
         entry = {"mediaType": f"{OCI}{kind}+json", "digest": digest, "size": len(body)}
         return entry | ({"platform": {"os": "linux", **platform}} if platform else {})
 
-    def image(
-        self, tag="", architecture="amd64", variant="", *, is_bare=False, word=""
-    ):
+    def image(self, tag="", architecture="amd64", variant="", *, is_bare=False, word=""):
         """Put an image in; a bare entry does not say what it is for."""
-        platform = {"architecture": architecture} | (
-            {"variant": variant} if variant else {}
-        )
+        platform = {"architecture": architecture} | ({"variant": variant} if variant else {})
         config = self.add({"os": "linux", "word": word, **platform}, "config.v1")
         layer = {"digest": f"sha256:{word}", "size": 7}
         content = {"config": config, "layers": [layer], "word": word + variant}

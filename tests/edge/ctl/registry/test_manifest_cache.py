@@ -20,9 +20,7 @@ def test_it_does_not_grow_for_ever(tmp_path, monkeypatch):
     """What is kept last stays."""
     monkeypatch.setattr(manifest_cache, "MAX_CACHED_FILES", 4)
     for number in range(20):
-        ManifestCache(tmp_path).put(
-            indexes.content_digest(b"%d" % number), b"%d" % number
-        )
+        ManifestCache(tmp_path).put(indexes.content_digest(b"%d" % number), b"%d" % number)
     assert len(list(tmp_path.iterdir())) <= 4
     assert ManifestCache(tmp_path).get(indexes.content_digest(b"19")) == b"19"
 

@@ -84,9 +84,7 @@ def test_nothing_is_written_through_a_link(tmp_path):
     """Several that stay inside may lead out together."""
     (tmp_path / "safe").mkdir()
     pieces = packed(
-        ("a", tarfile.DIRTYPE, ""),
-        ("a/s", tarfile.SYMTYPE, "."),
-        ("a/s/file", tarfile.REGTYPE, ""),
+        ("a", tarfile.DIRTYPE, ""), ("a/s", tarfile.SYMTYPE, "."), ("a/s/file", tarfile.REGTYPE, "")
     )
     with pytest.raises(WireError, match="contains a symlink"):
         unpack(pieces, tmp_path / "safe")

@@ -39,9 +39,7 @@ def status(*rows, **changes):
 
 def judge(found, workloads=TWO):
     """Return how version 2 ends, with two replicas."""
-    return outcome.classify_rollout(
-        all_at_once.rollout_from_status(found, workloads), 2
-    )
+    return outcome.classify_rollout(all_at_once.rollout_from_status(found, workloads), 2)
 
 
 def told(*rows):
@@ -90,8 +88,7 @@ def test_a_device_that_cannot_run_it_fails_the_deploy():
     """With its name and its reason; there is no version to go back to."""
     bad = row(2, state="failed", healthy=False, reason="no image for arm")
     assert judge(status(row(1), bad)) == RolloutFailed(
-        problem="cannot deploy revision 2 of web: a device failed"
-        " (web.2 on n2: no image for arm)"
+        problem="cannot deploy revision 2 of web: a device failed (web.2 on n2: no image for arm)"
     )
     assert told(row(1), bad)[0] == "web: revision 2 failed"
 
@@ -115,19 +112,16 @@ def test_what_its_device_calls_failing_fails_the_deploy():
     ill = row(2, state="starting", healthy=False, restarts=3, reason="pulling")
     said = FailureRow(slot=ill.slot, node="n2", reason="ended with exit code 3")
     found = structs.replace(status(row(1), ill), failures=(said,))
-    assert rollout_text.format_failures(
-        all_at_once.rollout_from_status(found, TWO)
-    ) == ("web.2 on n2 failed: ended with exit code 3, 3 restarts",)
+    assert rollout_text.format_failures(all_at_once.rollout_from_status(found, TWO)) == (
+        "web.2 on n2 failed: ended with exit code 3, 3 restarts",
+    )
 
 
 def test_what_works_by_now_has_not_failed():
     """Its device tells of the ends for a while."""
     said = FailureRow(slot=row(2).slot, node="n2", reason="ended with exit code 3")
     found = structs.replace(status(row(1), row(2)), failures=(said,))
-    assert (
-        outcome.classify_rollout(all_at_once.rollout_from_status(found, TWO), 2)
-        == RolloutDone()
-    )
+    assert outcome.classify_rollout(all_at_once.rollout_from_status(found, TWO), 2) == RolloutDone()
 
 
 def test_what_still_runs_the_version_before_says_so():

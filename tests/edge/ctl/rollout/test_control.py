@@ -30,11 +30,7 @@ def test_a_word_that_changes_something_is_signed(phase, action):
 @pytest.mark.parametrize(
     ("phase", "action", "problem"),
     [
-        (
-            "idle",
-            "pause",
-            "no rollout is in progress; that needs a [rollout]",
-        ),
+        ("idle", "pause", "no rollout is in progress; that needs a [rollout]"),
         ("idle", "promote", "no rollout is in progress"),
         ("done", "pause", "its rollout is done; `edgectl rollout undo web` rolls it"),
         ("done", "abort", "its rollout is done"),
@@ -54,8 +50,7 @@ def test_a_word_that_changes_nothing_is_refused(phase, action, problem):
 
 
 @pytest.mark.parametrize(
-    ("phase", "action"),
-    [("done", "promote"), ("rolling", "promote"), ("failed", "abort")],
+    ("phase", "action"), [("done", "promote"), ("rolling", "promote"), ("failed", "abort")]
 )
 def test_who_is_stranded_is_brought_along_also_when_it_is_over(phase, action):
     """No evidence is left that its device would believe; the word stands in."""
@@ -79,10 +74,7 @@ def test_a_promote_for_who_is_stranded_opens_no_further_wave():
         control.describe_intent(found, "promote")
         == "web: revision 2 will reach n2, n3 without health proofs"
     )
-    assert (
-        control.describe_result(found, "promote")
-        == "web: revision 2 released to n2, n3"
-    )
+    assert control.describe_result(found, "promote") == "web: revision 2 released to n2, n3"
     many = stage(stranded=tuple(f"n{n}" for n in range(9)))
     assert control.format_stranded(many) == "n0, n1, n2 and 6 more"
 
@@ -116,12 +108,9 @@ def test_a_word_is_about_the_newest_version():
     """Which the hub may not have begun with, or which it may hide."""
     early = control.rejection_reason(stage(), "pause", 3)
     assert early == (
-        "cannot pause revision 3 of web: the hub has not started it yet; try again"
-        " in a moment"
+        "cannot pause revision 3 of web: the hub has not started it yet; try again in a moment"
     )
-    assert "run `edgectl doctor`" in control.rejection_reason(
-        stage(version=4), "pause", 3
-    )
+    assert "run `edgectl doctor`" in control.rejection_reason(stage(version=4), "pause", 3)
 
 
 @pytest.mark.parametrize(
@@ -132,11 +121,7 @@ def test_a_word_is_about_the_newest_version():
             "web: revision 2 will reach no more devices until it is resumed",
             "web: revision 2 paused; continue with `edgectl rollout resume web`",
         ),
-        (
-            "resume",
-            "web: revision 2 will continue with wave 1 of 2",
-            "web: revision 2 resumed",
-        ),
+        ("resume", "web: revision 2 will continue with wave 1 of 2", "web: revision 2 resumed"),
         (
             "promote",
             "web: revision 2 will continue to wave 2 of 2 without health proofs",
@@ -166,8 +151,7 @@ def test_promote_of_a_new_set_is_the_switch():
     """Blue and green run side by side."""
     found = stage(phase="promotable")
     assert (
-        control.describe_result(found, "promote")
-        == "web: revision 2 continues to the switchover"
+        control.describe_result(found, "promote") == "web: revision 2 continues to the switchover"
     )
 
 
@@ -196,9 +180,7 @@ def test_a_switch_is_taken_back_while_the_old_set_is_kept():
     assert not control.keeps_old_replicas(done, newest, 1060.0)
     assert control.rejection_reason(done, "abort", 2, is_kept=True) == ""
     assert "its rollout is done" in control.rejection_reason(done, "abort", 2)
-    assert "its rollout is done" in control.rejection_reason(
-        done, "pause", 2, is_kept=True
-    )
+    assert "its rollout is done" in control.rejection_reason(done, "pause", 2, is_kept=True)
     ready = stage(**BLUE_GREEN, phase="promotable", since=1000.0)
     assert not control.keeps_old_replicas(ready, newest, 1001.0)
     other = a.deployment("web", 2, rollout=a.rollout(), fallback=1)
@@ -222,8 +204,7 @@ def test_a_resume_stands_for_the_proof_that_nobody_can_give():
     assert control.rejection_reason(found, "resume", 2, is_unproved=True) == ""
     assert control.wave_to_open(found, "resume", None, is_unproved=True) == 1
     assert control.describe_intent(found, "resume", is_unproved=True) == (
-        "web: revision 2 will continue to wave 2 of 2 without health proofs: it"
-        " failed on n1"
+        "web: revision 2 will continue to wave 2 of 2 without health proofs: it failed on n1"
     )
     said = control.describe_result(found, "resume", is_unproved=True)
     assert said == "web: revision 2 continues to wave 2 of 2"

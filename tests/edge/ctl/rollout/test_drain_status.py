@@ -104,9 +104,7 @@ def test_an_end_says_what_goes_and_what_stays():
         volumes=(Volume(source="data", target="/d"), Volume(source="/s", target="/s")),
     )
     web = a.deployment("web", 3, workloads=(workload,))
-    assert drain_status.describe_deletion(
-        web, [row(), row("web/web.2", "n2"), row(node="")]
-    ) == (
+    assert drain_status.describe_deletion(web, [row(), row("web/web.2", "n2"), row(node="")]) == (
         "deleting web (revision 3) stops 2 replicas on n1, n2",
         "its secrets are removed from devices: token",
         "its volumes stay on the devices: data",

@@ -81,9 +81,7 @@ def test_a_version_off_the_line_needs_signers_of_today():
     assert old_revisions.verify_ancestor(a.signed(FIRST), third, held, a.NOW) == FIRST
     gone = a.signing_key("bea")
     held.operators[gone.public] = a.operator("bea")
-    with pytest.raises(
-        TrustError, match="it is signed by an operator that root removed"
-    ):
+    with pytest.raises(TrustError, match="it is signed by an operator that root removed"):
         old_revisions.verify_ancestor(a.signed(FIRST, gone), third, held, a.NOW)
 
 
@@ -95,9 +93,7 @@ def test_a_scope_does_not_reach_another_s_past():
     workload = a.workload("web", sites=("home",))
     old = a.deployment("web", 1, workloads=(workload,), scope="lab")
     with pytest.raises(TrustError, match="belongs to another scope"):
-        old_revisions.verify_ancestor(
-            a.signed(old, a.signing_key("bea")), SECOND, held, a.NOW
-        )
+        old_revisions.verify_ancestor(a.signed(old, a.signing_key("bea")), SECOND, held, a.NOW)
 
 
 def test_the_whole_line_is_walked():
@@ -114,6 +110,4 @@ def test_a_gap_in_the_line_leaves_it_to_signers_of_today():
     shown = [a.signed(each) for each in (SECOND, FIRST)]
     assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST
     with pytest.raises(TrustError, match="it is signed by an unknown key"):
-        old_revisions.verify_chain(
-            AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW
-        )
+        old_revisions.verify_chain(AGAIN, [shown[0], a.signed(FIRST, a.STRANGER)], held, a.NOW)

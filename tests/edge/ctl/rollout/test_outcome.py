@@ -22,10 +22,7 @@ def test_what_is_under_way_is_waited_for(phase):
 
 def test_a_hub_that_has_not_begun_is_waited_for():
     """It shows the version before, which may be done."""
-    assert (
-        outcome.classify_rollout(stage(version=1, phase="done"), 2)
-        == RolloutInProgress()
-    )
+    assert outcome.classify_rollout(stage(version=1, phase="done"), 2) == RolloutInProgress()
 
 
 def test_a_later_version_overtakes():
@@ -66,9 +63,7 @@ def test_failed_says_why_and_where():
 def test_a_reason_that_names_the_device_stands_alone():
     """Nobody reads it twice."""
     reason = "web.1 on n1 ended with code 1"
-    verdict = outcome.classify_rollout(
-        stage(bad(1), bad(2), phase="failed", reason=reason), 2
-    )
+    verdict = outcome.classify_rollout(stage(bad(1), bad(2), phase="failed", reason=reason), 2)
     assert isinstance(verdict, RolloutFailed)
     assert verdict.problem == (
         f"cannot deploy revision 2 of web: {reason}; rolled back to revision 1"
@@ -91,9 +86,7 @@ def test_an_abort_is_a_failure_of_its_own():
 
 def test_a_rollout_that_stands_still_by_itself_is_held():
     """Exit 6: nobody is going to move it but an operator."""
-    verdict = outcome.classify_rollout(
-        stage(phase="paused", reason="nothing proved in 10m"), 2
-    )
+    verdict = outcome.classify_rollout(stage(phase="paused", reason="nothing proved in 10m"), 2)
     assert isinstance(verdict, RolloutStalled)
     assert verdict.problem == (
         "cannot continue revision 2 of web: nothing proved in 10m; it is paused: "

@@ -38,8 +38,7 @@ def test_the_clock_says_what_is_left():
 def test_no_deadline_is_no_time_left(deadline):
     """Nor is one that passed: the verdict is about to come."""
     assert (
-        rollout_text.format_countdown(stage(deadline=deadline), a.NOW)
-        == "0 unavailable, 1 allowed"
+        rollout_text.format_countdown(stage(deadline=deadline), a.NOW) == "0 unavailable, 1 allowed"
     )
 
 
@@ -52,20 +51,14 @@ def test_a_closed_window_says_when_it_opens():
 
 def test_what_is_over_has_no_clock():
     """Nothing is left to wait for."""
-    assert (
-        rollout_text.format_countdown(stage(phase="done", deadline=a.NOW + 9), a.NOW)
-        == ""
-    )
+    assert rollout_text.format_countdown(stage(phase="done", deadline=a.NOW + 9), a.NOW) == ""
 
 
 def test_a_pause_by_hand_needs_no_reason():
     """The hub would only say it again."""
     held = stage(phase="paused", control=word("pause"), reason="the operator paused it")
     assert rollout_text.phase_reason(held) == ""
-    assert (
-        rollout_text.phase_reason(stage(phase="paused", reason="no proof"))
-        == "no proof"
-    )
+    assert rollout_text.phase_reason(stage(phase="paused", reason="no proof")) == "no proof"
 
 
 @pytest.mark.parametrize(
@@ -154,9 +147,7 @@ def test_a_picture_is_all_of_it():
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
-    failed = rollout_text.screen_lines(
-        stage(bad(1), phase="failed", reason="n1"), a.NOW
-    )
+    failed = rollout_text.screen_lines(stage(bad(1), phase="failed", reason="n1"), a.NOW)
     assert failed[1] == "  n1"
 
 
@@ -173,18 +164,13 @@ def test_who_needs_the_operators_word_is_named_with_it():
 def test_a_log_has_the_reason_behind_the_title():
     """In one line."""
     lines = rollout_text.log_lines(stage(phase="paused", reason="no proof"))
-    assert (
-        lines[0]
-        == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
-    )
+    assert lines[0] == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
 
 
 def test_one_that_starts_is_told_by_its_state():
     """Until it is healthy."""
     starting = unit(1, version=2, wanted=2, state="", healthy=False, reason="404")
-    assert rollout_text.format_replicas(stage(starting)) == (
-        "web.1 on n1: starting (404)",
-    )
+    assert rollout_text.format_replicas(stage(starting)) == ("web.1 on n1: starting (404)",)
 
 
 def test_trouble_has_the_reason_and_the_last_lines():
@@ -207,9 +193,7 @@ def test_a_long_log_is_its_end():
 
 def test_many_failures_are_counted():
     """Three logs are enough."""
-    lines = rollout_text.format_failures(
-        stage(*(bad(number) for number in range(1, 6)))
-    )
+    lines = rollout_text.format_failures(stage(*(bad(number) for number in range(1, 6))))
     assert lines[-1] == "and 2 more failed, on n4, n5"
     assert len(lines) == 3 * 3 + 1
 
@@ -221,9 +205,7 @@ def test_history_is_newest_first():
         Revision(version=2, issued_at=60.0, deleted=True),
         Revision(version=3, issued_at=120.0, workloads=1, is_newest=True),
     )
-    assert [
-        line.split() for line in rollout_text.format_history(rows).splitlines()
-    ] == [
+    assert [line.split() for line in rollout_text.format_history(rows).splitlines()] == [
         ["REVISION", "SIGNED", "WORKLOADS"],
         ["3", "1970-01-01", "00:02:00", "1", "newest"],
         ["2", "1970-01-01", "00:01:00", "-", "deleted"],
@@ -240,10 +222,7 @@ def test_an_ended_deployment_says_so_in_its_history():
 def test_two_sets_have_nobody_away():
     """The old one serves until the promote."""
     found = stage(strategy="blue-green", deadline=a.NOW + 200)
-    assert (
-        rollout_text.format_countdown(found, a.NOW)
-        == "3 min 20 s left to become healthy"
-    )
+    assert rollout_text.format_countdown(found, a.NOW) == "3 min 20 s left to become healthy"
     assert rollout_text.format_countdown(stage(strategy="blue-green"), a.NOW) == ""
 
 

@@ -28,12 +28,7 @@ def row(device):
     """Return what the hub says of a device."""
     facts = Facts(architecture="amd64", memory=2**32, cpus=4, disk=2**40)
     return NodeRow(
-        name=device.name,
-        id=device.id,
-        site="home",
-        labels={},
-        state="ready",
-        facts=facts,
+        name=device.name, id=device.id, site="home", labels={}, state="ready", facts=facts
     )
 
 
@@ -162,9 +157,7 @@ def test_who_runs_a_reader_and_is_unknown_is_named(fleet):
     """Its token was signed by somebody who left: it keeps the old value."""
     lost = a.Device("n4")
     found, _ = fleet(a.signed(a.node(N1)), replicas=[running(N1), running(lost)])
-    left = found.denied_devices(
-        everywhere(), "token", found.recipients_of(everywhere(), "token")
-    )
+    left = found.denied_devices(everywhere(), "token", found.recipients_of(everywhere(), "token"))
     assert left == {"n4": eligibility.REASON_UNKNOWN_TOKEN}
     assert found.denied_devices(a.deployment(workloads=()), "token", ()) == {}
 

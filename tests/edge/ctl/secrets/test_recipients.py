@@ -97,26 +97,16 @@ def test_a_device_that_waits_for_approval_is_one():
 
 def test_the_names_a_deployment_uses_are_listed_once():
     """Two workloads may share a secret."""
-    both = tuple(
-        a.workload(name, secrets={"token": "/t", name: "/n"}) for name in ("api", "web")
-    )
+    both = tuple(a.workload(name, secrets={"token": "/t", name: "/n"}) for name in ("api", "web"))
     asked = a.deployment(workloads=both)
     assert recipients.secret_names(asked) == ("api", "token", "web")
 
 
-@given(
-    st.integers(0, 6),
-    st.integers(0, 5),
-    st.integers(0, 4),
-    st.sets(st.integers(1, 6)),
-)
+@given(st.integers(0, 6), st.integers(0, 5), st.integers(0, 4), st.sets(st.integers(1, 6)))
 def test_no_more_devices_hold_it_than_were_asked_for(count, replicas, takers, holders):
     """Replicas and takers bound how many can ever read it."""
     nodes = [
-        view(
-            f"n{number}",
-            sealed=frozenset({"web/token"}) if number in holders else frozenset(),
-        )
+        view(f"n{number}", sealed=frozenset({"web/token"}) if number in holders else frozenset())
         for number in range(1, count + 1)
     ]
     asked = deployment(replicas=replicas, takers=takers)

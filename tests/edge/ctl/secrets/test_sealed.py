@@ -58,10 +58,7 @@ def test_all_copies_carry_one_version_and_are_accepted():
 def test_the_largest_value_fits_a_document():
     """64 KiB, in base64 three times."""
     large = PlainSecret(
-        fleet=a.FLEET,
-        name="web/token",
-        version=1,
-        content=b"x" * sealed.MAX_VALUE_BYTES,
+        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_VALUE_BYTES
     )
     assert all(a.signed(each) for each in copies(large))
 

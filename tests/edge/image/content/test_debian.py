@@ -21,8 +21,7 @@ def test_the_command_names_what_is_wished_for(tmp_path):
 def test_no_mirror_is_named(tmp_path):
     """The builder's own configuration says where packages come from."""
     assert not any(
-        "://" in word
-        for word in debian.mmdebstrap_command(AMD64, BuildOptions(), tmp_path)
+        "://" in word for word in debian.mmdebstrap_command(AMD64, BuildOptions(), tmp_path)
     )
 
 

@@ -101,12 +101,5 @@ def test_the_payload_is_the_same_whoever_builds(tmp_path):
     (tmp_path / "text").write_text("")
     (tmp_path / "text").chmod(0o600)
     payloads.normalise_metadata(tmp_path, 1000)
-    seen = {
-        p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime)
-        for p in tmp_path.rglob("*")
-    }
-    assert seen == {
-        "sub": (0o755, 1000),
-        "script": (0o755, 1000),
-        "text": (0o644, 1000),
-    }
+    seen = {p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime) for p in tmp_path.rglob("*")}
+    assert seen == {"sub": (0o755, 1000), "script": (0o755, 1000), "text": (0o644, 1000)}

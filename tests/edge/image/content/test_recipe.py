@@ -48,11 +48,7 @@ def test_ours_can_be_read(name):
 def test_wishes_add_packages(tmp_path):
     """SSH and firmware are there for whoever asked."""
     of = recipe.read(made(tmp_path, GOOD), "test")
-    assert recipe.debian_packages(of, BuildOptions()) == (
-        "linux-image-amd64",
-        "nftables",
-        "podman",
-    )
+    assert recipe.debian_packages(of, BuildOptions()) == ("linux-image-amd64", "nftables", "podman")
     everything = recipe.debian_packages(
         of, BuildOptions(ssh_key="ssh-ed25519 A", has_firmware=True)
     )

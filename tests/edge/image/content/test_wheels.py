@@ -62,14 +62,12 @@ def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):
         wheel.extractall(installed)
     wheels.install_tutti(installed, target)
     pruning.prune(target, "node")
-    assert (target / "node" / "cli.py").read_bytes() == (
-        ROOT / "node" / "cli.py"
-    ).read_bytes()
+    assert (target / "node" / "cli.py").read_bytes() == (ROOT / "node" / "cli.py").read_bytes()
     assert list(target.glob("tutti_edge-*.dist-info/METADATA"))
     assert not any((target / each).exists() for each in NOT_ON_DEVICES)
-    assert recipe.list_recipes(
-        installed / "edge" / "image" / "recipes"
-    ) == recipe.list_recipes(ROOT / "firmware-images")
+    assert recipe.list_recipes(installed / "edge" / "image" / "recipes") == recipe.list_recipes(
+        ROOT / "firmware-images"
+    )
 
 
 def test_a_wheel_that_is_too_large_is_refused(tmp_path, monkeypatch):

@@ -31,11 +31,7 @@ def test_an_image_holds_its_parts(tmp_path):
     entry = fat.read(esp, "loader/entries/tutti-a+3.conf") or b""
     assert made.options in entry.decode()
     on_card = fat.partition_volume(image, table[gpt.CARD_NAME], images.EPOCH)
-    assert sorted(fat.list_folder(on_card)) == [
-        "README.txt",
-        "join.toml",
-        "network.toml",
-    ]
+    assert sorted(fat.list_folder(on_card)) == ["README.txt", "join.toml", "network.toml"]
     assert fat.read(on_card, "join.toml") == images.join_text().encode()
 
 
@@ -65,9 +61,7 @@ def test_a_board_s_own_files_are_on_the_boot_partition(tmp_path):
     (tmp_path / "start4.elf").write_bytes(b"elf")
     extra = (("start4.elf", tmp_path / "start4.elf"), ("dtb/x", parts.kernel))
     image = tmp_path / "arm.img"
-    table = assemble.assemble(
-        replace(parts, extra=extra), CardContents(), image, images.silent
-    )
+    table = assemble.assemble(replace(parts, extra=extra), CardContents(), image, images.silent)
     esp = fat.partition_volume(image, table[gpt.ESP_NAME], images.EPOCH)
     assert fat.read(esp, "start4.elf") == b"elf"
     assert fat.read(esp, "dtb/x") == parts.kernel.read_bytes()
@@ -86,7 +80,5 @@ def test_a_new_card_leaves_nothing_of_the_old_one(tmp_path):
     """The old join file is a key; its bytes must be gone from the image."""
     image, table = images.image(tmp_path)
     assert any(b"store-7" in block for block in images.written(image).values())
-    assemble.write_card(
-        CardContents(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH
-    )
+    assemble.write_card(CardContents(network=card.NETWORK_TEMPLATE), image, table, images.EPOCH)
     assert not any(b"store-7" in block for block in images.written(image).values())

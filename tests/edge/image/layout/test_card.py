@@ -21,9 +21,7 @@ def test_a_good_join_file_passes_unchanged():
 
 def test_other_hubs_replace_those_of_the_join_file():
     """The address that devices see is not the one the operator sees."""
-    text = card.prepare_join_file(
-        images.join_text(), ("https://10.0.0.1:8443",), now=1.0
-    )
+    text = card.prepare_join_file(images.join_text(), ("https://10.0.0.1:8443",), now=1.0)
     assert joinfile.parse(text).hubs == ("https://10.0.0.1:8443",)
 
 
@@ -65,9 +63,7 @@ def test_a_network_that_no_device_reads_is_refused(network, wifi, problem):
 def test_the_example_can_be_used():
     """Once its marks are removed, it is a network file."""
     lines = card.NETWORK_TEMPLATE.split("Uncomment the lines you need:")
-    text = "\n".join(
-        line.removeprefix("# ").rstrip("#") for line in lines[1].split("\n")
-    )
+    text = "\n".join(line.removeprefix("# ").rstrip("#") for line in lines[1].split("\n"))
     assert tomllib.loads(text)["hostname"] == "till-7"
     assert card.prepare_network_file(text) == text
 

@@ -17,9 +17,7 @@ def volume(tmp_path):
     image = tmp_path / "image"
     with image.open("xb") as file:
         file.truncate(70 * MIB)
-    made = FatVolume(
-        image=image, start=3 * MIB, size=64 * MIB, label="TUTTI", epoch=EPOCH
-    )
+    made = FatVolume(image=image, start=3 * MIB, size=64 * MIB, label="TUTTI", epoch=EPOCH)
     fat.format_volume(made, 16, "0123ABCD")
     return made
 
@@ -77,9 +75,7 @@ def test_the_first_bytes_of_something_else_are_refused(tmp_path):
 
 def test_it_is_of_the_kind_that_was_asked_for(volume, tmp_path):
     """FAT32 for firmware, FAT16 for people; known by the id we chose."""
-    esp = FatVolume(
-        image=tmp_path / "large", start=MIB, size=160 * MIB, label="ESP", epoch=EPOCH
-    )
+    esp = FatVolume(image=tmp_path / "large", start=MIB, size=160 * MIB, label="ESP", epoch=EPOCH)
     with esp.image.open("xb") as file:
         file.truncate(2000 * MIB)
     fat.format_volume(esp, 32, "00000001")

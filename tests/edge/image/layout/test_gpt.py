@@ -46,9 +46,7 @@ def test_sfdisk_makes_what_was_planned(tmp_path, architecture):
     image = tmp_path / "disk"
     with image.open("xb") as file:
         file.truncate(table.size)
-    tools.run_command(
-        "sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode()
-    )
+    tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
     found = gpt.parse(tools.run_command("sfdisk", "--json", image))
     assert found.partitions == table.partitions
     assert found.guid == table.guid

@@ -5,9 +5,7 @@ from edge.image.layout import systemd_boot
 
 def test_the_entry_names_kernel_initrd_and_options():
     """Each on a line of its own, by the paths on the partition."""
-    lines = systemd_boot.render_entry(
-        "Tutti", "root=PARTLABEL=tutti-root-a ro"
-    ).splitlines()
+    lines = systemd_boot.render_entry("Tutti", "root=PARTLABEL=tutti-root-a ro").splitlines()
     assert "linux /a/vmlinuz" in lines
     assert "initrd /a/initrd.img" in lines
     assert "options root=PARTLABEL=tutti-root-a ro" in lines

@@ -24,9 +24,7 @@ def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
     package, root, made = request.param, tmp_path / "root", tmp_path / "made.deb"
     (root / package.venv[1:]).mkdir(parents=True)
     build.add_system_files(package, root)
-    build.add_control_files(
-        package, root, debian.render_control(package, "1.0", "amd64", 1)
-    )
+    build.add_control_files(package, root, debian.render_control(package, "1.0", "amd64", 1))
     done = tmp_path / "done"
     for words in (("--build", root, made), ("--raw-extract", made, done)):
         subprocess.run(["dpkg-deb", *words], check=True, capture_output=True)
@@ -41,8 +39,7 @@ def test_units_start_the_program_of_the_package(installed):
         text = (root / steps.PACKAGE_UNIT_DIR[1:] / unit).read_text()
         assert f"ExecStart={package.venv}/bin/{package.program}" in text
         wanted = FileSpec(
-            path=unit,
-            text=steps.relocate_unit((folder / unit).read_text(), package.venv),
+            path=unit, text=steps.relocate_unit((folder / unit).read_text(), package.venv)
         )
         path = f"{steps.PACKAGE_UNIT_DIR}/{unit}"
         there = SystemState(files={path: FileSpec(path=path, text=text)})
@@ -63,9 +60,7 @@ def test_settings_of_the_machine_s_owner_survive_an_upgrade(installed):
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
     paths = (
-        (apparmor.RULES_FILE.path, packages.PODMAN_CONFIG.path)
-        if package is NODE_PACKAGE
-        else ()
+        (apparmor.RULES_FILE.path, packages.PODMAN_CONFIG.path) if package is NODE_PACKAGE else ()
     )
     expected = "".join(f"{path}\n" for path in paths)
     assert (listed.read_text() if listed.exists() else "") == expected
@@ -82,11 +77,7 @@ def start(package, wheel, home, *words) -> subprocess.Popen[str]:
     build.add_program(package, wheel, home)
     return subprocess.Popen(
         [sys.executable, home / "bin" / package.program, *words],
-        env={
-            **os.environ,
-            "PYTHONPATH": str(home / build.SITE_PACKAGES),
-            "EDGE_HOME": ".",
-        },
+        env={**os.environ, "PYTHONPATH": str(home / build.SITE_PACKAGES), "EDGE_HOME": "."},
         cwd=home,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
@@ -131,9 +122,7 @@ def test_a_package_can_import_its_modules_and_the_public_ones(package, wheel, tm
     """``-IS`` hides this checkout, which would supply a module that was left out."""
     build.add_program(package, wheel, tmp_path)
     paths = (tmp_path / build.SITE_PACKAGES, sysconfig.get_path("purelib"))
-    subprocess.run(
-        [sys.executable, "-IS", "-c", IMPORT_ALL, *paths, *PUBLIC], check=True
-    )
+    subprocess.run([sys.executable, "-IS", "-c", IMPORT_ALL, *paths, *PUBLIC], check=True)
 
 
 def test_the_manual_has_no_pictures(installed):
@@ -151,10 +140,7 @@ def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch)
         server.bind(client.SOCKET)
         server.listen()
         server.settimeout(30)
-        with (
-            start(EDGECTL_PACKAGE, wheel, tmp_path, "ps") as command,
-            server.accept()[0] as peer,
-        ):
+        with start(EDGECTL_PACKAGE, wheel, tmp_path, "ps") as command, server.accept()[0] as peer:
             peer.sendall(client.ACCEPTED + bytes([42]))
             assert command.wait() == 42
 
@@ -164,8 +150,6 @@ def test_sums_are_what_sha256sum_reads(tmp_path):
     (tmp_path / "a.deb").write_bytes(b"a")
     (tmp_path / "b.deb").write_bytes(b"b")
     text = build.render_checksums(tmp_path)
-    done = subprocess.run(
-        ["sha256sum", "--check"], input=text, cwd=tmp_path, text=True, check=True
-    )
+    done = subprocess.run(["sha256sum", "--check"], input=text, cwd=tmp_path, text=True, check=True)
     assert done.returncode == 0
     assert text.count("\n") == 2

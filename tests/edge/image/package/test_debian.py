@@ -13,23 +13,20 @@ def test_the_control_file_names_what_apt_has_to_bring():
     text = debian.render_control(NODE_PACKAGE, "1.2.3", "arm64", 17000)
     fields = dict(line.split(": ", 1) for line in text.splitlines())
     assert fields["Package"], fields["Architecture"] == ("tutti-node", "arm64")
-    assert {
-        "python3 (>= 3.11)",
-        "python3 (<< 3.14)",
-        "podman",
-        "iptables",
-    } <= set(fields["Depends"].split(", "))
+    assert {"python3 (>= 3.11)", "python3 (<< 3.14)", "podman", "iptables"} <= set(
+        fields["Depends"].split(", ")
+    )
 
 
 def test_each_package_needs_only_its_own():
     """A hub runs no containers, an operator's machine no services."""
     assert "podman" not in HUB_PACKAGE.depends
     assert "mosquitto" not in NODE_PACKAGE.depends
-    assert (
-        EDGECTL_PACKAGE.depends,
-        EDGECTL_PACKAGE.units,
-        EDGECTL_PACKAGE.purge_paths,
-    ) == ((), (), ())
+    assert (EDGECTL_PACKAGE.depends, EDGECTL_PACKAGE.units, EDGECTL_PACKAGE.purge_paths) == (
+        (),
+        (),
+        (),
+    )
 
 
 @pytest.mark.parametrize(
@@ -38,9 +35,7 @@ def test_each_package_needs_only_its_own():
 def test_scripts_are_ones_a_shell_reads(package):
     """A slip in one leaves dpkg half-way, on every machine."""
     for name, text in debian.maintainer_scripts(package).items():
-        done = subprocess.run(
-            ["sh", "-n"], input=text.encode(), capture_output=True, check=False
-        )
+        done = subprocess.run(["sh", "-n"], input=text.encode(), capture_output=True, check=False)
         assert (name, done.returncode, done.stderr) == (name, 0, b"")
 
 

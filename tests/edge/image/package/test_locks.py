@@ -1,11 +1,7 @@
 from edge.image.package import locks
 
 REQUIRED = {
-    "us": (
-        "crypto>=1",
-        "web[fast]; extra == 'hub'",
-        "screen; extra == 'cli'",
-    ),
+    "us": ("crypto>=1", "web[fast]; extra == 'hub'", "screen; extra == 'cli'"),
     "crypto": ("c_bindings; python_version < '3.13'", "old; python_version < '3'"),
     "web": ("loop; extra == 'fast'", "us"),
 }
@@ -22,9 +18,7 @@ screen==3.0 \\
 
 def needed(extra):
     """Return what our distribution needs with an extra."""
-    return locks.transitive_dependencies(
-        "us", extra, lambda name: REQUIRED.get(name, ())
-    )
+    return locks.transitive_dependencies("us", extra, lambda name: REQUIRED.get(name, ()))
 
 
 def test_what_an_extra_needs_is_found_through_others():

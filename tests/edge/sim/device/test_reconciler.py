@@ -10,9 +10,7 @@ from edge.sim.simulation import Simulation
 def alone():
     """A device on its own with one replica, which runs by now."""
     given = {"web": (fake_workload("web", "none", 1),)}
-    made = Simulation(
-        Scenario(seed=1, sites={"a": 1}, duration=100.0, deployments=given)
-    )
+    made = Simulation(Scenario(seed=1, sites={"a": 1}, duration=100.0, deployments=given))
     return made.run(20.0)
 
 
@@ -24,9 +22,7 @@ def test_a_copy_that_keeps_ending_is_started_later_each_time():
         for each in tuple(box.running):
             box.crash(each)
         world.run(world.kernel.now + 0.1)
-    pauses = [
-        later.began_at - run.ended_at for run, later in pairwise(world.container_runs)
-    ]
+    pauses = [later.began_at - run.ended_at for run, later in pairwise(world.container_runs)]
     assert [int(each) for each in pauses] == [0, 1, 2, 4]
 
 

@@ -115,7 +115,5 @@ def test_a_job_tells_how_its_run_went_and_has_no_gaps():
     clean = generators.fake_workload("clean", "none", 1, run=model.Run())
     made = world(deployments={"night": (clean,)}, lasts=60.0).run()
     (found,) = availability.summarise_replicas(made, 10.0)
-    assert found.job.split(" in ")[0] in {
-        f"n{each} · done · done" for each in (1, 2, 3)
-    }
+    assert found.job.split(" in ")[0] in {f"n{each} · done · done" for each in (1, 2, 3)}
     assert (found.gaps, found.nodes) == ((), ())

@@ -17,9 +17,7 @@ ROW = AlertRow(id="1", kind="flapping", text="n1 flaps", began_at=1.0)
 OTHER = AlertRow(id="2", kind="flapping", text="n2 flaps", began_at=2.0)
 
 
-def opened(
-    desk: StateWriter, folder: Path, say: Callable[[str], None] = print
-) -> AlertNotifier:
+def opened(desk: StateWriter, folder: Path, say: Callable[[str], None] = print) -> AlertNotifier:
     """A delivery as the hub starts it."""
     made = AlertNotifier(desk=desk, folder=folder, log=say)
     made.load()
@@ -88,9 +86,7 @@ async def test_a_bad_file_changes_nothing(tmp_path: Path) -> None:
         async with desks.open_desk(tmp_path) as desk:
             delivery = opened(desk, tmp_path)
             delivery.reload_receivers()
-            (tmp_path / receivers.FILE).write_text(
-                "[webhook.ops]\nsecret = 'hunter2'\n"
-            )
+            (tmp_path / receivers.FILE).write_text("[webhook.ops]\nsecret = 'hunter2'\n")
             for _ in range(3):
                 delivery.reload_receivers()
             delivery.enqueue((ROW,))

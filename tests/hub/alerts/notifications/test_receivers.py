@@ -39,16 +39,10 @@ def test_ways_have_names() -> None:
         ('["duty@example.org"]', "[]", "length >= 1"),
         ("duty@example.org", "a@b\\nBcc: c@d", "is not an email address"),
         ("[email.duty]", "[email.duty", "cannot use alerts.toml"),
-        (
-            "server =",
-            'password = "hunter2"\nserver =',
-            "password is set but user is not",
-        ),
+        ("server =", 'password = "hunter2"\nserver =', "password is set but user is not"),
     ],
 )
-def test_a_bad_file_is_named_with_its_place(
-    before: str, after: str, problem: str
-) -> None:
+def test_a_bad_file_is_named_with_its_place(before: str, after: str, problem: str) -> None:
     """And its secrets are not repeated: the sentence stands in a log."""
     with pytest.raises(ConfigError) as caught:
         receivers.parse(GOOD.replace(before, after).encode(), "alerts.toml")

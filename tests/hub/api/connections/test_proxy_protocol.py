@@ -12,10 +12,10 @@ LONGEST = ":".join(["ffff"] * 8)
 def test_the_leader_learns_who_called(shown: str, meant: str) -> None:
     """However the follower's socket showed it."""
     said = proxy_protocol.encode_header((shown, 65535), (shown, 65535))
-    assert (
-        proxy_protocol.parse_client_address(said),
-        len(said) <= proxy_protocol.LINE_MAX,
-    ) == (meant, True)
+    assert (proxy_protocol.parse_client_address(said), len(said) <= proxy_protocol.LINE_MAX) == (
+        meant,
+        True,
+    )
 
 
 @pytest.mark.parametrize("said", [b"POST / HTTP/1.1\r\n", b"PROXY TCP4 me b 1 2\r\n"])

@@ -19,7 +19,4 @@ def test_the_worst_sign_is_the_one_to_look_at() -> None:
 
 def test_signs_are_counted_the_worst_first() -> None:
     """So are they shown."""
-    assert list(badges.count_badges(["ok", "down", "ok"]).items()) == [
-        ("down", 1),
-        ("ok", 2),
-    ]
+    assert list(badges.count_badges(["ok", "down", "ok"]).items()) == [("down", 1), ("ok", 2)]

@@ -18,11 +18,7 @@ def test_a_deployment_says_where_it_runs_and_what_is_missing() -> None:
     shops = corner_shops.troubled()
     tills = line(shops.state, "tills", shops.now)
     assert (tills.where, tills.failover) == ("every till", "stays on its device")
-    assert (tills.healthy, tills.total, tills.missing) == (
-        20,
-        24,
-        {"down": 1, "offline": 3},
-    )
+    assert (tills.healthy, tills.total, tills.missing) == (20, 24, {"down": 1, "offline": 3})
     payments = line(shops.state, "payments", shops.now)
     assert payments.failover == "moves, never runs twice"
 

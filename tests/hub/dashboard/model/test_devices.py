@@ -10,20 +10,13 @@ from tests.support import corner_shops
 def lines() -> dict[str, DeviceSummary]:
     """The devices on the afternoon of the design."""
     shops = corner_shops.troubled()
-    return dict(
-        snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now).devices
-    )
+    return dict(snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now).devices)
 
 
 def test_a_dead_device_is_red_only_while_its_work_runs_nowhere(lines) -> None:
     """Else nobody believes red on the day when it counts."""
     till, spare = lines["store-7-till-2"], lines["depot-spare-1"]
-    assert (till.badge, till.state, spare.badge, spare.state) == (
-        "down",
-        "dead",
-        "warning",
-        "dead",
-    )
+    assert (till.badge, till.state, spare.badge, spare.state) == ("down", "dead", "warning", "dead")
     assert till.why == "tills/till is down until it is back; 2 replicas moved"
     assert spare.why == "prices.9 moved to depot-spare-2"
 
@@ -51,11 +44,7 @@ def test_devices_come_as_people_count(lines) -> None:
 
 def test_names_are_sorted_whatever_they_begin_with() -> None:
     """A number and a letter have no order in Python."""
-    assert sorted(["a1", "1a", "11"], key=devices.natural_sort_key) == [
-        "1a",
-        "11",
-        "a1",
-    ]
+    assert sorted(["a1", "1a", "11"], key=devices.natural_sort_key) == ["1a", "11", "a1"]
 
 
 def test_a_reason_becomes_a_sentence() -> None:

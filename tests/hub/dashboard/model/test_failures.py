@@ -15,11 +15,7 @@ def event(clock: float, kind: str, **parts: Any) -> Event:
 def test_a_loss_has_the_seconds_of_who_took_over() -> None:
     """Counted from the last sign of life."""
     (loss,) = failures.find_failures(corner_shops.happened())
-    assert (loss.peer, loss.site, len(loss.reported_by)) == (
-        "store-7-till-2",
-        "store-7",
-        6,
-    )
+    assert (loss.peer, loss.site, len(loss.reported_by)) == ("store-7-till-2", "store-7", 6)
     assert (round(loss.at - at("14:02:07"), 1), loss.dead_after) == (0.0, 0.9)
     assert {each.slot: each.served_after for each in loss.moves.values()} == {
         "prices/prices.7": 1.6,
@@ -32,11 +28,7 @@ def test_a_replica_is_where_it_serves() -> None:
     """The voters may not agree with the neighbour that tried first."""
     slot = {"slot": "payments/queue.1", "taken_after": 1.6}
     won = {**slot, "node": "n3", "taken_after": 9.8, "served_after": 11.0}
-    told = [
-        event(100.0, "dead"),
-        event(100.0, "takeover", **slot),
-        event(109.0, "served", **won),
-    ]
+    told = [event(100.0, "dead"), event(100.0, "takeover", **slot), event(109.0, "served", **won)]
     (move,) = failures.find_failures(told)[0].moves.values()
     assert (move.node, move.taken_after, move.served_after) == ("n3", 9.8, 11.0)
 

@@ -31,11 +31,7 @@ def paused() -> Hub:
         (Hub(), "web 1 is fully deployed.", ""),
         (staged.rolling(), "web 2 is in wave 1 of 2.", "pause promote abort"),
         (staged.opened(), "web 2 is in wave 2 of 2.", "pause abort"),
-        (
-            paused(),
-            "web 2 is paused. 3 replicas updated, 0 still on revision 1.",
-            "resume abort",
-        ),
+        (paused(), "web 2 is paused. 3 replicas updated, 0 still on revision 1.", "resume abort"),
         (staged.failed(), "web 2 failed. Rolling back to revision 1.", ""),
     ],
 )

@@ -11,10 +11,7 @@ def test_an_address_says_all_that_is_asked_for() -> None:
     found = filters.parse("q=Store-7+till&state=down&state=warning&view=list&page=3")
     assert found.search_terms == ("store-7", "till")
     assert (found.badges, found.is_list, found.page) == (("down", "warning"), True, 3)
-    assert (
-        found.query_string(3)
-        == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
-    )
+    assert found.query_string(3) == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
 
 
 @pytest.mark.parametrize("query", ["page=0", "page=-1", "page=x", "page=²", "&" * 99])

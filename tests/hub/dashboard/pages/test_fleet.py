@@ -17,9 +17,7 @@ def seen() -> DashboardSnapshot:
 
 def page(seen: DashboardSnapshot, query: str = "") -> FleetPage:
     """The first page, as it is asked for."""
-    return fleet.build_page(
-        seen, filters.parse(query), TimeFormatter(now=seen.taken_at)
-    )
+    return fleet.build_page(seen, filters.parse(query), TimeFormatter(now=seen.taken_at))
 
 
 def test_sites_keep_their_places_and_say_what_is_wrong(seen) -> None:
@@ -45,11 +43,7 @@ def test_a_site_at_which_somebody_works_is_calm() -> None:
     shops.add_document(builders.maintenance(site="store-7", until=until))
     seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
     (tile,) = (each for each in page(seen).tiles if each.name == "store-7")
-    assert (tile.tint, tile.badge, tile.state) == (
-        "tint-muted",
-        "inactive",
-        "maintenance",
-    )
+    assert (tile.tint, tile.badge, tile.state) == ("tint-muted", "inactive", "maintenance")
     assert tile.counts == {"inactive": 1, "ok": 6}
 
 
@@ -84,7 +78,5 @@ def test_a_large_site_shows_numbers() -> None:
     """Nobody counts forty dots."""
     shops = corner_shops.Shops()
     shops.site("depot", [f"gate-{number}" for number in range(40)])
-    (tile,) = page(
-        snapshot.take_snapshot(shops.expire().state, SnapshotExtras(), shops.now)
-    ).tiles
+    (tile,) = page(snapshot.take_snapshot(shops.expire().state, SnapshotExtras(), shops.now)).tiles
     assert (tile.badges, tile.counts) == ((), {"ok": 40})

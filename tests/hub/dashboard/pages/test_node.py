@@ -17,9 +17,7 @@ CLOCK = TimeFormatter(now=NOW)
 def seen() -> DashboardSnapshot:
     """The afternoon of the design."""
     shops = corner_shops.troubled()
-    return snapshot.take_snapshot(
-        shops.state, SnapshotExtras(events=shops.events), shops.now
-    )
+    return snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
 
 
 def page(seen: DashboardSnapshot, name: str) -> NodePage:
@@ -33,10 +31,7 @@ def test_a_lost_device_says_where_its_work_is(seen) -> None:
     """A technician stands in the shop."""
     found = page(seen, "store-7-till-2")
     assert found.title == "store-7-till-2 is dead."
-    assert found.text == (
-        ("down", "1 replica is down"),
-        ("ok", "2 moved to neighbours"),
-    )
+    assert found.text == (("down", "1 replica is down"), ("ok", "2 moved to neighbours"))
     assert [(each.replica.name, each.where) for each in found.replicas] == [
         ("tills/till", "nowhere: it is bound to this device"),
         ("prices/prices.7", "till-3"),
@@ -66,9 +61,7 @@ def test_a_device_that_was_set_aside_can_come_back() -> None:
     shops = corner_shops.well(1)
     shops.join("store-1-spare", "store-1", scheduling="drained")
     shops.add_report("store-1-spare", shops.now)
-    found = page(
-        snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare"
-    )
+    found = page(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare")
     assert found.title == "store-1-spare is drained."
     assert found.steps[0].command == "edgectl node uncordon store-1-spare"
 
@@ -81,10 +74,7 @@ def test_a_device_says_what_it_is(seen) -> None:
     assert told["Size"] == "4 cores, 3.7 GiB memory"
     assert told["Disk"] == "9.1 of 29 GiB free"
     assert told["Labels"] == "role=till"
-    assert (
-        node.format_fingerprint("d-94806dc476ac2f3f0689c973")
-        == "9480 6dc4 76ac 2f3f 0689 c973"
-    )
+    assert node.format_fingerprint("d-94806dc476ac2f3f0689c973") == "9480 6dc4 76ac 2f3f 0689 c973"
 
 
 def test_there_is_no_page_of_nobody(seen) -> None:

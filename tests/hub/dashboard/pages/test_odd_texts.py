@@ -47,15 +47,9 @@ def fleet(text: str) -> DashboardSnapshot:
     parts = {"subject": f"{till} {text}", "text": text, "node": till, "site": site}
     told = Event(id=1, at=NOW, kind="alarm", **parts)
     alert = AlertRow(
-        id="a",
-        kind="clock-wrong",
-        text=f"{text}: {text}",
-        began_at=NOW,
-        subjects=(gate,),
+        id="a", kind="clock-wrong", text=f"{text}: {text}", began_at=NOW, subjects=(gate,)
     )
-    backdrop = SnapshotExtras(
-        version=text, url="https://h:1", events=(told,), alerts=(alert,)
-    )
+    backdrop = SnapshotExtras(version=text, url="https://h:1", events=(told,), alerts=(alert,))
     return replace(snapshot.take_snapshot(shops.state, backdrop, NOW), fleet=text)
 
 
@@ -73,16 +67,7 @@ class Skeleton(HTMLParser):
 
 @pytest.mark.parametrize("text", ODD.values(), ids=ODD)
 @pytest.mark.parametrize(
-    "path",
-    [
-        "/",
-        "/deployments/web",
-        "/enrol",
-        "/events",
-        "/nodes/till",
-        "/sites/store",
-        "/wall",
-    ],
+    "path", ["/", "/deployments/web", "/enrol", "/events", "/nodes/till", "/sites/store", "/wall"]
 )
 def test_a_text_changes_nothing_but_itself(path: str, text: str) -> None:
     """It adds no element, turns nothing around, and ends no event of the stream."""

@@ -4,11 +4,7 @@ from hub.dashboard.parts.times import TimeFormatter
 
 def missing(name: str) -> rendering.RenderedPage:
     """A small page with a name on it."""
-    around = {
-        **router.LAYOUT_DEFAULTS,
-        "clock": TimeFormatter(now=1.0),
-        "title": "none",
-    }
+    around = {**router.LAYOUT_DEFAULTS, "clock": TimeFormatter(now=1.0), "title": "none"}
     values = {**around, "name": name, "suggestion": "", "kind": "nodes"}
     return rendering.render("not_found.html", values, rendering.NOT_FOUND)
 

@@ -87,12 +87,7 @@ def test_a_wall_has_room_for_five_needs_and_names_the_rest(sites, more) -> None:
         shops.expire()
     for number in range(1, sites + 1):
         shops.silence(f"store-{number}-gate", NOW - number, "dead")
-    assert (
-        more
-        in shown(
-            snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "/wall"
-        ).page
-    )
+    assert more in shown(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "/wall").page
 
 
 def test_every_link_leads_somewhere(seen) -> None:
@@ -101,9 +96,7 @@ def test_every_link_leads_somewhere(seen) -> None:
     links |= Reader(shown(seen, "/nodes/store-7-till-2").page).links
     inside = {re.sub(r"[?#].*", "", each) for each in links} - {""}
     dead = [
-        each
-        for each in inside
-        if getattr(render_page(each, "", seen, NOW), "status", 0) != 200
+        each for each in inside if getattr(render_page(each, "", seen, NOW), "status", 0) != 200
     ]
     assert dead == []
 

@@ -35,9 +35,7 @@ def test_a_site_is_one_sentence(name: str, title: str) -> None:
 def test_a_site_says_what_moved_by_itself() -> None:
     """That is what nobody has to do."""
     found = page(corner_shops.troubled(), "store-7")
-    assert found.text == (
-        "7 of 8 replicas healthy, 1 down, 2 failed over to neighbours."
-    )
+    assert found.text == ("7 of 8 replicas healthy, 1 down, 2 failed over to neighbours.")
     assert found.online_text == "6 of 7 devices online"
 
 
@@ -53,10 +51,7 @@ def test_one_more_loss_is_thought_through() -> None:
     """Before it happens."""
     shops = corner_shops.well(2)
     outlook = page(shops, "store-1").outlook
-    assert (outlook.badge, outlook.text) == (
-        "ok",
-        "Every movable replica can fail over.",
-    )
+    assert (outlook.badge, outlook.text) == ("ok", "Every movable replica can fail over.")
     lone = Shops()
     lone.site("kiosk", ["till-1"])
     lone.run("kiosk-till-1", "prices/prices.1")
@@ -64,10 +59,7 @@ def test_one_more_loss_is_thought_through() -> None:
     outlook = page(lone.expire(), "kiosk").outlook
     assert (outlook.badge, outlook.text) == (
         "warning",
-        (
-            "Without kiosk-till-1 no device could run prices/prices.1: "
-            "it has no neighbour."
-        ),
+        ("Without kiosk-till-1 no device could run prices/prices.1: it has no neighbour."),
     )
 
 
@@ -79,14 +71,11 @@ def test_voters_that_are_missing_are_told() -> None:
     shops.add_document(builders.voters(site="store-1", voters=ids))
     shops.silence("store-1-till-3", at("14:00"))
     assert page(shops, "store-1").outlook.voters == (
-        "Strict failover needs 2 of 3 voters. "
-        "2 are online: store-1-till-1, store-1-till-2."
+        "Strict failover needs 2 of 3 voters. 2 are online: store-1-till-1, store-1-till-2."
     )
 
 
 def test_there_is_no_page_of_no_site() -> None:
     """Nobody is there."""
-    seen = snapshot.take_snapshot(
-        corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW
-    )
+    seen = snapshot.take_snapshot(corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW)
     assert site.build_page(seen, "store-77", PageFilters()) is None

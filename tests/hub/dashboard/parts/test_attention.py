@@ -14,10 +14,7 @@ from tests.support.corner_shops import NOW, STORE, Shops, at
 def told(shops: Shops) -> list[tuple[str, str, str]]:
     """Sign, title and text of each need."""
     snapshot = model_snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
-    return [
-        (each.badge, each.title, each.text)
-        for each in attention.find_problems(snapshot)
-    ]
+    return [(each.badge, each.title, each.text) for each in attention.find_problems(snapshot)]
 
 
 def test_the_worst_comes_first_each_with_its_cause() -> None:
@@ -162,10 +159,7 @@ def test_what_is_about_no_device_leads_where_it_helps() -> None:
     assert found.keys() == {"/deployments/signs", "/deployments/tills", ""}
     rollout = found["/deployments/signs"]
     assert rollout.title == "Revision 8 of signs failed and was rolled back"
-    assert (rollout.text, rollout.advice) == (
-        "It exits.",
-        "`edgectl rollout status signs`",
-    )
+    assert (rollout.text, rollout.advice) == ("It exits.", "`edgectl rollout status signs`")
     assert found[""].advice == "`edgectl operator renew anna`, where the root key is"
 
 
@@ -173,10 +167,7 @@ def test_where_somebody_works_nobody_else_is_called() -> None:
     """The headline counts what nobody expects to be down."""
     shops = working("store-7", corner_shops.troubled())
     known = seen(disk(LOST), disk(WELL), shops=shops)
-    titles = [
-        each.title
-        for each in attention.merge_alerts(attention.find_problems(known), known)
-    ]
+    titles = [each.title for each in attention.merge_alerts(attention.find_problems(known), known)]
     assert not any("store-7" in each for each in titles)
     assert any(WELL in each for each in titles)
     result = headline.fleet_headline(known)

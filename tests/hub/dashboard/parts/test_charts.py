@@ -24,9 +24,7 @@ def drawn(*readings: dict[str, float]) -> dict[str, str]:
 
 def test_a_chart_is_there_where_something_was_measured() -> None:
     """Not every board has a thermometer."""
-    assert drawn(
-        {"cpu_percent": 1.0}, {"cpu_percent": 12.4, "mem_used_bytes": 2**30}
-    ) == {
+    assert drawn({"cpu_percent": 1.0}, {"cpu_percent": 12.4, "mem_used_bytes": 2**30}) == {
         "CPU": "12 %",
         "Memory": "1,024 MiB",
     }

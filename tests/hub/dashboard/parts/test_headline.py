@@ -39,10 +39,7 @@ def test_the_numbers_add_up() -> None:
     assert headline.fleet_headline(seen(corner_shops.troubled())).text == (
         "55 of 66 replicas are healthy. 9 are on unreachable devices, 2 are down."
     )
-    assert (
-        headline.fleet_headline(seen(corner_shops.well())).text
-        == "All 66 replicas are healthy."
-    )
+    assert headline.fleet_headline(seen(corner_shops.well())).text == "All 66 replicas are healthy."
 
 
 def test_a_hub_that_just_started_says_what_it_does_not_know() -> None:

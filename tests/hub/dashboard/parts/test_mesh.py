@@ -16,10 +16,7 @@ def drawn(site: str) -> MeshDiagram | None:
 def test_a_device_that_nobody_hears_is_on_top() -> None:
     """Six others hear each other: fifteen lines."""
     found = drawn("store-7")
-    assert (
-        found.description
-        == "6 devices can reach each other. No device can reach till-2."
-    )
+    assert found.description == "6 devices can reach each other. No device can reach till-2."
     assert [each.name for each in found.dots if not each.is_reachable] == ["till-2"]
     assert (found.dots[0].name, found.dots[0].x, found.dots[0].y) == ("till-2", 210, 56)
     assert len(found.lines) == 15
@@ -35,9 +32,7 @@ def test_the_table_says_the_same() -> None:
 def test_an_arrow_leads_to_who_took_the_work() -> None:
     """Outside the ring of names, from the lost device on."""
     shops = corner_shops.troubled()
-    seen = snapshot.take_snapshot(
-        shops.state, SnapshotExtras(events=shops.events), shops.now
-    )
+    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
     here = [each for each in seen.devices.values() if each.site == "store-7"]
     (loss,) = seen.failures
     found = mesh.build_mesh(here, seen.rollouts.fleet.statuses, loss)

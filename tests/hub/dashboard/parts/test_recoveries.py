@@ -30,8 +30,5 @@ def test_yesterday_is_over() -> None:
 def test_a_device_that_came_back_is_told() -> None:
     """Nothing had to move."""
     said = {"subject": "n1", "text": "", "peer": "n1", "node": "n2"}
-    both = (
-        Event(at=NOW - 60, kind="dead", **said),
-        Event(at=NOW - 12, kind="alive", **said),
-    )
+    both = (Event(at=NOW - 60, kind="dead", **said), Event(at=NOW - 12, kind="alive", **said))
     assert told(both) == [("n1 went down and came back", "48 s")]

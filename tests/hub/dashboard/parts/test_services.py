@@ -53,10 +53,7 @@ def test_a_tunnel_to_another_site_says_whether_something_passes() -> None:
     door = Door(site="store", by=here, device=there, number=2, port=8500)
     plan = replace(builders.plan(), site="kiosk", doors=(door,))
     ledger.others[Plan] = {"kiosk": plan}
-    for passing, state in (
-        (frozenset({8500}), "connected"),
-        (frozenset(), "no traffic"),
-    ):
+    for passing, state in ((frozenset({8500}), "connected"), (frozenset(), "no traffic")):
         shops.state.active_relay_ports = passing
         (way,) = services.tunnels(
             snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now), "kiosk"

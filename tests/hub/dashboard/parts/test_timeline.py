@@ -52,9 +52,7 @@ def test_without_seconds_there_is_no_score() -> None:
 def test_what_does_not_answer_yet_is_not_green() -> None:
     """Its new device may have taken it over in vain."""
     loss = DeviceFailure(peer="n1", site="home", at=1.0, dead_after=1.0, reason="")
-    loss.moves["web/web.1"] = ReplicaTakeover(
-        slot="web/web.1", node="n2", taken_after=1.0
-    )
+    loss.moves["web/web.1"] = ReplicaTakeover(slot="web/web.1", node="n2", taken_after=1.0)
     before, after = timeline.build_timeline(loss, []).bars
     assert (before.kind, after.kind) == ("movable", "fixed")
 

@@ -28,10 +28,5 @@ def test_time_is_the_hubs() -> None:
 def test_a_stretch_is_told_in_the_unit_people_would_use() -> None:
     """Nobody divides by 3,600."""
     stretches = [48.0, 240.0, 3 * 3600.0, 3 * DAY]
-    assert [times.format_duration(e) for e in stretches] == [
-        "48 s",
-        "4 min",
-        "3 h",
-        "3 days",
-    ]
+    assert [times.format_duration(e) for e in stretches] == ["48 s", "4 min", "3 h", "3 days"]
     assert CLOCK.age(NOW + 5) == "0 s"

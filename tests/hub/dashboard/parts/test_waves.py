@@ -7,26 +7,16 @@ from tests.support.staged import LIMITS, N2, Hub
 
 def seen(hub: Hub) -> tuple[WaveView, ...]:
     """The waves of a hub's rollout."""
-    row = rollout_rows.rollout_row(
-        rollout_rows.take_snapshot(hub.state, hub.now), "web"
-    )
+    row = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), "web")
     return waves.rollout_waves(row, LIMITS)
 
 
 def test_each_wave_shows_its_devices() -> None:
     """Those that wait refuse to change before."""
     first, second = seen(staged.rolling())
-    assert (first.position, first.targets, first.headline) == (
-        "here",
-        "n1",
-        "0 of 1 verified",
-    )
+    assert (first.position, first.targets, first.headline) == ("here", "n1", "0 of 1 verified")
     assert first.badges == ["busy"]
-    assert (second.position, second.targets, second.headline) == (
-        "later",
-        "100%",
-        "2 waiting",
-    )
+    assert (second.position, second.targets, second.headline) == ("later", "100%", "2 waiting")
     assert second.text == "Devices update only after wave 1 is verified."
 
 

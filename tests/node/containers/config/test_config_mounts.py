@@ -9,10 +9,7 @@ TEXTS = {"/etc/b": "2", "/etc/a": "1"}
 def test_each_file_has_a_place_of_its_own():
     """Whatever it is called in the container."""
     found = config_mounts.host_paths("/state/files", "web_r1", TEXTS)
-    assert found == {
-        "/etc/a": "/state/files/web_r1/0",
-        "/etc/b": "/state/files/web_r1/1",
-    }
+    assert found == {"/etc/a": "/state/files/web_r1/0", "/etc/b": "/state/files/web_r1/1"}
 
 
 def test_files_go_with_their_container(tmp_path):

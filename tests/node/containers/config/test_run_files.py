@@ -9,9 +9,7 @@ from node.containers.config import run_files, run_mounts
 from node.containers.replica import JobAttempt
 from tests.support.replicas import a_replica
 
-STEP = replace(
-    a_replica(), attempt=JobAttempt(run="web/web@r1", number=1), inputs=("collect",)
-)
+STEP = replace(a_replica(), attempt=JobAttempt(run="web/web@r1", number=1), inputs=("collect",))
 
 
 def test_an_attempt_begins_with_an_empty_output(tmp_path):

@@ -15,9 +15,7 @@ def machine(*own: str) -> NetworkState:
     """One with these addresses, on an interface that is here."""
     return NetworkState(
         interfaces=(Interface(index=LOOPBACK),),
-        addresses=tuple(
-            InterfaceAddress(address=each, interface=LOOPBACK) for each in own
-        ),
+        addresses=tuple(InterfaceAddress(address=each, interface=LOOPBACK) for each in own),
     )
 
 
@@ -44,10 +42,7 @@ def test_no_container_costs_the_device_its_own_address(
     tmp_path: Path, accept_ra, forwarding, would_forget
 ):
     """A kernel that forwards no longer listens to the router, unless told to."""
-    for folder, name, value in (
-        (NAME, "accept_ra", accept_ra),
-        ("all", "forwarding", forwarding),
-    ):
+    for folder, name, value in ((NAME, "accept_ra", accept_ra), ("all", "forwarding", forwarding)):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / name).write_text(f"{value}\n")
     assert ipv6.forwarding_drops_addresses(machine("fd00::5"), tmp_path) == would_forget

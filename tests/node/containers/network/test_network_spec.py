@@ -32,7 +32,5 @@ def test_the_port_of_a_function_leads_into_none_of_its_containers():
     plug = AddressAllocator().allocate(replica, "web", "web-1")
     assert plug.ports == ports[1:]
     assert len(network_spec.render(replica, None)["portmappings"]) == 1
-    labels = network_spec.render(
-        replica, VethAttachment(endpoint=plug, folder="/var/x")
-    )["labels"]
+    labels = network_spec.render(replica, VethAttachment(endpoint=plug, folder="/var/x"))["labels"]
     assert veth.decode_ports(labels[veth.PORTS_LABEL]) == ports[1:]

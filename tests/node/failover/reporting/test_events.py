@@ -12,27 +12,18 @@ from node.failover.reporting import events
 from node.failover.reporting.events import PeerEventTracker
 
 SLOT = Slot("web/web.1")
-DEAD = Peer(
-    device="d-1", name="n1", state="dead", since=101.0, heard_at=100.0, reason="silent"
-)
+DEAD = Peer(device="d-1", name="n1", state="dead", since=101.0, heard_at=100.0, reason="silent")
 
 
 def scene(peer: Peer) -> FailoverInput:
     """One neighbour, and nothing else."""
-    return FailoverInput(
-        view=MeshView(at=0.0, peers={peer.device: peer}), movable={}, nodes={}
-    )
+    return FailoverInput(view=MeshView(at=0.0, peers={peer.device: peer}), movable={}, nodes={})
 
 
 def serving(version: int = 3) -> ObservedState:
     """The slot is healthy here."""
     status = ReplicaStatus(
-        slot=SLOT,
-        deployment="web",
-        workload="web",
-        version=version,
-        state="running",
-        healthy=True,
+        slot=SLOT, deployment="web", workload="web", version=version, state="running", healthy=True
     )
     return ObservedState(statuses=(status,))
 
@@ -51,11 +42,7 @@ def test_a_takeover_says_how_long_it_took():
 
 @pytest.mark.parametrize(
     "peer",
-    [
-        replace(DEAD, state="alive"),
-        replace(DEAD, state="leaving"),
-        Peer(device="d-1", name="n1"),
-    ],
+    [replace(DEAD, state="alive"), replace(DEAD, state="leaving"), Peer(device="d-1", name="n1")],
 )
 def test_what_did_not_die_has_no_seconds(peer):
     """It was asked to go, or never heard: nobody knows when the work stopped."""
@@ -67,9 +54,7 @@ def test_what_did_not_die_has_no_seconds(peer):
 def test_a_replica_that_was_taken_over_is_told_once_when_it_answers():
     """That ends the loss for whoever needs it."""
     known = PeerEventTracker()
-    known.watch_takeovers(
-        [events.takeover_event(scene(DEAD), SLOT, "d-1", 2, 101.5)], 101.5
-    )
+    known.watch_takeovers([events.takeover_event(scene(DEAD), SLOT, "d-1", 2, 101.5)], 101.5)
     assert known.recovery_events({SLOT}, ObservedState(), 101.7) == []
     (told,) = known.recovery_events({SLOT}, serving(), 102.25)
     assert (told.kind, told.subject) == ("served", SLOT)
@@ -82,9 +67,7 @@ def test_a_replica_that_was_taken_over_is_told_once_when_it_answers():
 def test_what_was_given_back_is_not_awaited():
     """The other copy answers, and nobody counts seconds here."""
     known = PeerEventTracker()
-    known.watch_takeovers(
-        [events.takeover_event(scene(DEAD), SLOT, "d-1", 2, 101.5)], 101.5
-    )
+    known.watch_takeovers([events.takeover_event(scene(DEAD), SLOT, "d-1", 2, 101.5)], 101.5)
     assert known.recovery_events((), serving(), 102.0) == []
     assert known.recovery_events({SLOT}, serving(), 103.0) == []
 

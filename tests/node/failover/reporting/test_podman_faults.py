@@ -25,8 +25,7 @@ MOVABLE = MovableSlot(
     slot=SLOT, deployment="web", version=1, workload=builders.workload(replicas=1)
 )
 NODES = {
-    each: NodeView(name=NodeName(f"n{each[2:]}"), site=SiteName("home"))
-    for each in (*IDS, LOST)
+    each: NodeView(name=NodeName(f"n{each[2:]}"), site=SiteName("home")) for each in (*IDS, LOST)
 }
 ILL = "cannot give containers a network: install the package iptables"
 
@@ -35,10 +34,7 @@ def view(me: str, said: Mapping[str, Mapping[str, bytes]]) -> MeshView:
     """How a device sees its site: one is dead."""
     peers = {
         each: Peer(
-            device=each,
-            name=f"n{each[2:]}",
-            state="dead" if each == LOST else "alive",
-            since=0.0,
+            device=each, name=f"n{each[2:]}", state="dead" if each == LOST else "alive", since=0.0
         )
         for each in NODES
         if each != me
@@ -47,15 +43,11 @@ def view(me: str, said: Mapping[str, Mapping[str, bytes]]) -> MeshView:
 
 
 def play(
-    ill: Iterable[str],
-    old: Iterable[str] = (),
-    holder: str = LOST,
-    movable: MovableSlot = MOVABLE,
+    ill: Iterable[str], old: Iterable[str] = (), holder: str = LOST, movable: MovableSlot = MOVABLE
 ) -> dict[str, FailoverOutcome]:
     """Let a site find out who has the slot; ``old`` ones read no trouble."""
     machines = {
-        each: FailoverMachine(me=each, started_at=0.0, voter=Voter(me=each))
-        for each in IDS
+        each: FailoverMachine(me=each, started_at=0.0, voter=Voter(me=each)) for each in IDS
     }
     told = {each: {podman_faults.GOSSIP_KEY: podman_faults.encode(ILL)} for each in ill}
     outcomes = {each: FailoverOutcome() for each in IDS}
@@ -73,17 +65,11 @@ def play(
             asked = FailoverInput(
                 view=seen,
                 movable={SLOT: movable},
-                nodes=NODES
-                if me in old
-                else podman_faults.with_faults(NODES, seen, own),
+                nodes=NODES if me in old else podman_faults.with_faults(NODES, seen, own),
                 planned={SLOT: (holder, 1)},
                 assigned={SLOT: 1} if me == holder else {},
                 has_plan=True,
-                local={
-                    SLOT: LocalReplicaState(
-                        is_running=runs or me == holder, is_healthy=runs
-                    )
-                },
+                local={SLOT: LocalReplicaState(is_running=runs or me == holder, is_healthy=runs)},
             )
             outcomes[me] = machine.step(asked, now)
     return outcomes

@@ -16,13 +16,7 @@ SLOT = Slot("web/web.1")
 
 def view(**changes: object) -> MeshView:
     """Return a site with one other device in it."""
-    given = {
-        "device": "d-2",
-        "name": "n2",
-        "state": "alive",
-        "heartbeat": b"b",
-        **changes,
-    }
+    given = {"device": "d-2", "name": "n2", "state": "alive", "heartbeat": b"b", **changes}
     return MeshView(at=100.0, peers={"d-2": Peer(**given)})
 
 
@@ -62,9 +56,7 @@ def test_times_are_seconds_ago_and_none_for_never() -> None:
 def test_a_slot_tells_its_holder_by_name_and_what_it_waits_for() -> None:
     """With the seconds that are left of its lease."""
     lease = Lease(slot=SLOT, term=3, until=108.0)
-    outcome = FailoverOutcome(
-        owned={SLOT: 3}, waits={SLOT: "no room"}, leases={SLOT: lease}
-    )
+    outcome = FailoverOutcome(owned={SLOT: 3}, waits={SLOT: "no room"}, leases={SLOT: lease})
     owners = {SLOT: SlotOwner(device="d-1", term=3)}
     (shown,) = site_view.slot_rows(owners, outcome, {"d-1": "n1"}, view(), 100.0)
     assert shown == {
@@ -100,9 +92,7 @@ def test_the_term_of_a_neighbours_slot_is_the_one_it_says_itself() -> None:
 def test_a_report_says_who_is_reached_only_through_others() -> None:
     """Nothing of those that answer directly, or not at all."""
     states = [("alive", "peer"), ("alive", "direct"), ("dead", "peer"), ("alive", "")]
-    told = [
-        site_view.report_neighbours(view(state=s, path=p))[0].path for s, p in states
-    ]
+    told = [site_view.report_neighbours(view(state=s, path=p))[0].path for s, p in states]
     assert told == ["peer", "", "", ""]
 
 

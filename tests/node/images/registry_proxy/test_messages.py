@@ -37,9 +37,7 @@ def test_each_line_says_what_was_written() -> None:
         (RuntimeFailure("the disk is filling up"), False),
     ],
 )
-def test_podman_may_know_a_way_in_where_we_do_not(
-    error: EdgeError, is_locked_out: bool
-) -> None:
+def test_podman_may_know_a_way_in_where_we_do_not(error: EdgeError, is_locked_out: bool) -> None:
     """Somebody logged in on the device itself, years ago."""
     assert messages.pull_error("a", error).is_locked_out is is_locked_out
 

@@ -34,10 +34,7 @@ LAYER = os.urandom(200_000)
 DIGEST = f"sha256:{hashlib.sha256(LAYER).hexdigest()}"
 CONFIG = "sha256:" + "c" * 64
 MANIFEST = msgspec.json.encode(
-    {
-        "config": {"digest": CONFIG, "size": 2},
-        "layers": [{"digest": DIGEST, "size": len(LAYER)}],
-    }
+    {"config": {"digest": CONFIG, "size": 2}, "layers": [{"digest": DIGEST, "size": len(LAYER)}]}
 )
 NAME = f"sha256:{hashlib.sha256(MANIFEST).hexdigest()}"
 
@@ -176,9 +173,7 @@ def long(content: bytes, begins: list[int]) -> Callable[[Asked], Said]:
     return rule
 
 
-def came(
-    folder: Path, begins: list[int], content: bytes = LONG, most: int = 2**60
-) -> bytes:
+def came(folder: Path, begins: list[int], content: bytes = LONG, most: int = 2**60) -> bytes:
     """Return what a device gets over a slow line until its power goes."""
     clock, found = Clock(), b""
     kept = {"manifest": LONG_NAME, "partial": str(folder)}
@@ -203,10 +198,7 @@ def test_slow_layer_goes_on_after_a_power_cut(tmp_path: Path) -> None:
 
 def test_quick_layer_is_never_written_down(tmp_path: Path) -> None:
     """Flash wears out, and it would come again as quickly."""
-    with opened(long(LONG, []), Clock(), manifest=LONG_NAME, partial=str(tmp_path)) as (
-        source,
-        _,
-    ):
+    with opened(long(LONG, []), Clock(), manifest=LONG_NAME, partial=str(tmp_path)) as (source, _):
         assert b"".join(source.read(LONG_DIGEST, 0)) == LONG
     assert list(tmp_path.iterdir()) == []
 

@@ -4,9 +4,7 @@ from edge.model import Serve
 from edge.services.policy import Service, ServiceRecord
 from node.network.dns import etc_files
 
-SERVICE = Service(
-    deployment="shop", workload="db", address="241.1.2.3", serves=(Serve(port=80),)
-)
+SERVICE = Service(deployment="shop", workload="db", address="241.1.2.3", serves=(Serve(port=80),))
 DB = ServiceRecord(name="db", address="241.1.2.3", service=SERVICE)
 OWN = ("240.0.0.2", "web-1")
 GATE = "240.0.0.1"
@@ -26,9 +24,7 @@ def test_a_container_knows_what_it_may_call_and_its_device():
 
 def test_there_is_always_a_localhost():
     """Programs count on it, whatever is in the device's own file."""
-    text = etc_files.render_hosts(
-        "\0nonsense\nfe80::1%eth0 x\nlocalhost", OWN, GATE, []
-    )
+    text = etc_files.render_hosts("\0nonsense\nfe80::1%eth0 x\nlocalhost", OWN, GATE, [])
     assert "\n127.0.0.1\tlocalhost\n" in text
 
 
@@ -36,9 +32,7 @@ def test_a_resolver_on_the_device_alone_is_no_use():
     """systemd-resolved names those that it asks itself; else everybody's are asked."""
     stub = "search lan\nnameserver 127.0.0.53\noptions edns0\n"
     real = "search lan\nnameserver 10.0.0.1\nnameserver ::1\n"
-    assert (
-        etc_files.render_resolv_conf(stub, real) == "search lan\nnameserver 10.0.0.1\n"
-    )
+    assert etc_files.render_resolv_conf(stub, real) == "search lan\nnameserver 10.0.0.1\n"
     assert etc_files.render_resolv_conf(real, "") == "search lan\nnameserver 10.0.0.1\n"
     ours = etc_files.render_resolv_conf(real, first=GATE)
     assert ours == "nameserver 240.0.0.1\nsearch lan\nnameserver 10.0.0.1\n"

@@ -112,9 +112,7 @@ class Wire:
     def view(self) -> MeshView:
         """All others are alive."""
         others = [each for each in self.site.parts if each != self.me]
-        return MeshView(
-            at=0.0, peers={e: Peer(device=e, name=e, state="alive") for e in others}
-        )
+        return MeshView(at=0.0, peers={e: Peer(device=e, name=e, state="alive") for e in others})
 
     def send_message(self, device: str, body: bytes) -> None:
         """Bring a message, unless it gets lost."""

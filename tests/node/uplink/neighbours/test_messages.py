@@ -6,12 +6,7 @@ from netmesh import wire
 from node.lease import protocol
 from node.rollout import budget_messages
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import (
-    ChunkReply,
-    ChunkRequest,
-    CompareReply,
-    CompareRequest,
-)
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, CompareReply, CompareRequest
 
 LARGEST = 2**53 - 1
 STREAM = f"deployment/{'w' * 63}"

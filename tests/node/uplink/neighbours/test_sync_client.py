@@ -4,12 +4,7 @@ from random import Random
 
 from edge import envelope
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import (
-    ChunkReply,
-    ChunkRequest,
-    CompareReply,
-    CompareRequest,
-)
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, CompareReply, CompareRequest
 from node.uplink.neighbours.sync_client import ROUND_TIMEOUT, SYNC_INTERVAL, SyncClient
 
 HELD = (("deployment/web", (1,)), ("trust", (1,)))

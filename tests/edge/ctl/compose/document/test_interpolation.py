@@ -41,12 +41,8 @@ def test_what_has_no_value_is_remembered():
 @pytest.mark.parametrize("text", ["a$", "${A", "${}", "${A/b/c}", "$(pwd)", "$1"])
 def test_a_dollar_sign_of_its_own_is_refused_where_it_is_read(text):
     """With what to write instead."""
-    root = interpolation.interpolate_tree(
-        yaml_parser.parse_yaml(f"a: '{text}'", "f"), VALUES
-    )
-    with pytest.raises(
-        ManifestError, match=r"write \$\$ for|write \}|write \"\$\{NAME"
-    ):
+    root = interpolation.interpolate_tree(yaml_parser.parse_yaml(f"a: '{text}'", "f"), VALUES)
+    with pytest.raises(ManifestError, match=r"write \$\$ for|write \}|write \"\$\{NAME"):
         YamlCursor(node=root).fields()["a"].text()
 
 
@@ -89,9 +85,7 @@ def test_a_raw_file_is_taken_as_it_stands():
 
 def test_a_password_with_a_dollar_sign_is_not_cut():
     """Compose would make it shorter, and say so where nobody looks."""
-    with pytest.raises(
-        ManifestError, match=r"^\.env:2: cannot substitute word, .* '…'"
-    ):
+    with pytest.raises(ManifestError, match=r"^\.env:2: cannot substitute word, .* '…'"):
         interpolation.parse_env_file("A=1\nP=pass$word\n", ".env", {})
 
 

@@ -22,11 +22,7 @@ def test_a_switch_may_be_said_in_many_ways():
 
 def test_numbers_may_stand_in_quotes():
     """`cpus: "0.5"` is how the documentation has it."""
-    assert (spot('"0.5"').as_float(), spot(".5").as_float(), spot("-1").as_int()) == (
-        0.5,
-        0.5,
-        -1,
-    )
+    assert (spot('"0.5"').as_float(), spot(".5").as_float(), spot("-1").as_int()) == (0.5, 0.5, -1)
 
 
 @pytest.mark.parametrize("text", ["nan", "1e999", "x", "[1]", "9" * 400, "", "\u0661"])
@@ -50,7 +46,5 @@ def test_a_list_is_not_walked_beyond_what_is_wanted():
 
 def test_long_lists_are_refused():
     """A manifest takes no longer ones."""
-    with pytest.raises(
-        ManifestError, match="cannot have 300 entries here: at most 256"
-    ):
+    with pytest.raises(ManifestError, match="cannot have 300 entries here: at most 256"):
         spot(f"[{'1, ' * 300}]").items()

@@ -13,9 +13,7 @@ from edge.errors import ManifestError
 
 JSON = st.recursive(
     st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=8),
-    lambda inside: (
-        st.lists(inside) | st.dictionaries(st.text("abc", min_size=1), inside)
-    ),
+    lambda inside: st.lists(inside) | st.dictionaries(st.text("abc", min_size=1), inside),
     max_leaves=12,
 )
 
@@ -61,9 +59,7 @@ def test_keys_are_merged_behind_a_map_s_own():
 def test_each_part_knows_its_line():
     """Also where it is repeated."""
     root = YamlCursor(node=yaml_parser.parse_yaml("a: &a\n  - b\nc: *a\n", "a.yaml"))
-    with pytest.raises(
-        ManifestError, match=r"^a\.yaml:2: c\[0\]: cannot use \"b\": no"
-    ):
+    with pytest.raises(ManifestError, match=r"^a\.yaml:2: c\[0\]: cannot use \"b\": no"):
         raise root.fields()["c"].items()[0].invalid("no")
 
 

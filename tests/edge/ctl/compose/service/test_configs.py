@@ -24,10 +24,7 @@ def test_configs_are_files_and_secrets_are_sealed():
     parse(found)
     table = found.content["workload"]["web"]
     assert table["files"] == {"/one.conf": "one.conf", "/etc/x/two.conf": "one.conf"}
-    assert table["secrets"] == {
-        "db-password": "/run/secrets/db_password",
-        "token": "/run/tokens/t",
-    }
+    assert table["secrets"] == {"db-password": "/run/secrets/db_password", "token": "/run/tokens/t"}
     assert [(e.name, e.file, e.text) for e in found.secrets] == [
         ("db-password", "secret.txt", ""),
         ("token", "", "t"),

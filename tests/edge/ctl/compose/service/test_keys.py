@@ -21,9 +21,7 @@ def test_what_is_left_out_is_said_in_one_line():
 
 def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
     """A typing error is no key of a later version."""
-    with pytest.raises(
-        ManifestError, match='key "enviroment": did you mean environment'
-    ):
+    with pytest.raises(ManifestError, match='key "enviroment": did you mean environment'):
         service("enviroment: {A: 1}")
     with pytest.raises(ManifestError, match="list the volumes under `volumes`"):
         service("volumes_from: [db]")
@@ -31,9 +29,7 @@ def test_an_unknown_key_is_refused_with_the_one_that_is_meant():
 
 def test_a_name_server_is_left_out_with_the_reason():
     """Another one would not know the other services."""
-    assert "ignored: dns (web): containers use the device's DNS" in remarks(
-        "dns: 192.0.2.1"
-    )
+    assert "ignored: dns (web): containers use the device's DNS" in remarks("dns: 192.0.2.1")
 
 
 def test_what_is_left_of_a_key_that_is_taken_is_said_as_well():
@@ -43,6 +39,5 @@ def test_what_is_left_of_a_key_that_is_taken_is_said_as_well():
         "\nsecurity_opt: ['apparmor:unconfined', 'no-new-privileges:true']"
     )
     assert told == (
-        "ignored: deploy.placement, deploy.resources.reservations,"
-        " security_opt apparmor:unconfined"
+        "ignored: deploy.placement, deploy.resources.reservations, security_opt apparmor:unconfined"
     )

@@ -17,10 +17,7 @@ from tests.support.composed import converted, parse, remarks, service
         ("'::1:80:80'", "[::1]:80:80"),
         ("8000-8002:9000-9002", "8000-8002:9000-9002"),
         ("{target: 80, published: '8080', protocol: tcp, mode: host}", "8080:80"),
-        (
-            "{target: 5, published: 5, protocol: udp, host_ip: 10.0.0.1}",
-            "10.0.0.1:5:5/udp",
-        ),
+        ("{target: 5, published: 5, protocol: udp, host_ip: 10.0.0.1}", "10.0.0.1:5:5/udp"),
     ],
 )
 def test_a_port_is_published(port, published):
@@ -65,11 +62,7 @@ def test_the_device_s_own_network_needs_no_ports():
     """They are open there."""
     lines = "network_mode: host\nports: ['80:80']"
     found = service(lines)
-    assert (found["network"], "ports" in found, "serves" in found) == (
-        "host",
-        False,
-        False,
-    )
+    assert (found["network"], "ports" in found, "serves" in found) == ("host", False, False)
     assert "with network_mode host all ports are open" in remarks(lines)
 
 

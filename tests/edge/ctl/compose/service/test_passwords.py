@@ -48,10 +48,7 @@ services:
     found = converted(text)
     parse(found)
     tables = found.content["workload"]
-    assert tables["a"]["secrets"] == {
-        "a-db-password": "$DB_PASSWORD",
-        "api-token": "$API_TOKEN",
-    }
+    assert tables["a"]["secrets"] == {"a-db-password": "$DB_PASSWORD", "api-token": "$API_TOKEN"}
     assert "env" not in tables["b"]
     assert {each.name: each.text for each in found.secrets} == {
         "a-db-password": "one",

@@ -60,12 +60,7 @@ def test_a_program_is_the_first_process_unless_it_says_otherwise():
 def test_a_health_check_runs_the_same_command(test, command):
     """With Compose's patience, where it names none."""
     found = service(f"healthcheck: {{test: {test}, interval: 1m, retries: 5}}")
-    assert found["health"] == {
-        "command": command,
-        "timeout": "30s",
-        "every": "1m",
-        "fail_after": 5,
-    }
+    assert found["health"] == {"command": command, "timeout": "30s", "every": "1m", "fail_after": 5}
 
 
 @pytest.mark.parametrize("check", ["{test: [NONE]}", "{disable: true}", "{retries: 2}"])
@@ -75,8 +70,7 @@ def test_no_health_check_is_none(check):
 
 
 @pytest.mark.parametrize(
-    ("word", "retries"),
-    [("no", 0), ('"no"', 0), ("on-failure", 10), ("on-failure:3", 3)],
+    ("word", "retries"), [("no", 0), ('"no"', 0), ("on-failure", 10), ("on-failure:3", 3)]
 )
 def test_what_ends_by_itself_is_a_job(word, retries):
     """Once for each version, and after a failure as often as it says."""
@@ -102,8 +96,7 @@ services:
 
 
 @pytest.mark.parametrize(
-    "needs",
-    ["[db, gone]", "{db: {condition: service_healthy}, gone: {required: false}}"],
+    "needs", ["[db, gone]", "{db: {condition: service_healthy}, gone: {required: false}}"]
 )
 def test_a_service_waits_for_others(needs):
     """Of those that are taken, and where all are on one device."""

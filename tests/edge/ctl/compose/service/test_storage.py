@@ -20,9 +20,9 @@ from tests.support.composed import converted, remarks, service
 )
 def test_a_volume_is_kept_on_the_device(volume, kept):
     """Whatever it was beside the Compose file."""
-    assert service(
-        f"volumes: ['{volume}']" if volume[0] != "{" else f"volumes: [{volume}]"
-    )["volumes"] == [kept]
+    assert service(f"volumes: ['{volume}']" if volume[0] != "{" else f"volumes: [{volume}]")[
+        "volumes"
+    ] == [kept]
 
 
 def test_a_folder_with_data_says_how_to_fill_it():

@@ -16,9 +16,7 @@ def spot(text):
     return YamlCursor(node=ScalarNode(text=text))
 
 
-@given(
-    st.integers(0, 2**50), st.sampled_from(["", "b", "k", "kb", "M", "mb", "g", "gib"])
-)
+@given(st.integers(0, 2**50), st.sampled_from(["", "b", "k", "kb", "M", "mb", "g", "gib"]))
 def test_a_size_is_the_same_size(count, unit):
     """To the last byte; Compose's units are those of 1024."""
     bytes_of = {"": 1, "b": 1, "k": 2**10, "m": 2**20, "g": 2**30}[unit[:1].lower()]
@@ -50,11 +48,6 @@ def test_a_name_is_one_or_nothing(text):
 
 def test_a_command_line_is_split_as_by_a_shell():
     """Quotes hold words together."""
-    assert syntax.to_arguments(spot("sh -c 'a b' \"c d\"")) == [
-        "sh",
-        "-c",
-        "a b",
-        "c d",
-    ]
+    assert syntax.to_arguments(spot("sh -c 'a b' \"c d\"")) == ["sh", "-c", "a b", "c d"]
     with pytest.raises(ManifestError, match="quotation mark"):
         syntax.to_arguments(spot("sh -c 'a"))
