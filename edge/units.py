@@ -1,13 +1,14 @@
-"""Formats sizes and durations, exactly or rounded.
+"""Units of size and time, and formatters for them, exact or rounded.
 
 `exact_size` and `exact_duration` are lossless: their result parses to the same value in
 a manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
 """
 
-from edge.model import MIB
 from edge.text_utils import pluralise
 
-SIZE_UNITS = ((1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
+KIB, MIB, GIB = 1024, 1024**2, 1024**3
+MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
+SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
 DECIMAL_BELOW = 10  # larger numbers are shown without a decimal
 
