@@ -11,7 +11,6 @@
 """
 
 import asyncio
-from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct, field
@@ -20,14 +19,16 @@ from edge import files, tls
 from edge.errors import TrustError, Unreachable
 from edge.mqtt.dial import CertificateCheck
 from edge.trust.device_rules import VIEWER_PREFIX
+from edge.units import DAY
 from hub.broker import mosquitto
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto
+from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import authority, enrolment
 from hub.keys.enrolment import IssuedCertificate
 from hub.store.state import HubState
 
-CRL_RENEW_INTERVAL = 24 * 3600.0
+CRL_RENEW_INTERVAL = DAY
 RETRY_DELAY = 1.0
 """Seconds before a failed eviction is retried."""
 NOTIFY_TIMEOUT = 2.0
@@ -93,9 +94,7 @@ class AccessController(Struct, kw_only=True):
         due.set()
         interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else VIEWER_EVICT_INTERVAL
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(interval):
-                    await due.wait()
+            await wait_for_event(due, interval)
             due.clear()
             if await self.reconcile():
                 due.set()
@@ -103,40 +102,32 @@ class AccessController(Struct, kw_only=True):
 
     async def reconcile(self) -> frozenset[str]:
         """Update the CRL and evict revoked clients; return the names that failed."""
-        intruders, self.writer.queue.revoked_online = (self.writer.queue.revoked_online, set())
+        intruders, self.writer.queue.revoked_online = self.writer.queue.revoked_online, set()
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation
             self.writer.queue.publish_to_connected(name)
         async with self.writer.committed_state() as state:
             now = self.writer.clock()
-            to_evict = [
-                name for name in enrolment.revoked_names(state.ledger) if name not in self.evicted
-            ]
+            revoked_names = enrolment.revoked_names(state.ledger)
+            to_evict = [name for name in revoked_names if name not in self.evicted]
             serials = state.revoked_serials(now)
             today = int(now // CRL_RENEW_INTERVAL)
             server = self.writer.identity.server
             valid, revoked = valid_viewers(state, now), state.revoked_viewers(now)
             key = (serials, valid, today, server)
-            credentials = (
-                broker_credentials(self.writer, state, now) if key != self.applied_key else None
-            )
+            is_changed = key != self.applied_key
+            credentials = broker_credentials(self.writer, state, now) if is_changed else None
         if to_evict:
-            # Deliver the revocation first: only the device itself can stop its
-            # workloads.
-            with suppress(TimeoutError):
-                async with asyncio.timeout(NOTIFY_TIMEOUT):
-                    await self.writer.queue.fleet_published.wait()
+            # Deliver the revocation first: only the device itself can stop its workloads.
+            await wait_for_event(self.writer.queue.fleet_published, NOTIFY_TIMEOUT)
         if credentials is not None:
-            await self._apply(credentials)
+            files.write(self.folder / CRL, credentials.crl)
+            if self.endpoint.mosquitto is not None:
+                await self.endpoint.mosquitto.reload(credentials)
             self.applied_key = key
         results = await asyncio.gather(*(self._evict(name, now) for name in to_evict))
         failed = {n for n, done in zip(to_evict, results, strict=True) if not done}
         return frozenset(failed | await self._evict_viewers(revoked, valid, now))
-
-    async def _apply(self, credentials: BrokerCredentials) -> None:
-        files.write(self.folder / CRL, credentials.crl)
-        if self.endpoint.mosquitto is not None:
-            await self.endpoint.mosquitto.reload(credentials)
 
     async def _evict_viewers(
         self, revoked: list[IssuedCertificate], valid: tuple[str, ...], now: float
@@ -171,10 +162,9 @@ class AccessController(Struct, kw_only=True):
         return True
 
     async def _disconnect(self, name: str, now: float) -> bool:
-        credentials = authority.issue_eviction(self.writer.identity.ca, name, now)
-        context = tls.identified_context(
-            self.writer.identity.ca_pem, credentials.certificate, credentials.key
-        )
+        hub_keys = self.writer.identity
+        login = authority.issue_eviction(hub_keys.ca, name, now)
+        context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
         endpoint = self.endpoint
         try:
             await mosquitto.evict(

@@ -17,15 +17,7 @@ from edge.errors import ConfigError
 from edge.names import FleetName
 from edge.tls import Validity
 from hub.broker import access, mosquitto_config
-from hub.broker.mosquitto_config import (
-    ACL_FILE,
-    CA_FILE,
-    CERT_FILE,
-    CONFIG_FILE,
-    CRL_FILE,
-    KEY_FILE,
-    BrokerSettings,
-)
+from hub.broker.mosquitto_config import ACL_FILE, CONFIG_FILE, BrokerSettings
 from hub.broker.products import ejabberd, emqx, hivemq, vernemq
 from hub.broker.products.grants import ExternalBroker
 from hub.keys import authority
@@ -56,13 +48,7 @@ RENDERERS = {
 }
 UNTESTED = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
 """Brokers that have never been run with the generated configuration."""
-USER_EDITED_FILES = {
-    CONFIG_FILE,
-    emqx.CONFIG_FILE,
-    vernemq.CONFIG_FILE,
-    hivemq.CONFIG_FILE,
-    ejabberd.CONFIG_FILE,
-}
+USER_EDITED_FILES = {CONFIG_FILE, *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd))}
 """Configuration files that an administrator may have edited; never overwritten."""
 SAFE_PATH = re.compile(r"[A-Za-z0-9/._+-]+")
 """A path that needs no quoting in any broker's configuration format."""
@@ -96,10 +82,12 @@ def build_files(
         viewers=access.valid_viewers(hub_state, now),
     )
     return {
-        CA_FILE: hub_keys.ca_pem,
-        KEY_FILE: key,
-        CERT_FILE: authority.issue_server(hub_keys.ca, request.hosts, key, validity),
-        CRL_FILE: authority.crl(hub_keys.ca, serials, now, number=int(now)),
+        mosquitto_config.CA_FILE: hub_keys.ca_pem,
+        mosquitto_config.KEY_FILE: key,
+        mosquitto_config.CERT_FILE: authority.issue_server(
+            hub_keys.ca, request.hosts, key, validity
+        ),
+        mosquitto_config.CRL_FILE: authority.crl(hub_keys.ca, serials, now, number=int(now)),
         **{name: text.encode() for name, text in render_config(request.product, target).items()},
     }
 

@@ -14,7 +14,7 @@ from edge import tls, topics
 from edge.errors import StoreError
 from edge.mqtt import connection
 from edge.mqtt.client import MqttClient, PreConnectCheck
-from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
+from edge.mqtt.events import Connected, Disconnected, MqttEvent, MqttMessage, PublishResult
 from edge.names import HUB_IDENTITY, FleetName, NodeName
 from edge.remote import frames
 from hub.broker import access, mosquitto, mosquitto_config
@@ -79,12 +79,9 @@ class HubMqttClient:
         """Run until cancelled; raise `ConfigError` if the broker program is missing."""
         await self.writer.adopted.wait()
         builtin = await self._builtin_broker()
-        settings = self._connection_settings()
+        settings, verify = self._connection_settings(), self._verify_certificate
         endpoint = BrokerEndpoint(
-            host=settings.host,
-            port=settings.port,
-            verify=self._verify_certificate,
-            mosquitto=builtin,
+            host=settings.host, port=settings.port, verify=verify, mosquitto=builtin
         )
         evictor = AccessController(
             writer=self.writer, endpoint=endpoint, folder=self.settings.state
@@ -108,7 +105,7 @@ class HubMqttClient:
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
                 async for event in broker:
-                    if isinstance(event, MqttMessage) and _is_document_upload(event):
+                    if isinstance(event, MqttMessage) and event.topic.endswith("/documents"):
                         await self._receive_documents(event)
                     elif not checks.consume(event):
                         self._handle_event(event, publisher, builtin)
@@ -120,10 +117,7 @@ class HubMqttClient:
             self.log(str(error))  # the device is asked again
 
     def _handle_event(
-        self,
-        event: Connected | Disconnected | MqttMessage,
-        publisher: Publisher,
-        builtin: Mosquitto | None,
+        self, event: MqttEvent, publisher: Publisher, builtin: Mosquitto | None
     ) -> None:
         match event:
             case MqttMessage():
@@ -200,11 +194,8 @@ class HubMqttClient:
         config = mosquitto_config.BrokerSettings(
             folder=str(self.settings.state / BROKER_FOLDER), port=address.port, address=address.host
         )
-        supervision = mosquitto.SupervisorConfig(
-            config=config,
-            fleet=self._fleet,
-            command=self.settings.mosquitto or (mosquitto.PROGRAM,),
-        )
+        command = self.settings.mosquitto or (mosquitto.PROGRAM,)
+        supervision = mosquitto.SupervisorConfig(config=config, fleet=self._fleet, command=command)
         async with self.writer.committed_state() as state:
             credentials = access.broker_credentials(self.writer, state, self.writer.clock())
         return Mosquitto(supervision, credentials, log=lambda line: self.log(f"broker: {line}"))
@@ -232,7 +223,3 @@ class HubMqttClient:
     @property
     def _fleet(self) -> FleetName:
         return FleetName(self.writer.state.ledger.fleet)
-
-
-def _is_document_upload(message: MqttMessage) -> bool:
-    return message.topic.endswith("/documents")

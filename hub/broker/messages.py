@@ -31,7 +31,8 @@ from hub.rollouts.health_reports import DeviceEvidence
 
 RETAINED_TRUST_DOCUMENTS = 8
 """A device that missed more trust documents than this fetches them over HTTPS."""
-(RANK_FIRST, RANK_SECOND, RANK_SECRETS, RANK_PLAN, RANK_DESIRED, RANK_LATER, RANK_LAST) = range(7)
+RANK_FIRST, RANK_SECOND, RANK_SECRETS, RANK_PLAN, RANK_DESIRED, RANK_LATER, RANK_LAST = range(7)
+"""The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
 DEPLOYMENT_PREFIX = "deployment/"
@@ -43,25 +44,14 @@ def for_fleet(fleet: FleetName, cache: DocumentCache, schema: int) -> tuple[Reta
 
     ``schema`` is the highest schema number that the hub and all devices support.
     """
+    notice, trust = schemas.encode_notice(schema), cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
+    revocation = _cached_documents(cache, ["revocation"])
+    beacon = _cached_documents(cache, ["beacon"])
     return (
-        RetainedMessage(
-            topic=topics.reads(fleet), text=schemas.encode_notice(schema), rank=RANK_FIRST
-        ),
-        RetainedMessage(
-            topic=topics.trust(fleet),
-            documents=cache.newest_trust(RETAINED_TRUST_DOCUMENTS),
-            rank=RANK_FIRST,
-        ),
-        RetainedMessage(
-            topic=topics.revocation(fleet),
-            documents=_cached_documents(cache, ["revocation"]),
-            rank=RANK_SECOND,
-        ),
-        RetainedMessage(
-            topic=topics.beacon(fleet),
-            documents=_cached_documents(cache, ["beacon"]),
-            rank=RANK_LAST,
-        ),
+        RetainedMessage(topic=topics.reads(fleet), text=notice, rank=RANK_FIRST),
+        RetainedMessage(topic=topics.trust(fleet), documents=trust, rank=RANK_FIRST),
+        RetainedMessage(topic=topics.revocation(fleet), documents=revocation, rank=RANK_SECOND),
+        RetainedMessage(topic=topics.beacon(fleet), documents=beacon, rank=RANK_LAST),
     )
 
 
@@ -73,27 +63,20 @@ def for_reconnected_node(
     On the fleet's topics, every device would receive them for each one that connects.
     The beacon is omitted: the next one is published anyway.
     """
-    for documents in (
-        cache.newest_trust(RETAINED_TRUST_DOCUMENTS),
-        _cached_documents(cache, ["revocation"]),
-    ):
+    trust = cache.newest_trust(RETAINED_TRUST_DOCUMENTS)
+    for documents in (trust, _cached_documents(cache, ["revocation"])):
         if documents:
             yield (topics.desired(fleet, node), envelope.bundle(e.envelope for e in documents))
     notice = Question(streams=(), schema=schema, hub=schemas.newest_schema())
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
-def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> tuple[RetainedMessage, ...]:
-    """Return the alerts as plain JSON; a resolved alert is cleared after an hour."""
-    return tuple(
-        RetainedMessage(
-            topic=topics.alert(fleet, each.id),
-            text=msgspec.json.encode(each) if is_shown else b"",
-            rank=RANK_LAST,
-        )
-        for each in (*alerts.alerts, *alerts.ended)
-        for is_shown in (not each.ended_at or now - each.ended_at < RESOLVED_ALERT_TTL,)
-    )
+def for_dashboards(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[RetainedMessage]:
+    """Yield the alerts as plain JSON; a resolved alert is cleared after an hour."""
+    for alert in (*alerts.alerts, *alerts.ended):
+        is_shown = not alert.ended_at or now - alert.ended_at < RESOLVED_ALERT_TTL
+        text = msgspec.json.encode(alert) if is_shown else b""
+        yield RetainedMessage(topic=topics.alert(fleet, alert.id), text=text, rank=RANK_LAST)
 
 
 def for_node(
@@ -105,23 +88,26 @@ def for_node(
 ) -> tuple[RetainedMessage, ...]:
     """Return the retained messages for one device's topics."""
     if status.is_revoked:
-        return _cleared_topics(fleet, status.name)
+        cleared = retained_topics(fleet, status.name)
+        return tuple(RetainedMessage(topic=topic, rank=RANK_FIRST) for topic in cleared)
     report = status.latest.report if status.latest else None
     held = held_documents(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
     streams = _needed_streams(status.device, sorted(assigned), report)
-    ended = (owner for owner in _owners(held) if _is_deleted(cache, owner))
-    streams = dict.fromkeys((*streams, *ended))
+    owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
+    deleted = (owner for owner in owners if _is_deleted(cache, owner))
+    streams = dict.fromkeys((*streams, *deleted))
     documents = with_rollback_revisions(cache, _cached_documents(cache, streams))
-    return (
-        _secrets(fleet, cache, status, set(assigned), held),
-        _desired(
-            topics.desired(fleet, status.name),
-            [*status.filter_readable(documents), *evidence.documents],
-            cache.get(f"assignment/{status.device}"),
-            (held, evidence.surplus),
-        ),
+    missing = missing_documents([*status.filter_readable(documents), *evidence.documents], held)
+    last = _cached_documents(cache, [f"assignment/{status.device}"])
+    reserved = sum(len(each.envelope) + SEPARATOR_BYTES for each in last)
+    desired = RetainedMessage(
+        topic=topics.desired(fleet, status.name),
+        documents=(*fit_in_bundle(missing, reserved, len(last)), *last),
+        surplus=evidence.surplus.union(each.digest for each in held.values()),
+        rank=RANK_DESIRED,
     )
+    return _secrets(fleet, cache, status, set(assigned), held), desired
 
 
 def held_documents(report: Report | None) -> dict[str, Held]:
@@ -153,21 +139,8 @@ def with_rollback_revisions(
 
 def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
     """Return the topics on which the broker retains messages for or from a device."""
-    builders = (
-        topics.secrets,
-        topics.plan,
-        topics.wanted,
-        topics.desired,
-        topics.report,
-        topics.status,
-    )
-    return tuple(build(fleet, name) for build in builders)
-
-
-def _cleared_topics(fleet: FleetName, name: NodeName) -> tuple[RetainedMessage, ...]:
-    return tuple(
-        RetainedMessage(topic=topic, rank=RANK_FIRST) for topic in retained_topics(fleet, name)
-    )
+    to_device = (topics.secrets, topics.plan, topics.wanted, topics.desired)
+    return tuple(build(fleet, name) for build in (*to_device, topics.report, topics.status))
 
 
 def _needed_streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
@@ -181,23 +154,6 @@ def _needed_streams(device: str, assigned: list[str], report: Report | None) -> 
         *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),
     ]
     return dict.fromkeys(streams)
-
-
-def _desired(
-    topic: str,
-    documents: Iterable[CachedDocument],
-    last: CachedDocument | None,
-    has: tuple[Mapping[str, Held], frozenset[str]],
-) -> RetainedMessage:
-    """Build the message; ``has`` is the held documents and possibly held digests."""
-    held, maybe_held = has
-    tail = (last,) if last else ()
-    reserved = sum(len(each.envelope) + SEPARATOR_BYTES for each in tail)
-    missing = fit_in_bundle(missing_documents(documents, held), reserved, len(tail))
-    spare = maybe_held.union(each.digest for each in held.values())
-    return RetainedMessage(
-        topic=topic, documents=(*missing, *tail), surplus=spare, rank=RANK_DESIRED
-    )
 
 
 def _secrets(
@@ -221,12 +177,8 @@ def _secrets(
     )
 
 
-def _owners(held: Iterable[str]) -> tuple[str, ...]:
-    """Return the deployment streams that own the secrets among these streams."""
-    return tuple(_owner(each) for each in sorted(held) if each.startswith("secret/"))
-
-
 def _owner(secret: str) -> str:
+    """Return the stream of the deployment that a secret's stream belongs to."""
     return f"{DEPLOYMENT_PREFIX}{secret.split('/')[1]}"
 
 

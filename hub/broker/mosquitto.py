@@ -31,18 +31,9 @@ from edge.mqtt import connection, dial
 from edge.mqtt.connection import MqttConnection
 from edge.mqtt.dial import CertificateCheck, DialTarget
 from edge.names import FleetName
+from edge.units import MIB
 from hub.broker import child_process, mosquitto_config
-from hub.broker.mosquitto_config import (
-    ACL_FILE,
-    CA_FILE,
-    CERT_FILE,
-    CONFIG_FILE,
-    CRL_FILE,
-    DATABASE_FILE,
-    KEY_FILE,
-    STATE_FOLDER,
-)
-from hub.broker.mosquitto_config import BrokerSettings as Config
+from hub.broker.mosquitto_config import CONFIG_FILE, DATABASE_FILE, STATE_FOLDER, BrokerSettings
 
 PROGRAM, ACCOUNT = "mosquitto", "mosquitto"  # as in Debian's package
 PID_FILE = "pid"
@@ -59,7 +50,7 @@ BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
 RELOAD_TIMEOUT = 2.0
 EVICT_TIMEOUT = 2.0  # seconds per step; a revocation may take five in total
 SPARE_DESCRIPTORS = 200  # open files in addition to the connections
-FILE_MAX = 16 * 1024 * 1024  # a revocation list of 400,000 certificates
+FILE_MAX = 16 * MIB  # a revocation list of 400,000 certificates
 PRIVATE_FILE_MODE, GROUP_FILE_MODE = 0o600, 0o640
 GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
 
@@ -67,7 +58,7 @@ GROUP_FOLDER_MODE, PRIVATE_FOLDER_MODE = 0o750, 0o700
 class SupervisorConfig(Struct, frozen=True, kw_only=True):
     """How to run the built-in broker: its configuration, fleet and command."""
 
-    config: Config
+    config: BrokerSettings
     fleet: FleetName
     command: tuple[str, ...] = ("mosquitto",)
     """The program and any leading arguments.
@@ -184,12 +175,8 @@ class Mosquitto:
 
     async def _start(self) -> asyncio.subprocess.Process:
         program, *arguments = self._settings.command
-        argv = (
-            child_process.find_program(program),
-            *arguments,
-            "-c",
-            str(self._folder / CONFIG_FILE),
-        )
+        config_file = str(self._folder / CONFIG_FILE)
+        argv = (child_process.find_program(program), *arguments, "-c", config_file)
         try:
             process = await asyncio.create_subprocess_exec(
                 *child_process.tie_to_parent(argv, self._account),
@@ -241,11 +228,11 @@ class Mosquitto:
         try:
             self._make_folders()
             for name, content in (
-                (CA_FILE, credentials.ca),
-                (CERT_FILE, credentials.certificate),
-                (KEY_FILE, credentials.key),
-                (CRL_FILE, credentials.crl),
-                (ACL_FILE, rules.encode()),
+                (mosquitto_config.CA_FILE, credentials.ca),
+                (mosquitto_config.CERT_FILE, credentials.certificate),
+                (mosquitto_config.KEY_FILE, credentials.key),
+                (mosquitto_config.CRL_FILE, credentials.crl),
+                (mosquitto_config.ACL_FILE, rules.encode()),
                 (CONFIG_FILE, config_text.encode()),
             ):
                 self._write(self._folder / name, content)
@@ -276,11 +263,9 @@ class Mosquitto:
         database = self._folder / STATE_FOLDER / DATABASE_FILE
         if not database.exists():
             return
-        older = sorted(
-            int(path.name.removeprefix(CORRUPT_PREFIX))
-            for path in database.parent.glob(f"{CORRUPT_PREFIX}*")
-            if path.name.removeprefix(CORRUPT_PREFIX).isdigit()
-        )
+        paths = database.parent.glob(f"{CORRUPT_PREFIX}*")
+        suffixes = (path.name.removeprefix(CORRUPT_PREFIX) for path in paths)
+        older = sorted(int(suffix) for suffix in suffixes if suffix.isdigit())
         number = older[-1] + 1 if older else 1
         database.rename(database.with_name(f"{CORRUPT_PREFIX}{number}"))
         for old in older[: -CORRUPT_FILES_MAX + 1]:

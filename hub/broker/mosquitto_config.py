@@ -23,11 +23,11 @@ from edge import names, topics
 from edge.errors import ConfigError
 from edge.names import FleetName
 from edge.trust.device_rules import VIEWER_PREFIX
+from edge.units import MIB
 
 CA_FILE, CERT_FILE, KEY_FILE = "ca.pem", "server.pem", "server.key"
 CRL_FILE, ACL_FILE, CONFIG_FILE = "crl.pem", "acl", "mosquitto.conf"
-STATE_FOLDER, DATABASE_FILE = ("state", "mosquitto.db")  # the only folder the broker writes to
-MIB = 1024 * 1024
+STATE_FOLDER, DATABASE_FILE = "state", "mosquitto.db"  # the only folder the broker writes to
 
 TEMPLATE = """\
 # Written by edge-hub whenever it starts the broker; edits are lost.
@@ -44,20 +44,20 @@ acl_file {folder}/{acl}
 set_tcp_nodelay true
 sys_interval 0
 
-max_packet_size {packet_max}
-max_keepalive {keepalive_max}
-max_queued_messages {queued_max}
-max_queued_bytes {queued_bytes_max}
-memory_limit {memory_max}
+max_packet_size {limits.packet_max}
+max_keepalive {limits.keepalive_max}
+max_queued_messages {limits.queued_max}
+max_queued_bytes {limits.queued_bytes_max}
+memory_limit {limits.memory_max}
 persistent_client_expiration 1d
 
 persistence true
 persistence_location {folder}/{state}/
 persistence_file {database}
-autosave_interval {save_every}
+autosave_interval {limits.save_interval}
 
 listener {port}{address}
-max_connections {connections_max}
+max_connections {limits.connections_max}
 max_qos 1
 tls_version tlsv1.3
 cafile {folder}/{ca}
@@ -133,22 +133,15 @@ class BrokerSettings(Struct, frozen=True, kw_only=True):
 
 def render_config(settings: BrokerSettings) -> str:
     """Render ``mosquitto.conf``; raise `ConfigError` for an unrepresentable value."""
-    limits = settings.limits
     return TEMPLATE.format(
         account="user root\n" if settings.keeps_root else "",
         folder=_check_single_line(settings.folder, "folder"),
         acl=ACL_FILE,
-        packet_max=limits.packet_max,
-        keepalive_max=limits.keepalive_max,
-        queued_max=limits.queued_max,
-        queued_bytes_max=limits.queued_bytes_max,
-        memory_max=limits.memory_max,
-        save_every=limits.save_interval,
+        limits=settings.limits,
         state=STATE_FOLDER,
         database=DATABASE_FILE,
         port=settings.port,
         address=f" {_check_single_line(settings.address, 'address')}" if settings.address else "",
-        connections_max=limits.connections_max,
         ca=CA_FILE,
         certificate=CERT_FILE,
         key=KEY_FILE,

@@ -21,7 +21,6 @@ from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import ReplyTracker
 from hub.broker.site_messages import PlanDocuments
 from hub.fleet import devices, retained
-from hub.fleet.devices import DeviceStatus
 from hub.fleet.retained import ClearRetained, PublishRetained, RetainedAction, RetainedMessage
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
@@ -96,8 +95,7 @@ class Publisher:
                 self._invalidate(fleet, batch)
                 desired = desired_messages(state, batch, now)
                 if batch.is_fleet_due:
-                    alerts = self._writer.alerts
-                    desired += messages.for_dashboards(fleet, alerts, now)
+                    desired += tuple(messages.for_dashboards(fleet, self._writer.alerts, now))
                 desired += tuple(self._for_home_assistant(state, batch))
                 actions = retained.plan_actions(desired, self.published)
                 direct = self._for_reconnected(state, batch, due.connected)
@@ -126,29 +124,23 @@ class Publisher:
         """Yield the devices that should answer these messages with a report."""
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
-            if leaf == "wanted" or (
-                leaf in ANSWERED_TOPICS and isinstance(action, PublishRetained)
-            ):
+            is_publish = isinstance(action, PublishRetained)
+            if leaf == "wanted" or (leaf in ANSWERED_TOPICS and is_publish):
                 yield node
 
     def _for_home_assistant(self, state: HubState, due: PublishBatch) -> Iterator[RetainedMessage]:
         """Yield the Home Assistant messages for the queued devices."""
         nodes = due.nodes if home_assistant.was_ever_enabled(state.ledger) else ()
+        ledger = state.ledger
         for name in nodes:
             now, metrics = self._writer.clock(), self._writer.history.latest(name)
-            node = devices.device_status(state.ledger, state.signals, name, now)
-            if node is not None:
-                yield from home_assistant.retained_messages(
-                    state.ledger, node, metrics, __version__
-                )
+            if node := devices.device_status(ledger, state.signals, name, now):
+                yield from home_assistant.retained_messages(ledger, node, metrics, __version__)
 
     def _invalidate(self, fleet: FleetName, due: PublishBatch) -> None:
         stale = due.stale if self._is_builtin else due.stale | due.connected
-        for unsure_node in map(NodeName, stale):
-            for topic in (
-                *messages.retained_topics(fleet, unsure_node),
-                topics.versions(fleet, unsure_node),
-            ):
+        for name in map(NodeName, stale):
+            for topic in (*messages.retained_topics(fleet, name), topics.versions(fleet, name)):
                 self.published.pop(topic, None)
         for node in due.connected:
             topic = topics.plan(fleet, NodeName(node))
@@ -205,7 +197,8 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
     for node in due.nodes:
         status = devices.device_status(state.ledger, state.signals, node, now)
         if status is None and state.recovery.unknown_devices.was_asked(node):
-            desired.append(_identity_request(state, NodeName(node)))
+            streams = state.recovery.unknown_devices.requested_streams(node)
+            desired.append(_recovery_request(fleet, NodeName(node), streams))
         if status is not None:
             assignment = state.assignments.get(status.device)
             evidence = health_reports.evidence_for_device(sources, status, assignment)
@@ -213,23 +206,15 @@ def desired_messages(state: HubState, due: PublishBatch, now: float) -> tuple[Re
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.plan_message(source, status, plan))
-            desired.append(_recovery_request(state, status))
+            streams = state.recovery.requested_streams(status.device)
+            boot = state.recovery.boot_counters.get(status.device, 0)
+            desired.append(_recovery_request(fleet, status.name, streams, boot))
     return tuple(desired)
 
 
-def _recovery_request(state: HubState, status: DeviceStatus) -> RetainedMessage:
+def _recovery_request(
+    fleet: FleetName, node: NodeName, streams: tuple[str, ...], boot: int = 0
+) -> RetainedMessage:
     """Return the request for lost documents, and a restored device's boot counter."""
-    topic = topics.wanted(FleetName(state.ledger.fleet), status.name)
-    streams = state.recovery.requested_streams(status.device)
-    behind = state.recovery.boot_counters.get(status.device, 0)
-    text = recovery.encode_request(streams, behind)
-    return RetainedMessage(topic=topic, text=text, rank=messages.RANK_FIRST)
-
-
-def _identity_request(state: HubState, node: NodeName) -> RetainedMessage:
-    """Return the request for the identity documents of a device the hub forgot."""
-    topic = topics.wanted(FleetName(state.ledger.fleet), node)
-    streams = state.recovery.unknown_devices.requested_streams(node)
-    return RetainedMessage(
-        topic=topic, text=recovery.encode_request(streams), rank=messages.RANK_FIRST
-    )
+    text = recovery.encode_request(streams, boot)
+    return RetainedMessage(topic=topics.wanted(fleet, node), text=text, rank=messages.RANK_FIRST)

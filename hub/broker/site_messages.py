@@ -19,14 +19,9 @@ from edge.documents import Plan
 from edge.names import FleetName, deployment_of
 from edge.trust import Ledger
 from hub.broker import messages
+from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import (
-    SEPARATOR_BYTES,
-    CachedDocument,
-    DocumentCache,
-    fit_in_bundle,
-    member_streams,
-)
+from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCache, fit_in_bundle
 from hub.fleet.retained import RetainedMessage
 
 LARGE = 60
@@ -60,7 +55,9 @@ def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None)
     listed = held.get(plan.stream)
     has_digests = source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
     is_listed = listed is not None and listed.digest == signed_plan.digest
-    streams = () if is_listed and has_digests else member_streams(source.ledger, plan)
+    streams = (
+        () if is_listed and has_digests else document_cache.member_streams(source.ledger, plan)
+    )
     candidates = status.filter_readable(_possibly_missing(source, plan, streams, has_digests))
     missing = tuple(messages.missing_documents(candidates, held))
     fitted = fit_in_bundle(iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1)
@@ -90,12 +87,8 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
     """
     names = {deployment_of(each.slot) for each in plan.slots}
     deployments = (ledger.deployments.get(name) for name in names)
-    return any(
-        workload.failover == "strict"
-        for deployment in deployments
-        if deployment is not None
-        for workload in deployment.workloads
-    )
+    workloads = (workload for each in deployments if each for workload in each.workloads)
+    return any(workload.failover == "strict" for workload in workloads)
 
 
 def _possibly_missing(
@@ -112,9 +105,5 @@ def _possibly_missing(
         *dict.fromkeys(f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)),
     )
     documents = (source.cache.get(stream) for stream in streams)
-    new = (
-        document
-        for document in documents
-        if document is not None and document.digest not in has_digests
-    )
+    new = (each for each in documents if each and each.digest not in has_digests)
     return messages.with_rollback_revisions(source.cache, new)

@@ -12,6 +12,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -20,6 +21,7 @@ from edge import topics
 from edge.errors import EdgeError, Unreachable
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
+from edge.units import KIB
 from hub.broker.checks import probe_clients
 from hub.broker.checks.probe_clients import ABSENCE_TIMEOUT, ProbeClient, ProbeInbox
 from hub.broker.publisher import MessageSink
@@ -28,7 +30,7 @@ from hub.keys.authority import PROBE_PREFIX
 PROBE_A, PROBE_B = NodeName(f"{PROBE_PREFIX}a"), NodeName(f"{PROBE_PREFIX}b")
 ANONYMOUS = NodeName(f"{PROBE_PREFIX}c")
 """The probe client without a certificate."""
-LARGE_MESSAGE_BYTES = 1023 * 1024  # with its topic, the largest packet that devices accept
+LARGE_MESSAGE_BYTES = 1023 * KIB  # with its topic, the largest packet that devices accept
 MESSAGES_MIN, RETAINED_MAX, QUEUED_MAX = 50, 1200, 6000
 """Two messages are sent per device, up to just above the brokers' usual limits."""
 PUBLISH_BATCH = 10  # half of the hub's in-flight limit
@@ -63,11 +65,11 @@ class CheckSuite(Struct, kw_only=True):
         """Return the checks that follow the hub's own login, in order."""
         return {
             "device-login": self._device_login,
-            "no-certificate": self._no_certificate,
+            "no-certificate": lambda: self._on_every_address(self._rejects_anonymous),
             "own-topics": lambda: self._on_every_address(self._device_receives),
-            "other-topics": self._other_topics,
+            "other-topics": lambda: self._on_every_address(partial(self._hides_topics, PROBE_B)),
             "report": lambda: self._on_every_address(self._hub_receives),
-            "forged-report": self._forged_report,
+            "forged-report": lambda: self._on_every_address(self._drops_forgery),
             "second-connection": lambda: self._closes_first_connection(0),
             "second-machine": self._second_machine,
             "client-id": self._client_id,
@@ -90,9 +92,6 @@ class CheckSuite(Struct, kw_only=True):
         detail = "; ".join(failures.values()) or f"at {', '.join(self.addresses)}"
         return not failures, detail
 
-    async def _no_certificate(self) -> CheckOutcome:
-        return await self._on_every_address(self._rejects_anonymous)
-
     async def _rejects_anonymous(self, index: int) -> bool:
         with suppress(Unreachable):
             async with self._connect(ANONYMOUS, index=index):
@@ -109,19 +108,13 @@ class CheckSuite(Struct, kw_only=True):
             await client.publish(topics.report(self.fleet, PROBE_A), token := self._token())
             return bool(await self.inbox.count(token))
 
-    async def _other_topics(self) -> CheckOutcome:
-        return await self._on_every_address(lambda index: self._hides_topics(PROBE_B, index))
-
     async def _hides_topics(self, owner: NodeName, index: int) -> bool:
-        own, other = (topics.desired(self.fleet, PROBE_A), topics.desired(self.fleet, owner))
+        own, other = topics.desired(self.fleet, PROBE_A), topics.desired(self.fleet, owner)
         async with self._connect(PROBE_A, own, other, index=index) as client:
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
                 raise Unreachable("a device receives no messages at all")
             return not await client.inbox.count(token, within=ABSENCE_TIMEOUT)
-
-    async def _forged_report(self) -> CheckOutcome:
-        return await self._on_every_address(self._drops_forgery)
 
     async def _drops_forgery(self, index: int) -> bool:
         async with self._connect(PROBE_B, index=index) as other:

@@ -114,9 +114,8 @@ def check_result(name: str, detail: str, *, passed: bool) -> BrokerCheck:
     texts, suffix = MESSAGES[name], f": {detail}" if detail else ""
     if passed:
         return BrokerCheck(name=name, level="ok", text=texts.passed + suffix)
-    return BrokerCheck(
-        name=name, level=texts.level, text=texts.failed + suffix, advice=texts.advice
-    )
+    text = texts.failed + suffix
+    return BrokerCheck(name=name, level=texts.level, text=text, advice=texts.advice)
 
 
 def inconclusive_result(name: str, why: str) -> BrokerCheck:

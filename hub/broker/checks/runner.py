@@ -60,9 +60,8 @@ class CheckRunner(Struct):
 
     async def _run_checks(self) -> AsyncIterator[BrokerCheck]:
         is_connected = self.broker.is_connected
-        yield messages.check_result(
-            "hub-login", "" if is_connected else self.disconnect_reason, passed=is_connected
-        )
+        detail = "" if is_connected else self.disconnect_reason
+        yield messages.check_result("hub-login", detail, passed=is_connected)
         if not is_connected:
             return
         deadline = asyncio.get_running_loop().time() + BROKER_CHECKS_TIMEOUT
@@ -92,10 +91,8 @@ class CheckRunner(Struct):
         if name == ANONYMOUS:
             context = tls.client_context(hub_keys.ca_pem)
         else:
-            credentials = authority.issue_probe(hub_keys.ca, name, self.writer.clock())
-            context = tls.identified_context(
-                hub_keys.ca_pem, credentials.certificate, credentials.key
-            )
+            login = authority.issue_probe(hub_keys.ca, name, self.writer.clock())
+            context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
         return MqttSettings(
             host=self.settings.host,
             port=self.settings.port,

@@ -14,7 +14,7 @@ NET_TICK_TIME = 8
 CONFIG_TEMPLATE = """\
 hosts: [localhost]
 loglevel: warning
-net_ticktime: {silent_for}
+net_ticktime: {tick_time}
 acme: {{auto: false}}
 ca_file: "{folder}/{ca}"
 c2s_cafile: "{folder}/{ca}"
@@ -65,7 +65,7 @@ def render_config(folder: str, port: int, address: str = "::") -> str:
         rules=RULES_FILE,
         address=address,
         port=port,
-        silent_for=NET_TICK_TIME,
+        tick_time=NET_TICK_TIME,
         limits=BrokerLimits(),
     )
 

@@ -75,13 +75,9 @@ EXTENSION_SOURCE = Path(__file__).with_name(RULES_FILE)
 def render_files(broker: ExternalBroker) -> Mapping[str, str]:
     """Return HiveMQ's configuration files by name."""
     source = EXTENSION_SOURCE.read_text().replace("@RULES@", "".join(_rules(broker)))
+    folder = shlex.quote(broker.folder)
     script = SCRIPT_TEMPLATE.format(
-        folder=shlex.quote(str(broker.folder)),
-        at=broker,
-        ca=CA_FILE,
-        certificate=CERT_FILE,
-        key=KEY_FILE,
-        rules=RULES_FILE,
+        folder=folder, ca=CA_FILE, certificate=CERT_FILE, key=KEY_FILE, rules=RULES_FILE
     )
     return {
         CONFIG_FILE: CONFIG_TEMPLATE.format(at=broker, limits=BrokerLimits()),
