@@ -23,8 +23,9 @@ from edge.model import Facts, Neighbour, VolumeStatus
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
 from edge.trust import Ledger
+from edge.units import HOUR
 
-OFFLINE_TIMEOUT = 25 * 3600.0
+OFFLINE_TIMEOUT = 25 * HOUR
 """Seconds: a metered uplink reports once a day, and may be an hour late."""
 RECONNECT_TIMEOUT = 60.0
 """Seconds for a device to reconnect to a restarted broker.
@@ -207,11 +208,8 @@ def presence_known_at(ledger: Ledger, signals: DeviceSignals) -> float:
     last will arrives or it fails to reconnect.
     """
     since = signals.subscribed_since
-    silent = (
-        device
-        for device in signals.reports
-        if not ledger.is_revoked(device) and not _has_presence_since(signals, device, since)
-    )
+    seen = {device for device, presence in signals.presence.items() if presence.at >= since}
+    silent = (each for each in signals.reports if each not in seen and not ledger.is_revoked(each))
     return since + RECONNECT_TIMEOUT if since and any(silent) else 0.0
 
 
@@ -272,7 +270,8 @@ def _build_status(
     latest = signals.reports.get(member.device)
     presence = signals.presence.get(member.device)
     is_online = latest is not None and (presence is None or presence.is_online)
-    last_seen = _last_seen(latest, presence)
+    online_at = presence.at if presence and presence.is_online else 0.0
+    last_seen = max(latest.received_at if latest else 0.0, online_at)
     return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
@@ -288,17 +287,7 @@ def _build_status(
     )
 
 
-def _has_presence_since(signals: DeviceSignals, device: str, since: float) -> bool:
-    presence = signals.presence.get(device)
-    return presence is not None and presence.at >= since
-
-
 def _is_recently_seen(last_seen: float, broker_since: float, now: float) -> bool:
     """Return whether a device was seen recently, and since the broker restarted."""
     is_missing = last_seen < broker_since and now - broker_since > RECONNECT_TIMEOUT
     return not is_missing and now - last_seen <= OFFLINE_TIMEOUT
-
-
-def _last_seen(latest: ReceivedReport | None, presence: Presence | None) -> float:
-    live = presence.at if presence is not None and presence.is_online else 0.0
-    return max(latest.received_at if latest else 0.0, live)

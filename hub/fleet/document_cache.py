@@ -13,11 +13,12 @@ from edge import documents, envelope
 from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust, schemas
 from edge.errors import WireError
 from edge.trust import Ledger
+from edge.units import KIB
 from hub.fleet.revisions import RevisionHistory, pinned_revision
 
 SEPARATOR_BYTES = 1
 BUNDLE_OVERHEAD = len(b'{"documents":[]}')
-BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * 1024
+BUNDLE_BUDGET = envelope.BUNDLE_MAX - 8 * KIB
 """Bytes available to a bundle; the rest is for the topic and the MQTT header."""
 
 
@@ -97,8 +98,7 @@ class DocumentCache(Struct):
 
     def trust_since(self, version: int) -> tuple[CachedDocument, ...]:
         """Return one bundle of trust documents after ``version``, oldest first."""
-        newer = (each for each in self.trust if each.counter > (version,))
-        return fit_in_bundle(newer)
+        return fit_in_bundle(each for each in self.trust if each.counter > (version,))
 
     def trust_documents(self) -> Iterator[Trust]:
         """Yield all trust documents, oldest first."""
@@ -114,9 +114,7 @@ class DocumentCache(Struct):
 
     def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
         """Return one bundle of streams with a prefix, and the next cursor or ""."""
-        streams = sorted(
-            stream for stream in self.newest if stream.startswith(prefix) and stream > after
-        )
+        streams = sorted(each for each in self.newest if each.startswith(prefix) and each > after)
         documents = fit_in_bundle(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
 

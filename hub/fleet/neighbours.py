@@ -54,10 +54,8 @@ def new_heartbeats(
         sequence = _verified_sequence(ledger, neighbour.device, neighbour.beat)
         if sequence is None or (before is not None and sequence <= before.sequence):
             continue
-        rose_at = at if before is not None else 0.0
-        newer[neighbour.device] = ForwardedHeartbeat(
-            sequence=sequence, text=neighbour.beat, at=rose_at
-        )
+        beat = ForwardedHeartbeat(sequence=sequence, text=neighbour.beat, at=at if before else 0.0)
+        newer[neighbour.device] = beat
     return newer
 
 
@@ -199,16 +197,12 @@ def _disconnected_state(reports: list[NeighbourObservation], *, is_proven: bool)
     if alive:
         text = f"alive according to {_join_names(alive)}, but it cannot reach the hub"
         return Connectivity(state="cut from hub", reason=text)
-    leaving = _observers(reports, {"leaving"})
-    if leaving:
-        return Connectivity(
-            state="leaving", reason=f"shut down, according to {_join_names(leaving)}"
-        )
-    dead = _observers(reports, {"dead"})
-    if dead:
-        return Connectivity(
-            state="dead", reason=f"dead according to {_join_names(dead)}{_reason(reports)}"
-        )
+    if leaving := _observers(reports, {"leaving"}):
+        text = f"shut down, according to {_join_names(leaving)}"
+        return Connectivity(state="leaving", reason=text)
+    if dead := _observers(reports, {"dead"}):
+        text = f"dead according to {_join_names(dead)}{_reason(reports)}"
+        return Connectivity(state="dead", reason=text)
     return Connectivity(state="offline")
 
 
@@ -216,18 +210,13 @@ def _connected_state(reports: list[NeighbourObservation], others: Sequence[str])
     """Classify a connected device; ``others`` are the devices it cannot reach."""
     if not (reports or others):
         return CONNECTED  # the common case
-    leaving = _observers(reports, {"leaving"})
-    if leaving:
-        return Connectivity(
-            state="leaving",
-            reason=f"handing over its replicas, according to {_join_names(leaving)}",
-        )
+    if leaving := _observers(reports, {"leaving"}):
+        text = f"handing over its replicas, according to {_join_names(leaving)}"
+        return Connectivity(state="leaving", reason=text)
     if not others:
         return CONNECTED
-    lost = _observers(reports, UNREACHABLE_STATES)
-    if lost:
-        text = f"{_join_names(lost)} cannot reach it, but the hub can"
-        text += _reason(reports)
+    if lost := _observers(reports, UNREACHABLE_STATES):
+        text = f"{_join_names(lost)} cannot reach it, but the hub can{_reason(reports)}"
     else:
         text = f"it cannot reach {_join_names(others)}, but the hub can"
     return Connectivity(state="partitioned", reason=text)

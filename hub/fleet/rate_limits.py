@@ -6,7 +6,6 @@ seconds. `Quota` limits what senders hold at once: connections, or bytes in memo
 """
 
 import ipaddress
-from types import TracebackType
 from typing import Self
 
 from msgspec import Struct, field
@@ -65,7 +64,9 @@ class RateLimiter(Struct):
     def take(self, sender: str, now: float) -> bool:
         """Take one token; return whether there was one."""
         bucket = self.buckets.pop(sender, None) or TokenBucket(self.rate)
-        self._touch(sender, bucket)
+        if len(self.buckets) >= SENDERS_MAX:
+            del self.buckets[next(iter(self.buckets))]  # the least recently seen
+        self.buckets[sender] = bucket
         return bucket.take(now)
 
     def refund(self, sender: str) -> None:
@@ -73,12 +74,6 @@ class RateLimiter(Struct):
         bucket = self.buckets.get(sender)
         if bucket is not None:
             bucket.refund()
-
-    def _touch(self, sender: str, bucket: TokenBucket) -> None:
-        """Move the sender to the end of the table, evicting the oldest if full."""
-        if len(self.buckets) >= SENDERS_MAX:
-            del self.buckets[next(iter(self.buckets))]
-        self.buckets[sender] = bucket
 
 
 class Quota(Struct, kw_only=True):
@@ -98,36 +93,28 @@ class Quota(Struct, kw_only=True):
 class Reservation:
     """A sender's share of a quota, released when its ``with`` block ends."""
 
-    def __init__(self, shares: Quota, sender: str) -> None:
-        self._shares = shares
+    def __init__(self, quota: Quota, sender: str) -> None:
+        self._quota = quota
         self._sender = sender
         self._amount = 0
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         """Release the whole reservation."""
         self._change(-self._amount)
 
     def grow(self, amount: int) -> bool:
         """Reserve more; return False if that would exceed the quota."""
-        shares = self._shares
-        held = shares.held.get(self._sender, 0) + amount
-        if held > shares.sender_max or shares.total + amount > shares.total_max:
+        held = self._quota.held.get(self._sender, 0) + amount
+        if held > self._quota.sender_max or self._quota.total + amount > self._quota.total_max:
             return False
         self._change(amount)
         return True
 
     def _change(self, amount: int) -> None:
-        shares = self._shares
         self._amount += amount
-        shares.total += amount
-        held = shares.held.pop(self._sender, 0) + amount
-        if held:
-            shares.held[self._sender] = held
+        self._quota.total += amount
+        if held := self._quota.held.pop(self._sender, 0) + amount:
+            self._quota.held[self._sender] = held

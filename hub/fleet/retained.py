@@ -19,9 +19,10 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from edge import envelope
+from edge.units import KIB
 from hub.fleet.document_cache import CachedDocument, split_into_bundles
 
-UNRETAINED_CHUNK_BYTES = 128 * 1024
+UNRETAINED_CHUNK_BYTES = 128 * KIB
 """Size of an unretained message; small, so that later messages are not held up."""
 
 

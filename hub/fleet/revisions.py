@@ -31,9 +31,8 @@ class RevisionHistory:
     def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
         """Add an accepted revision and drop the oldest ones."""
         by_number = self.by_deployment.setdefault(document.name, {})
-        by_number[document.version] = SignedRevision(
-            document=document, digest=digest, envelope=data
-        )
+        revision = SignedRevision(document=document, digest=digest, envelope=data)
+        by_number[document.version] = revision
         pinned = pinned_revision(document)
         for version in [each for each in by_number if each <= document.version - HISTORY_LIMIT]:
             if version != pinned:
@@ -41,7 +40,7 @@ class RevisionHistory:
 
     def deployment(self, name: str, version: int) -> Deployment | None:
         """Return a revision's deployment; None if it is dropped or a tombstone."""
-        revision = self.by_deployment.get(name, {}).get(version)
+        revision = self.revision(name, version)
         document = revision.document if revision else None
         return document if isinstance(document, Deployment) else None
 
