@@ -66,19 +66,18 @@ class AdoptionResult(Struct, frozen=True, kw_only=True):
         return {FLEET_KEY: self.ledger.fleet, ANCHOR_KEY: self.ledger.anchor, CODE_KEY: ""}
 
 
-def adopt(offer: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
+def adopt(request: AdoptionRequest, hub: AdoptableHub) -> AdoptionResult | Refused:
     """Verify an adoption request; return the result or the reason for refusing it."""
-    first = _parse_first(offer.envelopes)
+    first = _parse_first(request.envelopes)
     if isinstance(first, Refused):
         return first
     anchor = root_fingerprint(first.root)
-    refused = _check_authorised(anchor, offer.code, hub.meta)
-    if refused is not None:
+    if refused := _check_authorised(anchor, request.code, hub.meta):
         return refused
     ledger = Ledger(fleet=first.fleet, anchor=anchor, counts_uses=True)
     chain: list[Accepted] = []
-    for data in offer.envelopes:
-        verdict = judge(data, ledger, offer.now)
+    for data in request.envelopes:
+        verdict = judge(data, ledger, request.now)
         if isinstance(verdict, Refused):
             return verdict
         if not isinstance(verdict, Accepted) or not isinstance(verdict.document, Trust):

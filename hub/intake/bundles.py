@@ -7,7 +7,6 @@ their device's own MQTT topic.
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from types import MappingProxyType
 
 from msgspec import Struct
 
@@ -44,18 +43,11 @@ SCHEDULING_KINDS = (Deployment, Tombstone, Control, Node, Secret, Revocation, Tr
 UNRECOVERABLE_KINDS = (Report, CertificateRequest, Session)
 """Document kinds that are valid only when first sent, and so are never recovered."""
 
-HTTP_STATUSES: Mapping[str, int] = MappingProxyType(
-    {
-        "malformed": 400,
-        "unsigned": 400,
-        "wrong-kind": 400,
-        "future-dated": 400,
-        "rolled-back": 409,
-        "conflict": 409,
-        "counter-jump": 409,
-        "out-of-limits": 429,
-    }
-)
+HTTP_STATUSES: Mapping[str, int] = {
+    **dict.fromkeys(("malformed", "unsigned", "wrong-kind", "future-dated"), 400),
+    **dict.fromkeys(("rolled-back", "conflict", "counter-jump"), 409),
+    "out-of-limits": 429,
+}
 """HTTP status of a refusal by its reason; 403 for all others."""
 FORBIDDEN = 403
 
@@ -97,17 +89,12 @@ class BundleResult(Struct, frozen=True, kw_only=True):
     @property
     def affects_placement(self) -> bool:
         """Return whether the placement may have to change."""
-        return any(isinstance(each.document, SCHEDULING_KINDS) for each in self.accepted)
+        return self._has(*SCHEDULING_KINDS)
 
     @property
     def has_member(self) -> bool:
         """Return whether a device enrolled or changed its keys."""
-        return any(isinstance(each.document, Member) for each in self.accepted)
-
-    @property
-    def has_revocation(self) -> bool:
-        """Return whether a revocation was accepted."""
-        return any(isinstance(each.document, Revocation) for each in self.accepted)
+        return self._has(Member)
 
     @property
     def has_viewer(self) -> bool:
@@ -116,9 +103,16 @@ class BundleResult(Struct, frozen=True, kw_only=True):
         return any(w is not None and w.subject.startswith(VIEWER_PREFIX) for w in subjects)
 
     @property
+    def has_revocation(self) -> bool:
+        return self._has(Revocation)
+
+    @property
     def has_trust(self) -> bool:
-        """Return whether a new trust document was accepted."""
-        return any(isinstance(each.document, Trust) for each in self.accepted)
+        return self._has(Trust)
+
+    def _has(self, *kinds: type) -> bool:
+        """Return whether a document of one of these kinds was accepted."""
+        return any(isinstance(each.document, kinds) for each in self.accepted)
 
 
 def accept_bundle(
@@ -159,7 +153,8 @@ def accept_recovered(
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now, is_held=True)
-        if isinstance(verdict, Accepted) and _is_other_member(verdict.document, node):
+        member = verdict.document if isinstance(verdict, Accepted) else None
+        if isinstance(member, Member) and member.name != node:
             verdict = judge(data, state.ledger, now)
         if isinstance(verdict, Accepted):
             if isinstance(verdict.document, UNRECOVERABLE_KINDS):
@@ -179,10 +174,6 @@ def _verify_as_enrolled(
     document = verdict.document
     is_own = isinstance(document, Member) and certificate_subject(document) == bearer
     return verdict if is_own or isinstance(document, Voucher) else None
-
-
-def _is_other_member(document: Document, node: str) -> bool:
-    return isinstance(document, Member) and document.name != node
 
 
 def claimed_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
@@ -229,8 +220,6 @@ def affected_nodes(bundle: BundleResult, state: HubState) -> frozenset[str]:
                 names.update(state.ledger.names)
             case Control():
                 names.update(_holders(state, f"deployment/{verdict.document.name}"))
-            case _:
-                pass
     return frozenset(names)
 
 
@@ -279,9 +268,8 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
         problem = f"this key of {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(request.subject, ())
-    if enrolment.find_reusable(issued, request.key, now) or not enrolment.is_at_certificate_limit(
-        issued, now
-    ):
+    is_reused = enrolment.find_reusable(issued, request.key, now)
+    if is_reused or not enrolment.is_at_certificate_limit(issued, now):
         return None
     problem = f"{request.subject} holds {len(issued)} certificates; wait until some expire"
     return Refused(reason="out-of-limits", problem=problem, kind=kind)

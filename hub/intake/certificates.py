@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from edge import sealing
 from edge.api.hub import Result
-from edge.trust import Accepted, Known, Refused, hubkeys
+from edge.trust import Refused, hubkeys
 from hub.intake import bundles
-from hub.intake.bundles import BundleResult, CertificateSubject
+from hub.intake.bundles import BundleResult, CertificateSubject, certificate_subject
 from hub.keys import authority, enrolment, identity
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
@@ -34,8 +34,10 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
         results: list[Result] = []
         new: list[IssuedCertificate] = []
         for verdict in bundle.verdicts:
-            request = _requested_certificate(verdict)
             certificate = b""
+            request = (
+                None if isinstance(verdict, Refused) else certificate_subject(verdict.document)
+            )
             if request is not None:
                 existing = state.issued.setdefault(request.subject, [])
                 issued = enrolment.find_reusable(existing, request.key, now)
@@ -66,9 +68,3 @@ def certificate_owner(certificate: str, state: HubState) -> CertificateSubject |
         return None
     name, key = owner
     return CertificateSubject(subject=name, key=sealing.to_text(key))
-
-
-def _requested_certificate(verdict: Accepted | Known | Refused) -> CertificateSubject | None:
-    if isinstance(verdict, Refused):
-        return None
-    return bundles.certificate_subject(verdict.document)

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import Placement, left_behind, replica_counts
+from edge.placement import Placement, Unplaced, left_behind, replica_counts
 from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
@@ -23,6 +23,7 @@ from hub.autoscaling.autoscaler import AutoscalerInput, ScaleStatuses
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
 from hub.placement.assignments import AssignmentPlan, CurrentPlacement, DesiredPlacement
+from hub.placement.colocation import TakenOverSlots
 from hub.placement.moves import PlacementTargets
 from hub.placement.site_plans import SitePlanUpdate
 from hub.rollouts import health_reports, manager, units
@@ -78,15 +79,15 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
         return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
     snapshot = _snapshot(state, now)
     specs = state.rollout_specs
-    memories, states = state.rollout_records, {}
-    targets = manager.placement_targets(state.ledger.deployments, specs, memories)
+    records, states = state.rollout_records, {}
+    targets = manager.placement_targets(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.presence_known_at(state.ledger, state.signals)
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
         fleet = units.take_snapshot(inputs, known_at)
-        states = manager.step_all(specs, memories, fleet, desired.places, now)
-        memories, before = manager.to_records(states), targets
-        targets = manager.placement_targets(state.ledger.deployments, specs, memories)
+        states = manager.step_all(specs, records, fleet, desired.places, now)
+        records, before = manager.to_records(states), targets
+        targets = manager.placement_targets(state.ledger.deployments, specs, records)
         if targets == before:
             break
         # A rollout finished or began to roll back, which changes what must be placed.
@@ -111,7 +112,7 @@ def decide(state: HubState, now: float) -> SchedulingDecision:
         rollout_states=states,
         rollout_records={
             name: record
-            for name, record in memories.items()
+            for name, record in records.items()
             if states and record != state.rollout_records.get(name)
         },
         evidence=evidence,
@@ -165,7 +166,7 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
 
     statuses: Mapping[NodeName, devices.DeviceStatus]
     reports: Iterable[Report]
-    taken_over: takeovers.TakenOverSlots
+    taken_over: TakenOverSlots
     holders: Mapping[Slot, NodeName]
     scales: ScaleStatuses
     sizes: replica_counts.ReplicaCounts
@@ -177,15 +178,12 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
     last = state.assignments.values()
     statuses = devices.device_statuses(state.ledger, state.signals, now)
     holders = assignments.owners_by_slot(last, state.slot_owners, taken)
+    phases = {name: each.step.memory.phase for name, each in state.rollout_states.items()}
     inputs = AutoscalerInput(
         deployments=state.targets.deployments,
         statuses=statuses,
         assignments=state.assignments,
-        rolling=frozenset(
-            n
-            for n, each in state.rollout_states.items()
-            if each.step.memory.phase not in manager.FINAL_PHASES
-        ),
+        rolling=frozenset(name for name in phases if phases[name] not in manager.FINAL_PHASES),
     )
     scaled = autoscaler.decide_replicas(inputs, state.scales, now)
     return _FleetSnapshot(
@@ -251,11 +249,11 @@ def _stored_data(
     state: HubState, snapshot: _FleetSnapshot, targets: PlacementTargets, plan: AssignmentPlan
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
     """Return former slots and left-behind volumes, as after ``plan`` is signed."""
-    holdings = {**state.slot_owners, **plan.slot_owners}
+    owners = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
     if plan.assignments:
-        places = assignments.owners_by_slot(_assignments_after(state, plan).values(), holdings)
-    former = assignments.former_slots(holdings, places)
+        places = assignments.owners_by_slot(_assignments_after(state, plan).values(), owners)
+    former = assignments.former_slots(owners, places)
     views = (
         devices.node_view(each, frozenset(), former.get(name, ()))
         for name, each in snapshot.statuses.items()
@@ -325,16 +323,11 @@ def _with_pending_reasons(placed: Placement, state: HubState, plan: AssignmentPl
         if not state.ledger.is_revoked(each.device)
         for place in each.replicas
     }
+    deferred = {slot: (node, "waits for its turn") for slot, node in plan.deferred.items()}
+    waiting = {**plan.waiting, **deferred}
     return Placement(
         places=placed.places,
         unplaced=tuple(each for each in placed.unplaced if each.slot not in has_place),
         unmatched=placed.unmatched,
-        waiting=tuple(
-            placement.Unplaced(slot=slot, reasons={node: why})
-            for slot, (node, why) in {**plan.waiting, **_waiting_for_rollout(plan)}.items()
-        ),
+        waiting=tuple(Unplaced(slot=s, reasons={node: why}) for s, (node, why) in waiting.items()),
     )
-
-
-def _waiting_for_rollout(plan: AssignmentPlan) -> dict[Slot, tuple[NodeName, str]]:
-    return {slot: (node, "waits for its turn") for slot, node in plan.deferred.items()}

@@ -37,13 +37,12 @@ class PendingEvent(Struct, frozen=True, kw_only=True):
 
 def for_decision(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
     """Return the events for a decision; ``state`` is the state before it."""
-    routes = for_gateways(state.ledger, decision.site_plans.plans)
     return [
         *_placement_events(state, decision),
         *islice(_data_left_behind(state, decision), MAX_PLACEMENT_EVENTS),
         *_rollout_events(state, decision),
         *_site_plan_problems(decision),
-        *routes,
+        *for_gateways(state.ledger, decision.site_plans.plans),
     ]
 
 
@@ -82,7 +81,7 @@ def for_signed(signed: Sequence[Document]) -> Iterator[PendingEvent]:
         yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
-        subject, text = (join_some(sites, MAX_LISTED_NAMES), "signed the site's failover plan")
+        subject, text = join_some(sites, MAX_LISTED_NAMES), "signed the site's failover plan"
         yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 
@@ -97,20 +96,17 @@ def _placement_events(state: HubState, decision: SchedulingDecision) -> Iterator
     for change in islice(moved, MAX_PLACEMENT_EVENTS):
         yield _placed_event(state.ledger, change)
     for slot, owner in decision.plan.taken_over.items():
-        yield PendingEvent(
-            kind="takeover",
-            subject=slot,
-            text=f"taken over by {owner.node} in term {owner.term}",
-            parts=EventFields(node=owner.node, term=owner.term),
-        )
+        text = f"taken over by {owner.node} in term {owner.term}"
+        parts = EventFields(node=owner.node, term=owner.term)
+        yield PendingEvent(kind="takeover", subject=slot, text=text, parts=parts)
 
 
 def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
     """Yield an event for each replica that moves away from its data."""
     moved = {
-        slot: (state.slot_owners[slot].node, holding.node)
-        for slot, holding in decision.plan.slot_owners.items()
-        if slot in state.slot_owners and state.slot_owners[slot].node != holding.node
+        slot: (state.slot_owners[slot].node, owner.node)
+        for slot, owner in decision.plan.slot_owners.items()
+        if slot in state.slot_owners and state.slot_owners[slot].node != owner.node
     }
     for slot, (old, new) in moved.items():
         spec = moves.spec_for(decision.deployments, slot)
@@ -119,12 +115,9 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
             continue
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
         if data := volumes.data_on_node(node, slot, spec[1]):
-            yield PendingEvent(
-                kind="data-left-behind",
-                subject=slot,
-                text=f"moved to {new}; its data in {join_some(data)} stays on {old}",
-                parts=EventFields(node=new, peer=old),
-            )
+            text = f"moved to {new}; its data in {join_some(data)} stays on {old}"
+            parts = EventFields(node=new, peer=old)
+            yield PendingEvent(kind="data-left-behind", subject=slot, text=text, parts=parts)
 
 
 def _placed_event(ledger: Ledger, change: PlacementChange) -> PendingEvent:

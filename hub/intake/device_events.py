@@ -8,9 +8,10 @@ from edge import text_utils
 from edge.api.hub import Event
 from edge.documents import Report
 from edge.events.details import DeviceEvent, EventFields, fields_from_subject
+from edge.units import DAY
 from hub.fleet.devices import Presence
 
-MAX_QUEUED_TIME = 400 * 86400.0
+MAX_QUEUED_TIME = 400 * DAY
 """Seconds. A longer time means the clock was set meanwhile, as on boards without one.
 """
 
@@ -51,15 +52,9 @@ def from_device(event: DeviceEvent, node: str, site: str, now: float) -> Event:
 def presence_event(before: Presence, after: Presence, node: str, site: str, now: float) -> Event:
     """Return the event for a device that went offline or came back."""
     silent_for = text_utils.pluralise(round(now - before.at), "second")
-    return Event(
-        at=now,
-        happened_at=now,
-        kind="heard" if after.is_online else "silent",
-        subject=node,
-        text=f"online after {silent_for}" if after.is_online else "connection lost",
-        site=site,
-        node=node,
-    )
+    kind = "heard" if after.is_online else "silent"
+    text = f"online after {silent_for}" if after.is_online else "connection lost"
+    return _node_event(kind, text, node, site, now)
 
 
 def route_events(before: Report, after: Report, site: str, now: float) -> tuple[Event, ...]:
@@ -70,19 +65,12 @@ def route_events(before: Report, after: Report, site: str, now: float) -> tuple[
     if before.passed_on != after.passed_on:
         route = "through a neighbour" if after.passed_on else "directly"
         changes.append(f"now reaches the hub {route}")
-    if not changes:
-        return ()
-    return (
-        Event(
-            at=now,
-            happened_at=now,
-            kind="path",
-            subject=after.node,
-            text=text_utils.replace_unprintable(" and ".join(changes)),
-            site=site,
-            node=after.node,
-        ),
-    )
+    text = text_utils.replace_unprintable(" and ".join(changes))
+    return (_node_event("path", text, after.node, site, now),) if changes else ()
+
+
+def _node_event(kind: str, text: str, node: str, site: str, now: float) -> Event:
+    return Event(at=now, happened_at=now, kind=kind, subject=node, text=text, site=site, node=node)
 
 
 def _neighbour(event: DeviceEvent, node: str) -> str:

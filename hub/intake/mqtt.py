@@ -112,7 +112,7 @@ class MessageHandler(Struct, kw_only=True):
             rejected = self._reject_sender(node, leaf, message, is_revoked=bool(device))
             return MessageEffects(node=node) if is_new else rejected
         before = state.presence.get(device)
-        effects = self._dispatch(state, (node, leaf), message, now)
+        effects = self._dispatch(state, node, leaf, message, now)
         events = self._presence_events(state, node, before, now)
         if not events:
             return effects
@@ -132,10 +132,9 @@ class MessageHandler(Struct, kw_only=True):
         return (device_events.presence_event(before, after, node, site, now),)
 
     def _dispatch(
-        self, state: HubState, topic: tuple[NodeName, str], message: MqttMessage, now: float
+        self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
     ) -> MessageEffects:
         """Handle a message from an enrolled device."""
-        node, leaf = topic
         self.traffic.count(node, leaf, len(message.topic) + len(message.payload))
         match leaf:
             case "report":
@@ -154,8 +153,7 @@ class MessageHandler(Struct, kw_only=True):
     ) -> MessageEffects:
         """Count a message from an unknown or revoked device; flag a connected one."""
         self._refuse(leaf, "revoked" if is_revoked else "unknown-device")
-        # The last will that its eviction triggers is a status, and needs no new
-        # eviction.
+        # The last will that its eviction triggers is a status, and needs no new eviction.
         is_connected = is_revoked and not message.retain and leaf != "status"
         return MessageEffects(revoked_node=node) if is_connected else NO_EFFECTS
 
@@ -182,9 +180,7 @@ class MessageHandler(Struct, kw_only=True):
         if isinstance(verdict, Known):
             return MessageEffects(is_change=came_back)
         at = 0.0 if message.retain else now
-        state.heartbeats.update(
-            neighbours.new_heartbeats(state.heartbeats, state.ledger, report, at)
-        )
+        state.heartbeats |= neighbours.new_heartbeats(state.heartbeats, state.ledger, report, at)
         return self._accept_report(state, verdict, report, now, came_back=came_back)
 
     def _accept_report(
@@ -201,27 +197,20 @@ class MessageHandler(Struct, kw_only=True):
             (before.facts, before.report.address, before.report.volumes)
             != (after.facts, report.address, report.volumes)
         )
+        previous = before.report if before else None
+        schema = schemas.reported_schema(previous.schemas) if previous else schemas.newest_schema()
+        events = self._missing_document_events(state, report, now)
         return MessageEffects(
             node=report.node,
             reported=report.device,
             needs_decision=has_changed
             or state.is_handing_over
             or any(takeovers.valid_claims(state.ledger, state.slot_owners, report, state.targets))
-            or manager.affects_rollout(
-                state.rollout_states, before.report if before else None, report
-            )
+            or manager.affects_rollout(state.rollout_states, previous, report)
             or (came_back and self._is_waited_for(state, report.device)),
-            needs_fleet_publish=schemas.reported_schema(report.schemas)
-            != (
-                schemas.reported_schema(before.report.schemas)
-                if before
-                else schemas.newest_schema()
-            ),
+            needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
             is_change=True,
-            events=(
-                *self._missing_document_events(state, report, now),
-                *self._route_events(state, before, now),
-            ),
+            events=(*events, *self._route_events(state, before, now)),
         )
 
     def _route_events(
@@ -283,9 +272,7 @@ class MessageHandler(Struct, kw_only=True):
         alarm = enrolment.clone_alarm(report, newest.report, last)
         if alarm is None or report.device in state.alarms:
             return NO_EFFECTS
-        state.alarms[report.device] = alarm
-        event = Event(at=now, kind="alarm", subject=report.node, text=alarm)
-        return MessageEffects(events=(event,), is_change=True)
+        return _raise_alarm(state, report, alarm, now)
 
     def _correct_boot_counter(
         self, state: HubState, report: Report, newest: Report, now: float
@@ -302,9 +289,7 @@ class MessageHandler(Struct, kw_only=True):
         if self.stale_reports[device] != MAX_STALE_REPORTS:
             return NO_EFFECTS
         text = f"{restored} and ignores the hub's correction: upgrade its edge-node"
-        state.alarms[device] = text
-        event = Event(at=now, kind="alarm", subject=node, text=text)
-        return MessageEffects(events=(event,), is_change=True)
+        return _raise_alarm(state, report, text, now)
 
     def _clear_restored_disk(self, state: HubState, device: str) -> None:
         """Clear the restored-disk state of a device whose report was accepted."""
@@ -322,18 +307,15 @@ class MessageHandler(Struct, kw_only=True):
             return self._refuse("status", "malformed")
         if status.state == "online":
             came_back = self._mark_online(state, node, message, now)
-            is_waited_for = came_back and self._is_waited_for(state, device)
+            needs_decision = came_back and self._is_waited_for(state, device)
+            name = "" if message.retain else node
             return MessageEffects(
-                connected="" if message.retain else node,
-                is_change=came_back,
-                needs_decision=is_waited_for,
+                connected=name, is_change=came_back, needs_decision=needs_decision
             )
         state.presence[device] = Presence(is_online=False, at=now)
         # A rollout does not wait for offline devices.
-        affects_rollout = manager.involves_device(
-            state.rollout_states, state.assignments.get(device)
-        )
-        return MessageEffects(is_change=True, needs_decision=affects_rollout)
+        is_involved = manager.involves_device(state.rollout_states, state.assignments.get(device))
+        return MessageEffects(is_change=True, needs_decision=is_involved)
 
     def _telemetry(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
@@ -396,6 +378,12 @@ class MessageHandler(Struct, kw_only=True):
         label = prefix if prefix in KNOWN_LEAVES else "message"
         self.counters[f"{label}: {reason}"] += 1
         return NO_EFFECTS
+
+
+def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> MessageEffects:
+    state.alarms[report.device] = text
+    event = Event(at=now, kind="alarm", subject=report.node, text=text)
+    return MessageEffects(events=(event,), is_change=True)
 
 
 def _record_load(

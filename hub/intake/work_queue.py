@@ -6,6 +6,7 @@ takes all pending work and then reads the current state itself.
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -28,8 +29,7 @@ class PublishBatch(Struct, frozen=True, kw_only=True):
         """Yield batches of ``size`` devices; the first has the fleet-wide topics."""
         yield replace(self, nodes=self.nodes[:size])
         for start in range(size, len(self.nodes), size):
-            nodes = self.nodes[start : start + size]
-            yield PublishBatch(nodes=nodes)
+            yield PublishBatch(nodes=self.nodes[start : start + size])
 
 
 class WorkQueue(Struct):
@@ -129,3 +129,10 @@ class ChangeNotifier:
     def next_change(self) -> asyncio.Event:
         """Return the event that the next change sets; get it before reading state."""
         return self._next
+
+
+async def wait_for_event(event: asyncio.Event, seconds: float) -> None:
+    """Wait until an event is set, but no longer than ``seconds``."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()

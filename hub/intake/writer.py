@@ -124,9 +124,9 @@ class StateWriter:
         async with self._writing():
             if self.state.ledger.trust is None:
                 request = AdoptionRequest(envelopes=envelopes, code=code, now=self.clock())
-                return await (
-                    self._replace_lost_hub(request, keys) if keys else self._adopt(request)
-                )
+                if keys:
+                    return await self._replace_lost_hub(request, keys)
+                return await self._adopt(request)
             return await self._accept_bundle(envelopes, certificate)
 
     @property
@@ -153,8 +153,7 @@ class StateWriter:
 
     def handle_message(self, message: MqttMessage) -> None:
         """Handle an MQTT message from a device."""
-        effects = self._handler.receive(self.state, message, self.clock())
-        self._apply_effects(effects)
+        self._apply_effects(self._handler.receive(self.state, message, self.clock()))
 
     async def recover_documents(self, message: MqttMessage) -> None:
         """Accept the lost documents that a device returns on the hub's request."""
@@ -175,8 +174,7 @@ class StateWriter:
         self._after_commit((), bundle)
         for refused in bundle.all_refused:
             self.backlog.record_refusal(refused, now)
-        report = self._recovery.on_documents(self.state, sender, envelopes, now)
-        if report is not None:
+        if report := self._recovery.on_documents(self.state, sender, envelopes, now):
             self.handle_message(report)
 
     async def decide(self) -> None:
@@ -270,18 +268,7 @@ class StateWriter:
         stored = await self.database.read()
         reports = {row.device: row for row in stored.reports} | self.backlog.reports
         before = self.state
-        self.state = load_state(
-            self.identity.key.public,
-            DatabaseSnapshot(
-                meta=stored.meta,
-                documents=stored.documents,
-                reports=reports.values(),
-                slot_owners=stored.slot_owners,
-                certificates=stored.certificates,
-                rollouts=stored.rollouts,
-                evidence=stored.evidence,
-            ),
-        )
+        self.state = load_state(self.identity.key.public, replace(stored, reports=reports.values()))
         self.state.presence = before.presence
         self.state.broker_since = before.broker_since
         self.state.subscribed_since = before.subscribed_since
@@ -424,8 +411,8 @@ class StateWriter:
 
     def _refuse(self, refused: Refused) -> BundleResponse:
         self.backlog.record_refusal(refused, self.clock())
-        status = bundles.http_status(refused)
-        return BundleResponse(results=(bundles.to_api_result(refused),), status=status)
+        results = (bundles.to_api_result(refused),)
+        return BundleResponse(results=results, status=bundles.http_status(refused))
 
 
 def _batch(
