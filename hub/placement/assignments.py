@@ -28,9 +28,11 @@ from edge.names import NodeName, Slot, deployment_of
 from edge.placement import volumes
 from hub.fleet.devices import DeviceStatus
 from hub.placement import colocation, fencing, moves
+from hub.placement.colocation import TakenOverSlots
 
 REPLICAS_MAX = 1024  # the limit of `edge.documents.Assignment`
 
+NO_TAKEOVERS: TakenOverSlots = MappingProxyType({})
 PreviousPlaces = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
@@ -71,7 +73,7 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """All numbered slots, including unplaced ones, because terms never decrease."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
     """Device id → a sequence number already used, if ``last`` was lost."""
-    taken_over: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = field(default_factory=dict)
+    taken_over: TakenOverSlots = field(default_factory=dict)
     """Slots that devices took over, in terms above those in ``slot_owners``."""
     reported_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The highest term reported for each slot."""
@@ -103,9 +105,7 @@ def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> As
     taken_over = _takeover_owners(current)
     previous = previous_places(current)
     known_owners = {**current.slot_owners, **taken_over}
-    places: Mapping[Slot, NodeName] = _revert_causeless_moves(
-        desired, current, previous, known_owners
-    )
+    places = _revert_causeless_moves(desired, current, previous, known_owners)
     places = _hold_for_rollout(desired, current, previous, places)
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
@@ -114,18 +114,13 @@ def plan_assignments(desired: DesiredPlacement, current: CurrentPlacement) -> As
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
     lingering = _kept_during_drain(desired, current, previous, places)
-    contents = _replicas_by_node(desired, places, owners)
     contents = {
         node: [_with_finished_runs(each, desired, current, previous, node) for each in replicas]
-        for node, replicas in contents.items()
+        for node, replicas in _replicas_by_node(desired, places, owners).items()
     }
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
-    new = {
-        slot: owner
-        for slot, owner in {**taken_over, **owners}.items()
-        if current.slot_owners.get(slot) != owner
-    }
+    new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
     return AssignmentPlan(
         assignments=tuple(_changed_assignments(desired, current, contents)),
         slot_owners=new,
@@ -158,10 +153,12 @@ def current_owner(
 def owners_by_slot(
     last: Iterable[Assignment],
     owners: Mapping[Slot, SlotOwner],
-    taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
+    taken: TakenOverSlots = NO_TAKEOVERS,
 ) -> dict[Slot, NodeName]:
     """Return each slot's owner: the device that took it over or was last assigned."""
-    assigned = {slot: _holder(owners, slot, each) for slot, each in _previous_places(last).items()}
+    assigned = {
+        slot: _holder(owners, slot, each) for slot, each in _previous_places(last, {}).items()
+    }
     return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
@@ -183,16 +180,11 @@ def _takeover_owners(current: CurrentPlacement) -> dict[Slot, SlotOwner]:
     }
 
 
-def _previous_places(
-    last: Iterable[Assignment],
-    taken: Mapping[Slot, tuple[NodeName, ReplicaPlace]] = MappingProxyType({}),
-) -> PreviousPlaces:
-    """Return the devices that were assigned or took each slot; two in a hand-over."""
+def _previous_places(last: Iterable[Assignment], taken: TakenOverSlots) -> PreviousPlaces:
     places: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
     for assignment in last:
         for place in assignment.replicas:
-            nodes = places.setdefault(Slot(place.slot), {})
-            nodes[NodeName(assignment.node)] = place
+            places.setdefault(Slot(place.slot), {})[NodeName(assignment.node)] = place
     for slot, (node, place) in taken.items():
         places.setdefault(slot, {})[node] = place
     return places
@@ -269,8 +261,8 @@ def _hold_for_rollout(
 
 
 def _without_renamed(
-    desired: DesiredPlacement, places: Mapping[Slot, NodeName]
-) -> Mapping[Slot, NodeName]:
+    desired: DesiredPlacement, places: dict[Slot, NodeName]
+) -> dict[Slot, NodeName]:
     """Return the places without old slots whose volume a new workload uses.
 
     A rollout keeps a removed workload until it is done. After a rename, two copies of a
@@ -357,8 +349,7 @@ def _fenced_slots(
         is_strict = spec is not None and spec[1].failover == "strict"
         if owner is None or owner.node == node or not is_strict:
             continue
-        why = fencing.blocking_reason(fences, slot, owner.node, node)
-        if why:
+        if why := fencing.blocking_reason(fences, slot, owner.node, node):
             waiting[slot] = (node, why)
     return waiting
 

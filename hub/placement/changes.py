@@ -52,13 +52,7 @@ def find_changes(
 
 def _previous_nodes(last: Mapping[str, Assignment], slots: set[str]) -> dict[str, str]:
     """Return the device that each of these slots was assigned to."""
-    pairs = (
-        (place.slot, each.node)
-        for each in last.values()
-        for place in each.replicas
-        if place.slot in slots
-    )
-    return dict(pairs)
+    return {p.slot: each.node for each in last.values() for p in each.replicas if p.slot in slots}
 
 
 def _has(last: Assignment | None, place: ReplicaPlace) -> bool:

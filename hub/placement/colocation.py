@@ -16,6 +16,7 @@ from edge.placement import colocation
 from hub.placement import moves
 
 TakenOverSlots = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
+"""Slot → the device that took it over, and its place as reported."""
 
 
 def keep_together(
@@ -56,8 +57,7 @@ def extend_takeovers(
             if slot not in taken or taken[slot][0] != node:
                 term = max(place.term, terms.get(slot, 0) + 1)
                 name = member.workload.name
-                member_place = replace(place, slot=slot, workload=name, term=term)
-                result[slot] = (node, member_place)
+                result[slot] = (node, replace(place, slot=slot, workload=name, term=term))
     return result
 
 

@@ -13,7 +13,7 @@ The hub does not wait for a revoked device: the operator vouches that it runs no
 The voters ignore it, which stops its replica within one lease.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from msgspec import Struct
 
@@ -54,7 +54,7 @@ def _has_released(inputs: FencingInput, slot: Slot, holder: DeviceStatus) -> boo
     if holder.is_revoked or last is None:
         return True
     is_removed = all(each.slot != slot for each in last.replicas)
-    return is_removed and _holds(holder, last)
+    return is_removed and holds_document(holder, last)
 
 
 def _has_copy(slot: Slot, status: DeviceStatus) -> bool:
@@ -67,18 +67,15 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     voters, plan = inputs.voters.get(site), inputs.plans.get(site)
     if voters is None or plan is None:
         return ""  # nothing strict runs at a site without voters
-    confirmed = _count_confirmed(inputs.statuses.values(), voters, plan)
+    devices = inputs.statuses.values()
+    confirmed = sum(each.device in voters.voters and holds_document(each, plan) for each in devices)
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
     return f"waits until most voters of site {site} have learned of the move"
 
 
-def _count_confirmed(statuses: Iterable[DeviceStatus], voters: Voters, plan: Plan) -> int:
-    return sum(each.device in voters.voters and _holds(each, plan) for each in statuses)
-
-
-def _holds(status: DeviceStatus, document: Document) -> bool:
+def holds_document(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports this document, or a newer one of its stream."""
     held = status.latest.report.held if status.latest else ()
     return any(

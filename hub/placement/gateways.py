@@ -8,7 +8,7 @@
 - The operator configures the relay's address and ports (`hub.settings`).
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import product
 
 from msgspec import Struct
@@ -65,44 +65,28 @@ def plan_gateways(
         is_full = any(len(by_site.get(e, ())) >= GATEWAYS_MAX for e in (site_a, site_b))
         if is_full or not (free or (site_a, site_b) in ports):
             continue
-        gateway_a, gateway_b = (
-            _choose_gateway(sites, site_a, site_b),
-            _choose_gateway(sites, site_b, site_a),
-        )
+        gateway_a = _choose_gateway(sites, site_a, site_b)
+        gateway_b = _choose_gateway(sites, site_b, site_a)
         if gateway_a is None or gateway_b is None:
             continue
         port = ports.get((site_a, site_b)) or free.pop()
-        outbound, inbound = (calls.get((site_a, site_b), ()), calls.get((site_b, site_a), ()))
-        ends = _link_ends(
-            sites, (site_a, gateway_a), (site_b, gateway_b), port, (outbound, inbound)
-        )
-        for site, gateway in zip((site_a, site_b), ends, strict=True):
-            by_site.setdefault(site, []).append(gateway)
+        outbound, inbound = calls.get((site_a, site_b), ()), calls.get((site_b, site_a), ())
+        for local, remote, called, allowed in (
+            (gateway_a, gateway_b, outbound, inbound),
+            (gateway_b, gateway_a, inbound, outbound),
+        ):
+            gateway = Door(
+                site=remote.site,
+                by=local.device,
+                device=remote.device,
+                number=sites.numbers[remote.device],
+                relay=sites.relay.host,
+                port=port,
+                services=called,
+                welcome=allowed,
+            )
+            by_site.setdefault(local.site, []).append(gateway)
     return {site: tuple(gateways) for site, gateways in by_site.items()}
-
-
-def _link_ends(
-    sites: GatewayInput,
-    end_a: tuple[str, DeviceStatus],
-    end_b: tuple[str, DeviceStatus],
-    port: int,
-    services: tuple[tuple[str, ...], tuple[str, ...]],
-) -> Iterator[Door]:
-    """Yield the two ends of a link between sites."""
-    for local, remote, (called, allowed) in (
-        (end_a, end_b, services),
-        (end_b, end_a, services[::-1]),
-    ):
-        yield Door(
-            site=remote[0],
-            by=local[1].device,
-            device=remote[1].device,
-            number=sites.numbers[remote[1].device],
-            relay=sites.relay.host if sites.relay else "",
-            port=port,
-            services=called,
-            welcome=allowed,
-        )
 
 
 def _calls_between_sites(

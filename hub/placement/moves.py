@@ -37,18 +37,14 @@ class PlacementTargets(Struct, frozen=True, kw_only=True):
     def with_replica_counts(self, counts: ReplicaCounts) -> "PlacementTargets":
         """Return these targets with a fixed replica count for each range."""
         after, before = (
-            {
-                name: replica_counts.with_replica_counts(each, counts)
-                for name, each in revisions.items()
-            }
+            {name: replica_counts.with_replica_counts(e, counts) for name, e in revisions.items()}
             for revisions in (self.deployments, self.previous)
         )
         return PlacementTargets(deployments=after, previous=before, rolling=self.rolling)
 
     def spec_for(self, slot: Slot) -> WorkloadSpec | None:
         """Return a slot's deployment and workload, or None if it was removed."""
-        newest = spec_for(self.deployments, slot)
-        return newest or spec_for(self.previous, slot)
+        return spec_for(self.deployments, slot) or spec_for(self.previous, slot)
 
 
 def spec_for(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:

@@ -31,7 +31,7 @@ from edge.placement import device_files
 from edge.services.policy import is_reached_via_peers
 from edge.text_utils import join_some, pluralise
 from hub.fleet.devices import DeviceStatus
-from hub.placement import gateways, moves
+from hub.placement import fencing, gateways, moves
 from hub.placement.gateways import RelayAddress
 from hub.placement.moves import PlacementTargets, WorkloadSpec
 
@@ -313,14 +313,9 @@ def _postponed_until(
         return signed_at + interval
     listed = {each.device for each in last.members}
     online = (each for each in members if each.is_reporting and each.device in listed)
-    if all(_holds(each, last) for each in online):
+    if all(fencing.holds_document(each, last) for each in online):
         return now
     return min(now + RECHECK_INTERVAL, signed_at + MAX_DELAY_FACTOR * interval)
-
-
-def _holds(status: DeviceStatus, last: Plan) -> bool:
-    held = status.latest.report.held if status.latest else ()
-    return any(each.stream == last.stream and each.version >= last.seq for each in held)
 
 
 def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
@@ -395,8 +390,5 @@ def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Fac
 
 def _ports(ports: Iterable[Port]) -> tuple[Port, ...]:
     """Return the distinct host ports in order; container ports do not matter."""
-    bare = {(port.host, port.protocol, port.address): port for port in ports}
-    return tuple(
-        Port(host=host, container=host, protocol=protocol, address=address)
-        for host, protocol, address in sorted(bare)
-    )
+    keys = sorted({(port.host, port.protocol, port.address) for port in ports})
+    return tuple(Port(host=n, container=n, protocol=kind, address=at) for n, kind, at in keys)

@@ -19,11 +19,10 @@ from edge.trust import Ledger
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.placement import colocation, moves
 from hub.placement.assignments import SlotOwner
+from hub.placement.colocation import TakenOverSlots
 from hub.placement.moves import PlacementTargets
 
 IDLE_STATES = frozenset({"waiting", "stopping"})
-TakenOverSlots = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
-"""Slot → the device that took it over, and its place as reported."""
 
 
 def find_takeovers(
@@ -55,7 +54,7 @@ def valid_claims(
         if not is_newer or replica.state in IDLE_STATES:
             continue
         spec = targets.spec_for(Slot(replica.slot))
-        if spec is not None and _may_hold(ledger, owner, report, (replica.slot, spec[1])):
+        if spec is not None and _may_hold(ledger, owner, report, replica.slot, spec[1]):
             yield replica
 
 
@@ -73,9 +72,8 @@ def highest_terms(reports: Iterable[Report]) -> dict[Slot, int]:
 
 
 def _may_hold(
-    ledger: Ledger, owner: SlotOwner | None, report: Report, entry: tuple[str, Workload]
+    ledger: Ledger, owner: SlotOwner | None, report: Report, slot: str, workload: Workload
 ) -> bool:
-    slot, workload = entry
     if not moves.can_fail_over(workload, slot):
         return False
     device = report.device

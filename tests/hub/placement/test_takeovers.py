@@ -11,6 +11,7 @@ from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
 from hub.placement.assignments import AssignmentPlan, SlotOwner
+from hub.placement.colocation import TakenOverSlots
 from hub.placement.moves import PlacementTargets
 from hub.store.state import HubState
 from tests.support import builders
@@ -40,7 +41,7 @@ def holding(node: str = "n1", term: int = 1) -> dict[Slot, SlotOwner]:
 
 def learn(
     ledger: Ledger, holdings: dict[Slot, SlotOwner], reports: Iterable[Report]
-) -> takeovers.TakenOverSlots:
+) -> TakenOverSlots:
     """What the newest deployments let devices take over."""
     ground = PlacementTargets(deployments=ledger.deployments)
     return takeovers.find_takeovers(ledger, holdings, reports, ground)
