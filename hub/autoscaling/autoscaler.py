@@ -41,7 +41,7 @@ class ScaleStatus(Struct, frozen=True, kw_only=True):
 
     def describe(self, now: float) -> str:
         """Format the replica count, the range and the CPU utilisation."""
-        usage, maximum = (self.tracker.utilisation(now), slot_kinds.max_replicas(self.workload))
+        usage, maximum = self.tracker.utilisation(now), slot_kinds.max_replicas(self.workload)
         text = f"{self.size} of {self.workload.replicas}\N{EN DASH}{maximum}"
         text += "" if usage is None else f", {usage * PERCENT:.0f} %"
         return f"{text}; {self.obstacle}" if self.obstacle else text

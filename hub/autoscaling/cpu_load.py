@@ -48,7 +48,7 @@ class LoadTracker(Struct, kw_only=True):
         """Record a device's CPU usage; return whether there is a new recommendation."""
         if node not in self.replicas:
             return False
-        previous, was_known = (self.recommendation(now), self.utilisation(now) is not None)
+        previous, was_known = self.recommendation(now), self.utilisation(now) is not None
         sample = CpuSample(now, min(max(cores, 0.0), self.replicas[node] * self.cpus))
         self._cores += sample.cores - self._samples.pop(node, CpuSample(0.0, 0.0)).cores
         self._samples[node] = sample

@@ -62,9 +62,9 @@ class _BudgetUsage(Struct, frozen=True, kw_only=True):
     """All units in progress, whether they count or not."""
 
 
-def max_unavailable(rollout: Rollout, fleet: RolloutScope) -> int:
+def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
     """Return how many units may be unavailable at once because of the rollout."""
-    count = len(fleet.units)
+    count = len(scope.units)
     if not strategies.get_strategy(rollout.strategy).is_limited:
         return count
     return waves.allowed(rollout.max_unavailable, count)
@@ -72,27 +72,27 @@ def max_unavailable(rollout: Rollout, fleet: RolloutScope) -> int:
 
 def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> BudgetDecision:
     """Select the ``candidates`` that the budget allows to update now."""
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
-        for unit in fleet.units
-        if fleet.has_new_revision(unit)
+        for unit in scope.units
+        if scope.has_new_revision(unit)
         and not (unit.proved or unit.bad)
         and (not is_over or unit.slot in memory.changing)
     }
     withdrawn = frozenset(
         unit.slot
-        for unit in fleet.units
+        for unit in scope.units
         if unit.slot in changing
         and inputs.now >= inputs.deadline_from(changing[unit.slot])
         and not unit.online
-        and unit.running != fleet.version
+        and unit.running != scope.version
     )
     exempt = memory.ignored_slots.union(memory.new)
     counted = [
         unit
-        for unit in fleet.units
+        for unit in scope.units
         if unit.slot not in exempt
         and _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=is_over)
     ]
@@ -102,19 +102,19 @@ def select_updates(inputs: RolloutInput, candidates: Iterable[RolloutUnit]) -> B
 
 def select_rollbacks(inputs: RolloutInput, candidates: Sequence[RolloutUnit]) -> BudgetDecision:
     """Select the units to roll back now; unhealthy ones roll back at once."""
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
-        for unit in fleet.units
-        if unit.assigned == fleet.fallback
-        and not _is_healthy_at(unit, fleet.fallback)
+        for unit in scope.units
+        if unit.assigned == scope.fallback
+        and not _is_healthy_at(unit, scope.fallback)
         and (unit.slot in memory.changing or unit.online)
     }
     unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
-    rolled_back = {each.slot for each in candidates if _is_healthy_at(each, fleet.fallback)}
+    rolled_back = {each.slot for each in candidates if _is_healthy_at(each, scope.fallback)}
     counted = [
         unit
-        for unit in fleet.units
+        for unit in scope.units
         if unit.slot not in memory.failing
         and (
             unit.slot in unhealthy
@@ -138,12 +138,8 @@ def window_state(rollout: Rollout, now: float) -> WindowState:
     window = rollout.window
     if window is None or windows.malformed(window):
         return WindowState(window=window, now=now)
-    return WindowState(
-        window=window,
-        now=now,
-        began_at=windows.began_at(window, now),
-        opens_at=windows.opens_next(window, now),
-    )
+    began_at, opens_at = windows.began_at(window, now), windows.opens_next(window, now)
+    return WindowState(window=window, now=now, began_at=began_at, opens_at=opens_at)
 
 
 def _counts_as_unavailable(
@@ -160,16 +156,15 @@ def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutUnit]
 ) -> frozenset[str]:
     """Return the candidates that fit in the budget, in wave and hash order."""
-    rollout, fleet = inputs.rollout, inputs.scope
+    rollout, scope = inputs.rollout, inputs.scope
     # With a budget of zero, the new replica starts beside the old one.
-    free = max(1, max_unavailable(rollout, fleet)) - len(usage.counted)
+    free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
     unavailable = {unit.slot for unit in usage.counted}
     sites = _SiteLimiter(rollout, usage)
     starting: set[str] = set()
-    for units in _update_groups(fleet, candidates):
+    for units in _update_groups(scope, candidates):
         counted = [each for each in units if not _is_exempt(inputs.memory, each)]
-        # Units that are already down cost nothing, or unhealthy ones would wait for
-        # ever.
+        # Units that are already down cost nothing, or unhealthy ones would wait for ever.
         costs = sum(each.slot not in unavailable for each in counted)
         is_alone = len(units) > 1 and not (usage.counted or starting)
         if not counted:
@@ -182,15 +177,15 @@ def _select(
 
 
 def _update_groups(
-    fleet: RolloutScope, candidates: Iterable[RolloutUnit]
+    scope: RolloutScope, candidates: Iterable[RolloutUnit]
 ) -> Iterator[list[RolloutUnit]]:
     """Yield the units in update order, grouping those that change together.
 
     A group may exceed the budget; it then changes when no other unit does.
     """
     groups: dict[str, list[RolloutUnit]] = {}
-    for unit in sorted(candidates, key=lambda each: _order(fleet, each)):
-        place = colocation.group_key(unit.slot) if fleet.together else unit.slot
+    for unit in sorted(candidates, key=lambda each: _order(scope, each)):
+        place = colocation.group_key(unit.slot) if scope.together else unit.slot
         groups.setdefault(place, []).append(unit)
     yield from groups.values()
 
@@ -222,8 +217,8 @@ def _is_exempt(memory: RolloutMemory, unit: RolloutUnit) -> bool:
     return unit.is_new or unit.slot in memory.ignored_slots
 
 
-def _order(fleet: RolloutScope, unit: RolloutUnit) -> tuple[int, bool, int, str, int, str]:
-    position = lot(fleet.deployment, unit.node)
+def _order(scope: RolloutScope, unit: RolloutUnit) -> tuple[int, bool, int, str, int, str]:
+    position = lot(scope.deployment, unit.node)
     return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 
 

@@ -59,7 +59,7 @@ def _wave_text(rollout: RolloutState) -> str:
 
 def _phase_text(rollout: RolloutState, before: RolloutMemory) -> str:
     """Describe the phase that a rollout has entered."""
-    memory, fleet = rollout.step.memory, rollout.scope
+    memory, scope = rollout.step.memory, rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
     texts = {
         "rolling": "resumed" if before.phase != "waiting" else "started in its window",
@@ -67,19 +67,15 @@ def _phase_text(rollout: RolloutState, before: RolloutMemory) -> str:
         "paused": f"is paused{why}",
         "promotable": f"is ready to be promoted{why}",
         "done": f"is done{why}",
-        "going-back": f"is rolling back to {_fallback_text(rollout)}{why}",
+        "going-back": f"is rolling back to revision {scope.fallback}{why}",
         "failed": f"failed, {_rollback_text(rollout)}{why}",
         "aborted": f"was aborted, {_rollback_text(rollout)}",
     }
-    return f"revision {fleet.version} {texts[memory.phase]}"
+    return f"revision {scope.version} {texts[memory.phase]}"
 
 
 def _rollback_text(rollout: RolloutState) -> str:
     """Describe which devices have rolled back."""
     remaining = join_some(rollout.scope.nodes_on_new_revision)
     devices = f"all devices but {remaining}" if remaining else "all devices"
-    return f"{devices} rolled back to {_fallback_text(rollout)}"
-
-
-def _fallback_text(rollout: RolloutState) -> str:
-    return f"revision {rollout.scope.fallback}"
+    return f"{devices} rolled back to revision {rollout.scope.fallback}"

@@ -29,22 +29,22 @@ class FailureAnalysis(Struct, frozen=True, kw_only=True):
     blamed: tuple[RolloutUnit, ...] = ()
 
 
-def initial_memory(fleet: RolloutScope, now: float) -> RolloutMemory:
+def initial_memory(scope: RolloutScope, now: float) -> RolloutMemory:
     """Return the memory for a new rollout, or for one whose record was lost."""
-    failing = {unit.slot for unit in fleet.units if _is_failing_on_old(fleet, unit)}
+    failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
         unit.slot
-        for unit in fleet.units
-        if not (unit.proved or unit.is_new or _is_healthy_on_old(fleet, unit))
+        for unit in scope.units
+        if not (unit.proved or unit.is_new or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
     return RolloutMemory(
         since=now,
         progress_at=now,
         failing=tuple(sorted(failing)),
-        harmless=_late_failures(fleet),
+        harmless=_late_failures(scope),
         unseen=tuple(unseen),
-        control=fleet.control.version if fleet.control else 0,
+        control=scope.control.version if scope.control else 0,
     )
 
 
@@ -61,13 +61,13 @@ def _add_failure(
     analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutUnit
 ) -> FailureAnalysis:
     """Return the analysis with one more failed unit classified."""
-    memory, fleet = analysis.memory, inputs.scope
+    memory, scope = analysis.memory, inputs.scope
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
         return replace(analysis, memory=update_memory(memory, harmless=harmless))
-    if unit.slot not in memory.unseen or unit.assigned not in {0, fleet.version}:
+    if unit.slot not in memory.unseen or unit.assigned not in {0, scope.version}:
         return replace(analysis, blamed=(*analysis.blamed, unit))
-    is_rolled_back = unit.running != fleet.version
+    is_rolled_back = unit.running != scope.version
     since = memory.doubted.get(unit.slot, inputs.now)
     is_undecided = not (is_rolled_back and unit.healthy)
     if is_undecided and inputs.now < _undecided_until(inputs, unit, since):
@@ -91,14 +91,14 @@ def _undecided_until(inputs: RolloutInput, unit: RolloutUnit, since: float) -> f
     return since + (min(OLD_FAILURE_GRACE, deadline) if fails_now else deadline)
 
 
-def _refresh_memory(fleet: RolloutScope, memory: RolloutMemory) -> RolloutMemory:
+def _refresh_memory(scope: RolloutScope, memory: RolloutMemory) -> RolloutMemory:
     """Update the memory from the units' current state, dropping stale entries."""
-    units = {unit.slot: unit for unit in fleet.units}
+    units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
     healthy = {
-        slot for slot, unit in units.items() if unit.proved or _is_healthy_on_old(fleet, unit)
+        slot for slot, unit in units.items() if unit.proved or _is_healthy_on_old(scope, unit)
     }
-    unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(fleet, units[slot])}
+    unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(scope, units[slot])}
     finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
     doubted = {
         slot: since
@@ -115,27 +115,27 @@ def _refresh_memory(fleet: RolloutScope, memory: RolloutMemory) -> RolloutMemory
     )
 
 
-def _is_healthy_on_old(fleet: RolloutScope, unit: RolloutUnit) -> bool:
+def _is_healthy_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
     """Return whether a unit is healthy on its previous revision."""
-    is_on_old = not (fleet.has_new_revision(unit) or unit.bad)
+    is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.healthy
 
 
-def _is_failing_on_old(fleet: RolloutScope, unit: RolloutUnit) -> bool:
+def _is_failing_on_old(scope: RolloutScope, unit: RolloutUnit) -> bool:
     """Return whether a unit is failing on its previous revision."""
-    is_on_old = not (fleet.has_new_revision(unit) or unit.bad)
+    is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.is_failing
 
 
-def _late_failures(fleet: RolloutScope) -> tuple[str, ...]:
+def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
     """Return the failed slots of a finished rollout, which were updated late.
 
     Had there been a rollback, they would have been assigned the old revision.
     """
-    others = [unit for unit in fleet.units if unit.online and not unit.bad]
+    others = [unit for unit in scope.units if unit.online and not unit.bad]
     is_over = bool(others) and all(unit.proved for unit in others)
-    bad = [unit for unit in fleet.units if unit.bad]
-    is_marked = any(unit.assigned not in {0, fleet.version} for unit in bad)
+    bad = [unit for unit in scope.units if unit.bad]
+    is_marked = any(unit.assigned not in {0, scope.version} for unit in bad)
     return tuple(unit.slot for unit in bad) if is_over and not is_marked else ()
 
 

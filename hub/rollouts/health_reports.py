@@ -128,10 +128,10 @@ def _relevant_rollouts(
 def _select(
     sources: EvidenceSources, state: RolloutState, before: RolloutEvidence | None
 ) -> RolloutEvidence:
-    fleet, memory = state.scope, state.step.memory
-    rollout, name = state.spec.rollout, fleet.deployment
-    if before is None or before.version != fleet.version:
-        before = RolloutEvidence(version=fleet.version)
+    scope, memory = state.scope, state.step.memory
+    rollout, name = state.spec.rollout, scope.deployment
+    if before is None or before.version != scope.version:
+        before = RolloutEvidence(version=scope.version)
     waves = {
         wave: _wave_proofs(sources, state, before.waves.get(wave, ()), wave)
         for wave in range(1, memory.wave + 1)
@@ -141,9 +141,9 @@ def _select(
         bad = _still_valid(sources, bad)
         for schema in schemas.supported_schemas():
             if not any(devices.filter_readable(bad, schema)):
-                failures = _readable_results(sources, _failure_results(sources, fleet), schema)
+                failures = _readable_results(sources, _failure_results(sources, scope), schema)
                 bad += _current_proofs(sources, evidence.pick(name, rollout, 0, failures))
-    selected = RolloutEvidence(version=fleet.version, waves=waves, bad=bad)
+    selected = RolloutEvidence(version=scope.version, waves=waves, bad=bad)
     return replace(selected, stranded=_blocked_devices(sources, state, selected))
 
 
@@ -155,21 +155,21 @@ def _blocked_devices(
     Proofs from devices that were revoked since do not count, nor do those that a device
     cannot read.
     """
-    fleet, memory = state.scope, state.step.memory
+    scope, memory = state.scope, state.step.memory
     if memory.is_rollback:
         informed = {
             n for n in schemas.supported_schemas() if any(devices.filter_readable(selected.bad, n))
         }
-        waiting = () if fleet.is_aborted else fleet.nodes_on_new_revision
+        waiting = () if scope.is_aborted else scope.nodes_on_new_revision
         blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
-        return tuple(sorted(blocked - {unit.node for unit in fleet.units if unit.bad}))
+        return tuple(sorted(blocked - {unit.node for unit in scope.units if unit.bad}))
     closed = {
         (wave, schema)
         for wave in range(1, memory.wave + 1)
         for schema in schemas.supported_schemas()
         if not _is_wave_justified(state, selected, wave, schema)
     }
-    behind = (u for u in fleet.units if closed and u.running != fleet.version and not u.bad)
+    behind = (u for u in scope.units if closed and u.running != scope.version and not u.bad)
     stuck = {u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed}
     return tuple(sorted(stuck))
 
@@ -199,14 +199,14 @@ def _is_enough(state: RolloutState, proofs: Iterable[HealthProof], wave: int) ->
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(sources: EvidenceSources, fleet: RolloutScope) -> list[Seen]:
+def _failure_results(sources: EvidenceSources, scope: RolloutScope) -> list[Seen]:
     """Return the results of the devices on which the revision failed.
 
     This includes devices without a unit: the failed slot may not exist in the previous
     revision, and so has no place after the rollback starts.
     """
     results = (
-        evidence.seen(each.report, fleet.deployment, fleet.version)
+        evidence.seen(each.report, scope.deployment, scope.version)
         for device, each in sources.reports.items()
         if not sources.ledger.is_revoked(device)
     )
@@ -245,6 +245,7 @@ def _readable_results(sources: EvidenceSources, results: Iterable[Seen], schema:
 def _still_valid(
     sources: EvidenceSources, proofs: tuple[HealthProof, ...]
 ) -> tuple[HealthProof, ...]:
+    """Return the proofs whose devices are not revoked and still have the same keys."""
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
 
 
@@ -261,8 +262,7 @@ def _current_proofs(sources: EvidenceSources, nodes: Iterable[str]) -> tuple[Hea
         device = enrolled.member.device if enrolled else ""
         report = sources.cache.get(f"report/{device}")
         if enrolled and report and not sources.ledger.is_revoked(device):
-            member = enrolled.digest
-            proof = HealthProof(device=device, node=node, member=member, report=report)
+            proof = HealthProof(device=device, node=node, member=enrolled.digest, report=report)
             proofs.append(proof)
     return tuple(proofs)
 
@@ -279,10 +279,10 @@ def _needed_proofs(
     sources: EvidenceSources, name: str, status: DeviceStatus, assignment: Assignment
 ) -> Iterable[HealthProof]:
     """Return the evidence that a device needs for a change it has not made yet."""
-    fleet, selected = sources.rollouts[name].scope, sources.evidence[name]
+    scope, selected = sources.rollouts[name].scope, sources.evidence[name]
     report = status.latest.report if status.latest else None
-    running = _slots_on_new_revision(report.replicas if report else (), fleet)
-    assigned = _slots_on_new_revision(assignment.replicas, fleet)
+    running = _slots_on_new_revision(report.replicas if report else (), scope)
+    assigned = _slots_on_new_revision(assignment.replicas, scope)
     # Removing a slot of the new revision counts as a rollback too.
     updates, rolls_back = bool(assigned - running), bool(running - assigned)
     rollout = sources.rollouts[name].spec.rollout
@@ -292,13 +292,13 @@ def _needed_proofs(
 
 
 def _slots_on_new_revision(
-    replicas: Iterable[ReplicaPlace | ReplicaStatus], fleet: RolloutScope
+    replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutScope
 ) -> set[str]:
     """Return the slots that run, or are assigned, the new revision."""
     return {
         each.slot
         for each in replicas
-        if each.deployment == fleet.deployment and each.version == fleet.version
+        if each.deployment == scope.deployment and each.version == scope.version
     }
 
 

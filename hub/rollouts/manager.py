@@ -112,8 +112,8 @@ def step_all(
     for name, spec in specs.items():
         built = units.build_units(spec, snapshot, by_owner[name])
         memory = _memory(records, name, spec.newest.version)
-        stage = state_machine.step(spec.rollout, memory, built.scope, now)
-        states[name] = RolloutState(spec=spec, scope=built.scope, step=stage, pinned=built.pinned)
+        step = state_machine.step(spec.rollout, memory, built.scope, now)
+        states[name] = RolloutState(spec=spec, scope=built.scope, step=step, pinned=built.pinned)
     return states
 
 
@@ -161,14 +161,13 @@ def is_behind(states: Mapping[str, RolloutState], assigned: Assignment | None) -
 
 def lagging_nodes(states: Iterable[RolloutState]) -> list[str]:
     """Return the devices that report a different revision than they should run."""
-    return sorted(
-        {
-            unit.node
-            for state in states
-            for unit in state.scope.units
-            if state.step.versions.get(unit.slot) not in {unit.running, 0}
-        }
-    )
+    nodes = {
+        unit.node
+        for state in states
+        for unit in state.scope.units
+        if state.step.versions.get(unit.slot) not in {unit.running, 0}
+    }
+    return sorted(nodes)
 
 
 def next_wake_time(states: Iterable[RolloutState]) -> float | None:

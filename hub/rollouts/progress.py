@@ -25,9 +25,9 @@ def advance(inputs: RolloutInput, *, is_halted: bool) -> RolloutMemory:
 
     A paused rollout never completes, or devices that come back would update at once.
     """
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     wave = memory.wave if is_halted else _current_wave(inputs)
-    proved = sum(unit.proved for unit in fleet.units)
+    proved = sum(unit.proved for unit in scope.units)
     has_moved = proved > memory.proved or wave > memory.wave
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
@@ -64,23 +64,23 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutUnit]) -> Iterabl
     A unit that waits for an offline unit's share of the budget starts when that times
     out.
     """
-    fleet, changing = inputs.scope, inputs.memory.changing
-    if any(fleet.has_new_revision(unit) for unit in active):
+    scope, changing = inputs.scope, inputs.memory.changing
+    if any(scope.has_new_revision(unit) for unit in active):
         return changing.values()
-    offline = (u.slot for u in fleet.units if u.slot in changing and not u.online)
+    offline = (u.slot for u in scope.units if u.slot in changing and not u.online)
     free_at = {slot: inputs.deadline_from(changing[slot]) for slot in offline}
     return {**changing, **free_at}.values()
 
 
 def stall_reason(inputs: RolloutInput, windows: WindowTimes) -> str:
     """Describe the units that missed the progress deadline."""
-    rollout, fleet = inputs.rollout, inputs.scope
+    rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
     if not active:
         wave = inputs.memory.wave + 1
-        return f"no device in wave {wave} can verify revision {fleet.version}"
+        return f"no device in wave {wave} can verify revision {scope.version}"
     details = join_some(
-        f"{each.slot} on {each.node}: {_describe(each, is_given=fleet.has_new_revision(each))}"
+        f"{each.slot} on {each.node}: {_describe(each, is_given=scope.has_new_revision(each))}"
         for each in active
     )
     deadline = f"{rollout.progress_deadline:g} s"
@@ -93,8 +93,7 @@ def offline_units(inputs: RolloutInput) -> list[RolloutUnit]:
     return [
         unit
         for unit in inputs.scope.units
-        if unit.wave <= wave and not (unit.online or unit.proved)
-        if unit.slot not in excused
+        if unit.wave <= wave and not (unit.online or unit.proved or unit.slot in excused)
     ]
 
 
@@ -118,17 +117,17 @@ def is_promotable(inputs: RolloutInput) -> bool:
 
 
 def _current_wave(inputs: RolloutInput) -> int:
-    rollout, fleet, memory = inputs.rollout, inputs.scope, inputs.memory
+    rollout, scope, memory = inputs.rollout, inputs.scope, inputs.memory
     last = len(rollout.waves) - 1
-    wave, control = min(max(0, memory.wave), last), fleet.control
+    wave, control = min(max(0, memory.wave), last), scope.control
     if control is not None:
         wave = max(wave, min(control.wave, last))
     frontier = min((unit.wave for unit in _awaited(inputs, last)), default=last + 1)
     if wave >= min(frontier, last):
         return wave
-    results = device_results(fleet.units)
+    results = device_results(scope.units)
     while wave < min(frontier, last) and evidence.is_enough(
-        fleet.deployment, rollout, wave + 1, results
+        scope.deployment, rollout, wave + 1, results
     ):
         wave += 1
     return wave
@@ -138,9 +137,7 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutUnit]:
     """Yield the online units up to a wave that have not passed health checks."""
     excused = inputs.memory.ignored_slots
     for unit in inputs.scope.units:
-        if unit.wave > wave or unit.proved or not unit.online:
-            continue
-        if unit.slot not in excused:
+        if unit.wave <= wave and unit.online and not (unit.proved or unit.slot in excused):
             yield unit
 
 
@@ -155,11 +152,11 @@ def _is_timed(inputs: RolloutInput, windows: WindowTimes) -> bool:
 
 def _active_units(inputs: RolloutInput, windows: WindowTimes) -> list[RolloutUnit]:
     """Return the units that could pass their health checks now."""
-    fleet, wave = inputs.scope, inputs.memory.wave
+    scope, wave = inputs.scope, inputs.memory.wave
     return [
         unit
         for unit in _awaited(inputs, wave)
-        if fleet.has_new_revision(unit) or windows.get(unit.slot) == inputs.now
+        if scope.has_new_revision(unit) or windows.get(unit.slot) == inputs.now
     ]
 
 

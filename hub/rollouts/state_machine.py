@@ -26,9 +26,8 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout
 from edge.text_utils import join_some
-from hub.rollouts import budget as rollouts_budget
 from hub.rollouts import failures, progress
-from hub.rollouts.budget import BudgetDecision
+from hub.rollouts.budget import BudgetDecision, select_rollbacks, select_updates, window_state
 from hub.rollouts.failures import OLD_FAILURE_GRACE, update_memory
 from hub.rollouts.models import (
     Phase,
@@ -42,14 +41,14 @@ from hub.rollouts.progress import WindowTimes
 
 
 def step(
-    rollout: Rollout, memory: RolloutMemory | None, fleet: RolloutScope, now: float
+    rollout: Rollout, memory: RolloutMemory | None, scope: RolloutScope, now: float
 ) -> RolloutStep:
     """Advance the rollout to ``now``, in seconds since the epoch.
 
     ``memory`` is from the previous step; None for the first step or if it was lost.
     """
-    updated = memory or failures.initial_memory(fleet, now)
-    inputs = RolloutInput(rollout=rollout, scope=fleet, memory=updated, now=now)
+    updated = memory or failures.initial_memory(scope, now)
+    inputs = RolloutInput(rollout=rollout, scope=scope, memory=updated, now=now)
     inputs = replace(inputs, memory=_restart_timers(inputs))
     inputs = replace(inputs, memory=_apply_control(inputs))
     analysis = failures.analyse_failures(inputs)
@@ -80,61 +79,56 @@ def _apply_control(inputs: RolloutInput) -> RolloutMemory:
     memory = update_memory(memory, control=control.version)
     if control.action not in {"resume", "promote"}:
         return memory
-    return update_memory(
-        memory,
-        paused="",
-        accused=(),
-        harmless=(*memory.harmless, *memory.accused),
-        progress_at=inputs.now,
-    )
+    harmless = (*memory.harmless, *memory.accused)
+    return update_memory(memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now)
 
 
 def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutUnit]) -> RolloutMemory:
     """Start a rollback or pause after a failure or an abort."""
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     if memory.is_rollback:
         return memory
-    if fleet.is_aborted:
+    if scope.is_aborted:
         reason = "the operator aborted it"
         return update_memory(memory, verdict="aborted", reason=reason, changing={})
     if not blamed:
         return memory
-    reason = _failure_reason(fleet, blamed)
+    reason = _failure_reason(scope, blamed)
     if inputs.rollout.on_failure == "rollback":
         return update_memory(memory, verdict="failed", reason=reason, changing={})
     accused = tuple(unit.slot for unit in blamed)
     return update_memory(memory, paused=reason, accused=accused)
 
 
-def _failure_reason(fleet: RolloutScope, blamed: Sequence[RolloutUnit]) -> str:
+def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutUnit]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
-    failure = f"{first.slot} failed at revision {fleet.version}"
+    failure = f"{first.slot} failed at revision {scope.version}"
     return f"{failure} on {first.node}{why}{more}"
 
 
 def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     """Advance the rollback of a rollout that failed or was aborted."""
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     candidates = [
         unit
-        for unit in fleet.units
-        if unit.online and unit.can_roll_back and unit.assigned != fleet.fallback
+        for unit in scope.units
+        if unit.online and unit.can_roll_back and unit.assigned != scope.fallback
         if inputs.is_presence_known
     ]
-    budget = rollouts_budget.select_rollbacks(inputs, candidates)
-    versions = {unit.slot: _rollback_revision(fleet, unit, budget) for unit in fleet.units}
+    budget = select_rollbacks(inputs, candidates)
+    versions = {unit.slot: _rollback_revision(scope, unit, budget) for unit in scope.units}
     is_over = memory.phase == memory.verdict or _is_rollback_complete(inputs, budget)
     phase: Phase = "going-back"
     if is_over:
         phase = "aborted" if memory.verdict == "aborted" else "failed"
-    stage = _result(inputs, phase, versions, budget)
+    result = _result(inputs, phase, versions, budget)
     deadline = None if is_over else _stray_deadline(inputs)
-    return _with_wake_time(stage, inputs, deadline)
+    return _with_wake_time(result, inputs, deadline)
 
 
-def _rollback_revision(fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
+def _rollback_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
     """Return the revision that a unit runs during a rollback.
 
     A serving replica keeps running until its turn. An offline one is left alone, or a
@@ -142,23 +136,23 @@ def _rollback_revision(fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDec
     """
     if not unit.can_roll_back:
         return 0
-    is_updated = unit.running == fleet.version
+    is_updated = unit.running == scope.version
     if unit.slot in budget.starting or not is_updated:
-        return fleet.fallback
-    return unit.assigned or fleet.fallback
+        return scope.fallback
+    return unit.assigned or scope.fallback
 
 
 def _is_rollback_complete(inputs: RolloutInput, budget: BudgetDecision) -> bool:
     """Return whether every online unit is healthy on the old revision or timed out."""
-    fleet, failing = inputs.scope, frozenset(inputs.memory.failing)
+    scope, failing = inputs.scope, frozenset(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
-    for unit in fleet.units:
+    for unit in scope.units:
         if not (unit.online and unit.can_roll_back) or unit.slot in failing:
             continue
         since = budget.changing.get(unit.slot)
         is_starting = unit.slot in budget.starting  # it had already rolled back alone
-        if since is None and fleet.has_new_revision(unit) and not is_starting:
+        if since is None and scope.has_new_revision(unit) and not is_starting:
             return False
         if since is not None and inputs.now < inputs.deadline_from(since):
             return False
@@ -193,14 +187,14 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
         for unit in inputs.scope.units
         if windows.get(unit.slot) == inputs.now and inputs.is_presence_known and not is_held
     ]
-    budget = rollouts_budget.select_updates(inputs, ready)
+    budget = select_updates(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
     updated = update_memory(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
     inputs = replace(inputs, memory=updated)
     versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
-    stage = _result(inputs, phase, versions, budget)
-    return _with_deadlines(stage, inputs, windows, deadline)
+    result = _result(inputs, phase, versions, budget)
+    return _with_deadlines(result, inputs, windows, deadline)
 
 
 def _pause_reason(inputs: RolloutInput) -> str:
@@ -213,13 +207,13 @@ def _pause_reason(inputs: RolloutInput) -> str:
 
 def _window_times(inputs: RolloutInput) -> WindowTimes:
     """Return the units that are ready to update, and when their windows open."""
-    fleet, wave = inputs.scope, inputs.memory.wave
-    window = rollouts_budget.window_state(inputs.rollout, inputs.now)
+    scope, wave = inputs.scope, inputs.memory.wave
+    window = window_state(inputs.rollout, inputs.now)
     return {
         unit.slot: window.opens_for(unit)
-        for unit in fleet.units
+        for unit in scope.units
         if unit.online and unit.wave <= wave
-        if not (fleet.has_new_revision(unit) or unit.bad)
+        if not (scope.has_new_revision(unit) or unit.bad)
     }
 
 
@@ -236,21 +230,21 @@ def _phase(inputs: RolloutInput, halted: str, *, is_moving: bool, windows: Windo
 
 def _wait_reason(inputs: RolloutInput) -> str:
     """Describe what the rollout waits for besides updating devices, or return ""."""
-    fleet, memory = inputs.scope, inputs.memory
+    scope, memory = inputs.scope, inputs.memory
     if memory.verdict == "done":
-        alone = [unit.node for unit in fleet.units if unit.bad]
-        bad = f"revision {fleet.version} failed on {join_some(alone)}"
+        alone = [unit.node for unit in scope.units if unit.bad]
+        bad = f"revision {scope.version} failed on {join_some(alone)}"
         return f"{bad}, which rolled back alone" if alone else ""
     if memory.doubted:
         return f"checking whether {join_some(memory.doubted)} also fails on the old revision"
     if not inputs.is_presence_known:
         return "waiting to learn which devices are online"
-    if not fleet.units:
+    if not scope.units:
         return "no device runs it yet"
     offline = [] if progress.is_waiting(inputs) else progress.offline_units(inputs)
     names = join_some(unit.node for unit in offline)
     if progress.is_promotable(inputs):
-        both = f"revision {fleet.version} runs beside revision {fleet.fallback}"
+        both = f"revision {scope.version} runs beside revision {scope.fallback}"
         return f"{both}; offline: {names}" if offline else both
     return f"waiting for {names}: offline" if offline else ""
 
@@ -260,32 +254,26 @@ def _new_slots(inputs: RolloutInput, budget: BudgetDecision) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
 
 
-def _forward_revision(fleet: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
+def _forward_revision(scope: RolloutScope, unit: RolloutUnit, budget: BudgetDecision) -> int:
     """Return the new revision for a unit that has or gets it, else its current one."""
-    is_given = fleet.has_new_revision(unit) and unit.slot not in budget.withdrawn
+    is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
-        return fleet.version
-    if unit.can_roll_back and fleet.fallback in {unit.assigned, unit.running}:
-        return fleet.fallback
+        return scope.version
+    if unit.can_roll_back and scope.fallback in {unit.assigned, unit.running}:
+        return scope.fallback
     for version in (unit.running, unit.assigned):
-        if version not in {0, fleet.version}:
+        if version not in {0, scope.version}:
             return version
-    return fleet.fallback if unit.can_roll_back else 0
+    return scope.fallback if unit.can_roll_back else 0
 
 
 def _result(
     inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: BudgetDecision
 ) -> RolloutStep:
     memory = inputs.memory
-    is_new_phase = phase != memory.phase
-    updated = update_memory(
-        memory,
-        phase=phase,
-        since=inputs.now if is_new_phase else memory.since,
-        changing=budget.changing,
-    )
+    since = memory.since if phase == memory.phase else inputs.now
     return RolloutStep(
-        memory=updated,
+        memory=update_memory(memory, phase=phase, since=since, changing=budget.changing),
         versions=versions,
         unavailable=budget.unavailable,
         allowed=budget.allowed,
@@ -294,21 +282,20 @@ def _result(
 
 
 def _with_deadlines(
-    stage: RolloutStep, inputs: RolloutInput, windows: WindowTimes, deadline: float | None
+    result: RolloutStep, inputs: RolloutInput, windows: WindowTimes, deadline: float | None
 ) -> RolloutStep:
     """Return the result with its deadline and its next wake-up time."""
     opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
-    reported = opens_at if stage.memory.phase == "waiting" else deadline
+    reported = opens_at if result.memory.phase == "waiting" else deadline
     undecided = [at + OLD_FAILURE_GRACE for at in inputs.memory.doubted.values()]
     undecided += [inputs.deadline_from(at) for at in inputs.memory.doubted.values()]
-    return replace(
-        _with_wake_time(stage, inputs, opens_at, deadline, *undecided), deadline=reported
-    )
+    result = _with_wake_time(result, inputs, opens_at, deadline, *undecided)
+    return replace(result, deadline=reported)
 
 
-def _with_wake_time(stage: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
+def _with_wake_time(result: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
     """Return the result, set to wake at the earliest of these future times."""
     known_at = inputs.scope.presence_known_at
-    candidates = (stage.wake_at, None if math.isinf(known_at) else known_at, *times)
+    candidates = (result.wake_at, None if math.isinf(known_at) else known_at, *times)
     future = (each for each in candidates if each is not None and each > inputs.now)
-    return replace(stage, wake_at=min(future, default=None))
+    return replace(result, wake_at=min(future, default=None))

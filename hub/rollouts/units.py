@@ -84,10 +84,9 @@ class DeploymentUnits(Struct, frozen=True, kw_only=True):
 
 def take_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetView:
     """Return a snapshot of the fleet that all rollouts can share."""
-    previous = assignments.previous_places(current)
     return RolloutFleetView(
         statuses=current.statuses,
-        previous_places=previous,
+        previous_places=assignments.previous_places(current),
         current=current,
         presence_known_at=known_at,
     )
@@ -122,7 +121,7 @@ def build_units(
             is_pinned = place is not None and place.version != newest.version
             pinned |= {slot: place.version} if place and is_pinned else {}
     is_current = control is not None and control.target == newest.version
-    fleet = RolloutScope(
+    scope = RolloutScope(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
@@ -133,7 +132,7 @@ def build_units(
         control=control if is_current else None,
         is_aborted=spec.aborted == newest.version,
     )
-    return DeploymentUnits(scope=fleet, pinned=pinned)
+    return DeploymentUnits(scope=scope, pinned=pinned)
 
 
 def is_failing(status: ReplicaStatus) -> bool:
@@ -156,6 +155,7 @@ def _unit(
     reported = snapshot.reported(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
+    is_proved = status is not None and status.proved and status.version == newest.version
     return RolloutUnit(
         slot=slot,
         node=name,
@@ -166,7 +166,7 @@ def _unit(
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
         is_failing=status is not None and is_failing(status),
-        proved=_is_proved(status, newest.version) and failure is None,
+        proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_reporting,
         can_roll_back=_can_roll_back(spec, slot, device),
@@ -204,10 +204,6 @@ def _source(
     if status is None or moves.must_leave(status):
         return node, None
     return holder, nodes[holder]
-
-
-def _is_proved(status: ReplicaStatus | None, version: int) -> bool:
-    return status is not None and status.proved and status.version == version
 
 
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
