@@ -46,9 +46,8 @@ def write_backup(database: Path, target: Path, server: str = "") -> None:
         temp_file.touch(mode=files.PRIVATE_MODE)
         if server:
             config = Settings(state=database.parent, database=server)
-            database = _copy_from_server(
-                config, temp_folder / f"{target.name}.db", _public_key(contents)
-            )
+            database = temp_folder / f"{target.name}.db"
+            _copy_from_server(config, database, _public_key(contents))
         with closing(sqlite3.connect(database, timeout=BUSY_TIMEOUT_MS / 1000)) as source:
             source.execute("VACUUM INTO ?", [str(temp_file)])
         with closing(sqlite3.connect(temp_file)) as copy, copy:
@@ -108,9 +107,8 @@ def restore_backup(
             if name in contents and name != identity.KEY:
                 files.write(folder / name, contents[name])
         if server:
-            if not _copy_to_server(
-                Settings(state=folder, database=server), copy, _public_key(contents)
-            ):
+            config = Settings(state=folder, database=server)
+            if not _copy_to_server(config, copy, _public_key(contents)):
                 revoked = ()
         else:
             sqlite.remove_database(database)  # left over from a half-removed hub
@@ -142,15 +140,14 @@ def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...
     return tuple(event.text for event in batch.events)
 
 
-def _copy_from_server(config: Settings, path: Path, key: str) -> Path:
-    """Copy a PostgreSQL database into an SQLite file; return its path."""
+def _copy_from_server(config: Settings, path: Path, key: str) -> None:
+    """Copy a PostgreSQL database into an SQLite file."""
     with (
         closing(connect.open_database(config, writes=False)) as postgres,
         closing(Database(path)) as copy,
     ):
         connect.check_owner(postgres.engine.name, postgres.meta(), key)
         copy.copy_from(postgres, {})
-    return path
 
 
 def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
@@ -199,11 +196,8 @@ def _temp_folder(folder: Path) -> Iterator[Path]:
 
 
 def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
 
 
 @contextmanager

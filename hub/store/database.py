@@ -32,19 +32,10 @@ from hub.placement.assignments import SlotOwner
 from hub.rollouts.health_reports import RolloutEvidence
 from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutMemory
+from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
 from hub.store.records import DocumentRow, ReportRow, WriteBatch
-from hub.store.tables import (
-    CERTIFICATES,
-    DOCUMENTS,
-    EVENTS,
-    EVIDENCE,
-    META_VALUES,
-    METADATA,
-    PLACEMENTS,
-    REPORTS,
-    ROLLOUTS,
-)
+from hub.store.tables import CERTIFICATES, DOCUMENTS, EVENTS, META_VALUES, METADATA, REPORTS
 
 SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
@@ -110,7 +101,7 @@ class Database:
                     connection.execute(sa.insert(table), [*map(_without_nul, rows)])
             for table in (DOCUMENTS, EVENTS):
                 self.engine.reset_sequence(connection, table)
-            _upsert(connection, META_VALUES, _value_rows(WriteBatch(meta=meta)))
+            _upsert(connection, META_VALUES, _meta_rows(meta))
 
     def dump_rows(self) -> Generator[tuple[sa.Table, list[dict[str, Any]]], None, None]:
         """Yield all rows of one snapshot, in batches."""
@@ -125,23 +116,18 @@ class Database:
         """Write a batch durably and atomically."""
         with self.engine.transaction("write") as connection:
             _write_documents(connection, batch.documents)
-            _upsert(connection, PLACEMENTS, _placement_rows(batch))
-            _upsert(connection, CERTIFICATES, _certificate_rows(batch))
-            _upsert(connection, REPORTS, _report_rows(batch))
-            _upsert(connection, META_VALUES, _value_rows(batch))
-            _upsert(connection, ROLLOUTS, _rollout_rows(batch))
-            _upsert(connection, EVIDENCE, _evidence_rows(batch))
+            _write_records(connection, batch)
             _write_events(connection, batch.events)
 
     def documents(self) -> tuple[DocumentRow, ...]:
         """Return all stored documents, in the order they were accepted."""
         query = sa.select(DOCUMENTS).order_by(DOCUMENTS.c.id)
-        return tuple(_stored(row) for row in self._read(query))
+        return tuple(_document_row(row) for row in self._read(query))
 
     def reports(self) -> tuple[ReportRow, ...]:
         """Return the newest report of each device."""
         query = sa.select(REPORTS).order_by(REPORTS.c.device)
-        return tuple(_report(row) for row in self._read(query))
+        return tuple(_report_row(row) for row in self._read(query))
 
     def documents_after(self, number: int) -> dict[int, DocumentRow]:
         """Return the documents after a row id, by row id.
@@ -150,7 +136,7 @@ class Database:
         """
         query = sa.select(DOCUMENTS).where(DOCUMENTS.c.id > number)
         rows = self._read(query.order_by(DOCUMENTS.c.id))
-        return {row["id"]: _stored(row) for row in rows}
+        return {row["id"]: _document_row(row) for row in rows}
 
     def changed_reports(self, known: Mapping[str, float]) -> tuple[ReportRow, ...]:
         """Return the reports whose timestamp differs from the one in ``known``.
@@ -162,11 +148,11 @@ class Database:
         new = [device for device, at in times if known.get(device) != at]
         batches = (new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH))
         queries = (sa.select(REPORTS).where(REPORTS.c.device.in_(e)) for e in batches)
-        return tuple(_report(row) for query in queries for row in self._read(query))
+        return tuple(_report_row(row) for query in queries for row in self._read(query))
 
     def slot_owners(self) -> dict[Slot, SlotOwner]:
         """Return the current or last owner of each numbered slot."""
-        rows = self._read(sa.select(PLACEMENTS))
+        rows = self._read(sa.select(tables.PLACEMENTS))
         return {
             Slot(row["slot"]): SlotOwner(node=NodeName(row["node"]), term=row["term"])
             for row in rows
@@ -174,13 +160,13 @@ class Database:
 
     def rollouts(self) -> dict[str, RolloutRecord]:
         """Return the stored rollout records, skipping damaged ones."""
-        rows = self._read(sa.select(ROLLOUTS))
+        rows = self._read(sa.select(tables.ROLLOUTS))
         records = {row["deployment"]: _rollout_record(row) for row in rows}
         return {name: record for name, record in records.items() if record}
 
     def evidence(self) -> dict[str, RolloutEvidence]:
         """Return the stored rollout evidence; damaged entries are selected again."""
-        rows = self._read(sa.select(EVIDENCE))
+        rows = self._read(sa.select(tables.EVIDENCE))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
         return {name: each for name, each in decoded.items() if each}
 
@@ -307,30 +293,25 @@ def _upsert(connection: Connection, table: sa.Table, rows: Sequence[Mapping[str,
     connection.execute(sa.insert(table), cleaned)
 
 
-def _placement_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [
-        {"slot": slot, "node": owner.node, "term": owner.term}
-        for slot, owner in batch.slot_owners.items()
+def _write_records(connection: Connection, batch: WriteBatch) -> None:
+    """Write the parts of a batch that replace earlier rows with the same key."""
+    owners = [{"slot": slot, **structs.asdict(each)} for slot, each in batch.slot_owners.items()]
+    issued = [{**structs.asdict(each), "serial": f"{each.serial:x}"} for each in batch.certificates]
+    reports = [{**asdict(each), "instances": " ".join(each.instances)} for each in batch.reports]
+    rollouts = [
+        {"deployment": name, "version": each.version, "memory": msgspec.json.encode(each.memory)}
+        for name, each in batch.rollouts.items()
     ]
-
-
-def _certificate_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [{**structs.asdict(each), "serial": f"{each.serial:x}"} for each in batch.certificates]
-
-
-def _report_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [{**asdict(each), "instances": " ".join(each.instances)} for each in batch.reports]
-
-
-def _rollout_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [
-        {
-            "deployment": name,
-            "version": record.version,
-            "memory": msgspec.json.encode(record.memory),
-        }
-        for name, record in batch.rollouts.items()
+    evidence = [
+        {"deployment": name, "version": each.version, "proofs": msgspec.json.encode(each)}
+        for name, each in batch.evidence.items()
     ]
+    _upsert(connection, tables.PLACEMENTS, owners)
+    _upsert(connection, CERTIFICATES, issued)
+    _upsert(connection, REPORTS, reports)
+    _upsert(connection, META_VALUES, _meta_rows(batch.meta))
+    _upsert(connection, tables.ROLLOUTS, rollouts)
+    _upsert(connection, tables.EVIDENCE, evidence)
 
 
 def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
@@ -341,13 +322,6 @@ def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
     return RolloutRecord(version=row["version"], memory=memory)
 
 
-def _evidence_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [
-        {"deployment": name, "version": evidence.version, "proofs": msgspec.json.encode(evidence)}
-        for name, evidence in batch.evidence.items()
-    ]
-
-
 def _evidence(row: Mapping[str, Any]) -> RolloutEvidence | None:
     try:
         evidence = msgspec.json.decode(row["proofs"], type=RolloutEvidence)
@@ -356,8 +330,8 @@ def _evidence(row: Mapping[str, Any]) -> RolloutEvidence | None:
     return evidence if all(each.report.is_intact for each in evidence.proofs) else None
 
 
-def _value_rows(batch: WriteBatch) -> list[dict[str, object]]:
-    return [{"key": key, "value": value} for key, value in batch.meta.items()]
+def _meta_rows(meta: Mapping[str, str]) -> list[dict[str, object]]:
+    return [{"key": key, "value": value} for key, value in meta.items()]
 
 
 def _write_events(connection: Connection, events: Sequence[Event]) -> None:
@@ -380,7 +354,7 @@ def _without_nul(row: Mapping[str, object]) -> dict[str, object]:
     }
 
 
-def _stored(row: Mapping[str, Any]) -> DocumentRow:
+def _document_row(row: Mapping[str, Any]) -> DocumentRow:
     return DocumentRow(
         kind=row["kind"],
         stream=row["stream"],
@@ -391,5 +365,5 @@ def _stored(row: Mapping[str, Any]) -> DocumentRow:
     )
 
 
-def _report(row: Mapping[str, Any]) -> ReportRow:
+def _report_row(row: Mapping[str, Any]) -> ReportRow:
     return ReportRow(**{**row, "instances": tuple(row["instances"].split())})

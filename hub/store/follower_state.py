@@ -24,7 +24,7 @@ class FollowerState:
 
     def sync(self) -> HubState:
         """Return the state, updated with the documents and reports since last time."""
-        changes = self._read_changes()
+        changes = self._read_changes()  # may replace the state
         return state.catch_up(self._state, changes)
 
     def load_all(self) -> HubState:

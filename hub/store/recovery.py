@@ -124,12 +124,8 @@ class RecoveryTracker(Struct, kw_only=True):
             # A hub document with a higher term but a lower number has replaced it.
             is_replaced = cached and len(cached.counter) > 1 and number == cached.counter[-1]
             is_match = request and (is_replaced or number >= request.held.version)
-            if (
-                request
-                and is_match
-                and device in request.devices
-                and self._is_lost(cache, request.held)
-            ):
+            is_asked = request and is_match and device in request.devices
+            if request and is_asked and self._is_lost(cache, request.held):
                 self.refused[stream] = request.held
         self._drop_fulfilled(cache)
 

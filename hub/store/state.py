@@ -218,8 +218,7 @@ class HubState(Struct, kw_only=True):
 
     def add_own_document(self, document: Document, digest: str, envelope: bytes) -> None:
         """Add a document that the hub has just signed."""
-        own = Known(document=document, digest=digest, envelope=envelope)
-        self.ledger.record(own)
+        self.ledger.record(Known(document=document, digest=digest, envelope=envelope))
         self._index(document, digest, envelope)
 
     def add_report(self, report: Report, at: float, facts: model.Facts | None) -> None:
@@ -255,7 +254,9 @@ class HubState(Struct, kw_only=True):
     def _index(self, document: Document, digest: str, envelope: bytes) -> None:
         self.cache.put(document, digest, envelope)
         if isinstance(document, Assignment | Plan | Beacon):
-            self._learn_term(min(document.term, TERM_MAX))
+            term = min(document.term, TERM_MAX)
+            if term > self.term:
+                self.term, self.stale_terms = term, self.stale_terms | {self.term}
         if isinstance(document, Assignment):
             self.assignments[document.device] = document
         if isinstance(document, Control) and document.action == "abort":
@@ -263,10 +264,6 @@ class HubState(Struct, kw_only=True):
             self.aborted[document.name] = max(document.target, before)
         if isinstance(document, Plan):
             self._record_dependencies(document, digest)
-
-    def _learn_term(self, term: int) -> None:
-        if term > self.term:
-            self.term, self.stale_terms = term, self.stale_terms | {self.term}
 
     def _record_dependencies(self, plan: Plan, digest: str) -> None:
         self.plan_dependencies[digest] = plan_dependencies(self.ledger, self.cache, plan)
@@ -292,11 +289,8 @@ class DatabaseSnapshot(Struct, frozen=True, kw_only=True):
 
 def load_state(hub: str, stored: DatabaseSnapshot) -> HubState:
     """Build the hub's state from the database, verifying every document again."""
-    ledger = Ledger(
-        fleet=stored.meta.get(FLEET_KEY, ""),
-        anchor=stored.meta.get(ANCHOR_KEY, ""),
-        counts_uses=True,
-    )
+    fleet, anchor = stored.meta.get(FLEET_KEY, ""), stored.meta.get(ANCHOR_KEY, "")
+    ledger = Ledger(fleet=fleet, anchor=anchor, counts_uses=True)
     return catch_up(HubState(hub=hub, ledger=ledger), stored)
 
 
@@ -331,8 +325,6 @@ def _replay(state: HubState, stored: DocumentRow) -> None:
     match judge(stored.envelope, state.ledger, None):
         case Accepted() as accepted:
             state.add_document(accepted)
-        case Known():
-            pass
         case Refused():
             state.damaged.append(stored.stream)
             kind, _, device = stored.stream.partition("/")

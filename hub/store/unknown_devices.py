@@ -38,7 +38,8 @@ class UnknownDevices:
 
     def request_identity(self, node: str, message: MqttMessage, until: float, now: float) -> bool:
         """Ask an unknown device for its documents; return whether it was asked."""
-        if now < self.distrusted.get(node, 0.0) or self._is_full(node):
+        is_full = node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
+        if now < self.distrusted.get(node, 0.0) or is_full:
             return False
         report = parse_unverified_report(message.payload)
         if report is None or report.node != node or not _identity_streams(report):
@@ -74,9 +75,6 @@ class UnknownDevices:
             self.mark_answered(node, distrust_until, is_known=False)
         return tuple(expired)
 
-    def _is_full(self, node: str) -> bool:
-        return node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
-
 
 def parse_unverified_report(data: bytes) -> Report | None:
     """Parse a report without checking its signature; None if it is not a report."""
@@ -91,11 +89,8 @@ def parse_unverified_report(data: bytes) -> Report | None:
 def _identity_streams(report: Report) -> tuple[str, ...]:
     """Return the identity streams to request, if it has its member document."""
     identity = {f"member/{report.device}", f"node/{report.device}", "trust", "revocation"}
-    listed = [
-        each.stream
-        for each in report.held
-        if each.stream in identity or each.stream.startswith("voucher/")
-    ]
+    streams = (each.stream for each in report.held)
+    listed = [stream for stream in streams if stream in identity or stream.startswith("voucher/")]
     if f"member/{report.device}" not in listed:
         return ()
     return tuple(kinds.in_verification_order(listed)[:STREAMS_MAX])

@@ -60,5 +60,4 @@ class WriteBuffer(Struct, kw_only=True):
 
     def requeue(self, events: Iterable[Event]) -> None:
         """Requeue events that could not be written."""
-        newer = self.events
-        self.events = deque([*events, *newer], maxlen=EVENTS_MAX)
+        self.events = deque([*events, *self.events], maxlen=EVENTS_MAX)
