@@ -19,7 +19,8 @@ from netmesh.view import MeshView
 ClaimState = Literal["prepared", "starting", "running"]
 """``prepared``: ready to start, but waiting for the lease of a ``strict`` slot."""
 MAX_CLAIM_BYTES = 64  # a real claim has about 30
-STATE_CODES = {"prepared": 0, "starting": 1, "running": 2}
+STATES: tuple[ClaimState, ...] = ("prepared", "starting", "running")
+"""A state is encoded as its index here."""
 
 
 class _Body(msgspec.Struct, frozen=True, array_like=True):
@@ -57,13 +58,8 @@ def encode(claim: Claim) -> bytes:
     The first release cannot read a claim with ``ended`` and would treat the slot as
     free. Only jobs have that field, and that release does not run jobs.
     """
-    body = (
-        claim.term,
-        claim.version,
-        STATE_CODES[claim.state],
-        claim.is_healthy,
-        float(round(claim.running_for, 1)),
-    )
+    state, running_for = STATES.index(claim.state), float(round(claim.running_for, 1))
+    body = (claim.term, claim.version, state, claim.is_healthy, running_for)
     return msgspec.msgpack.encode((*body, claim.ended) if claim.ended else body)
 
 
@@ -75,13 +71,12 @@ def decode(device: str, slot: str, body: bytes) -> Claim | None:
         fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    states: tuple[ClaimState, ...] = ("prepared", "starting", "running")
     return Claim(
         slot=Slot(slot),
         device=device,
         term=fields.term,
         version=fields.version,
-        state=states[fields.state],
+        state=STATES[fields.state],
         is_healthy=fields.is_healthy,
         running_for=fields.running_for,
         ended=fields.ended,

@@ -47,12 +47,8 @@ def find_groups(movable: Mapping[Slot, MovableSlot]) -> dict[Slot, tuple[Slot, .
     groups: dict[Slot, tuple[Slot, ...]] = {}
     for slot, entry in movable.items():
         if entry.co_located:
-            slots = tuple(
-                sorted(
-                    member
-                    for member, _ in colocation.colocated_slots(entry.placement_request, slot)
-                )
-            )
+            members = colocation.colocated_slots(entry.placement_request, slot)
+            slots = tuple(sorted(member for member, _ in members))
             groups[slots[0]] = slots
     return groups
 
@@ -119,9 +115,9 @@ def expand_groups(
         standby=standby,
         claims=claims,
         events=tuple(
-            replace(claim, subject=slot)
-            for claim in outcome.events
-            for slot in groups.get(Slot(claim.subject), (claim.subject,))
+            replace(event, subject=slot)
+            for event in outcome.events
+            for slot in groups.get(Slot(event.subject), (event.subject,))
         ),
     )
 
@@ -140,11 +136,11 @@ def _combine(replicas: list[LocalReplicaState]) -> LocalReplicaState:
 
 def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
     """Return a view in which a claim to any slot of a group claims the first."""
-    rumours = {
+    gossip = {
         device: {**_first_slot_claims(entries, groups), **entries}
         for device, entries in view.gossip.items()
     }
-    return replace(view, gossip=rumours)
+    return replace(view, gossip=gossip)
 
 
 def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -> dict[str, bytes]:

@@ -35,7 +35,6 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
-from netmesh.view import Peer
 from node.desired.site_config import MovableSlot
 from node.failover import claims
 from node.failover.claims import Claim
@@ -62,14 +61,10 @@ def choose_winner(policy: Rejoin, contenders: Iterable[Contender], original: str
         for contender in ordered:
             if contender.device == original:
                 return contender
-    by_term = max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
-    if policy != "keep_longest":
-        return by_term
-    longest = max(contender.running_for for contender in ordered)
-    tied = [
-        contender for contender in ordered if contender.running_for >= longest - UPTIME_TOLERANCE
-    ]
-    return max(tied, key=lambda contender: (contender.term, _device_hash(contender.device)))
+    if policy == "keep_longest":
+        longest = max(contender.running_for for contender in ordered)
+        ordered = [each for each in ordered if each.running_for >= longest - UPTIME_TOLERANCE]
+    return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
 def break_tie(contenders: Iterable[Contender]) -> Contender:
@@ -147,11 +142,11 @@ class ConflictResolver(Struct, kw_only=True):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
             return []
-        best = max(better, key=lambda each: (each.term, each.device))
+        best = max(better, key=_by_term)
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"now owned by {self._name(best.device)} in term {best.term}"
+        text = f"now owned by {self.snapshot.name_of(best.device)} in term {best.term}"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
@@ -232,9 +227,8 @@ class ConflictResolver(Struct, kw_only=True):
         ]
         if self.ownership.raise_count(slot, self.now) >= RAISES_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
-        original = owner.original or self.me
         policy = movable.workload.rejoin
-        return choose_winner(policy, (mine, *others), original).device
+        return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[Claim]) -> list[FailoverEvent]:
         """Raise the term against an unproven claim, a limited number of times."""
@@ -247,7 +241,7 @@ class ConflictResolver(Struct, kw_only=True):
             return []
         self.ownership.raise_term(slot, highest + 1)
         self.ownership.record_raise(slot, self.now)
-        names = ", ".join(self._name(each.device) for each in rivals)
+        names = ", ".join(self.snapshot.name_of(each.device) for each in rivals)
         text = f"kept here in term {highest + 1}; {names} was also running it"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
@@ -255,7 +249,7 @@ class ConflictResolver(Struct, kw_only=True):
         if claim.term <= self.ownership.term(slot) or not self._may_yield(slot, claim):
             return []
         self.ownership.update_owner(slot, claim.device, claim.term)
-        text = f"yielded to {self._name(claim.device)} in term {claim.term} ({why})"
+        text = f"yielded to {self.snapshot.name_of(claim.device)} in term {claim.term} ({why})"
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: Claim) -> bool:
@@ -300,9 +294,6 @@ class ConflictResolver(Struct, kw_only=True):
         peer = self.snapshot.view.peers.get(device)
         return peer is not None and peer.state in REACHABLE_STATES
 
-    def _name(self, device: str) -> str:
-        return display_name(self.snapshot.view.peers.get(device), device)
-
 
 def record_revisions(ownership: OwnershipTable, claimed: ClaimsBySlot) -> None:
     """Record the revisions and finished job runs that the slots' owners claim."""
@@ -333,11 +324,6 @@ def is_drained(snapshot: FailoverInput, device: str) -> bool:
     """Return whether an operator has drained a device."""
     node = snapshot.nodes.get(device)
     return node is not None and node.scheduling == "drained"
-
-
-def display_name(peer: Peer | None, device: str) -> str:
-    """Return a peer's name, or its device id if the peer is unknown."""
-    return peer.name if peer else device
 
 
 def _by_term(claim: Claim) -> tuple[int, str]:

@@ -37,7 +37,7 @@ from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import AddressedLeaseMessage
 from node.lease.protocol import Lease, LeaseNote, Voter
 from node.rollout import budget_messages
-from node.rollout.disruption_budget import PeerMessage as Letter
+from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import SlotOwnership
 from node.rollout.update_permits import UpdatePermits
 
@@ -94,7 +94,7 @@ class FailoverLoop:
     site_config: SiteConfig = field(init=False)
     failover: FailoverMachine = field(init=False)
     permits: PermitExchange = field(init=False)
-    _permit_inbox: deque[Letter] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
+    _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=INBOX_MAX))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: RouteReporter = field(init=False)
     _fault_announcer: podman_faults.FaultAnnouncer = field(init=False)
@@ -115,29 +115,20 @@ class FailoverLoop:
         now = self.clock()
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
-        voter = Voter(
-            me=self.agent.device.identity.device,
-            longest_lease=saved.longest,
-            terms=dict(saved.promised),
-            notes={slot: LeaseNote(*each) for slot, each in saved.notes.items()},
-        )
-        self.failover = FailoverMachine(
-            me=voter.me,
-            started_at=now,
-            voter=voter,
-            ownership=OwnershipTable(owners=dict(saved.owners)),
-        )
-        name = self.agent.device.name
-        self.permits = PermitExchange(
-            agent=self.agent,
-            mesh=self.mesh,
-            switches=UpdatePermits(me=voter.me, name=name, started_at=now),
-        )
+        me = self.agent.device.identity.device
+        notes = {slot: LeaseNote(*each) for slot, each in saved.notes.items()}
+        voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
+        ownership = OwnershipTable(owners=dict(saved.owners))
+        self.failover = FailoverMachine(me=me, started_at=now, voter=voter, ownership=ownership)
+        permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
+        self.permits = PermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = RouteReporter(interval=self.forward_interval)
         self._fault_announcer = podman_faults.FaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
-        if not self._restore_promises():
-            voter.abstain(now)
+        if (promises := self.store.read_promises()) is None:
+            voter.abstain(now)  # the promises made since boot are unknown
+        else:
+            voter.promises.update(promises)
         self._restore_leases()
 
     async def run(self) -> None:
@@ -349,6 +340,7 @@ class FailoverLoop:
         offered, status = agent.offered_slots(), agent.device_status()
         owned = config.permanent_slots(self.failover.ownership.owners)
         movable = config.movable({*config.planned, *offered, *owned})
+        is_active = status.scheduling == "active"
         own_fault = {self.failover.me: agent.facts.trouble}
         return FailoverInput(
             view=view,
@@ -361,9 +353,7 @@ class FailoverLoop:
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in movable},
             voters=agent.ledger.voters.get(status.site),
-            can_take_over=status.is_ready
-            and not status.is_revoked
-            and status.scheduling == "active",
+            can_take_over=status.is_ready and not status.is_revoked and is_active,
             is_leaving=self.is_leaving or status.scheduling == "drained",
         )
 
@@ -415,7 +405,7 @@ class FailoverLoop:
             else:
                 self.mesh.announce(slot, body)
 
-    def _step_permits(self, messages: list[Letter], view: MeshView) -> float | None:
+    def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
         """Request update permits from the neighbours; return when to step again."""
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
         inputs = PermitSiteInput(view=view, site_config=self.site_config, owners=owners)
@@ -434,8 +424,7 @@ class FailoverLoop:
         try:
             self._write_guard_files(self.outcome)
         except StoreError as error:
-            # The guard's earlier deadline still applies, so it kills the replica in
-            # time.
+            # The guard's earlier deadline still applies, so it kills the replica in time.
             self.agent.emit_event("failed", "leases", str(error))
             return False
         return True
@@ -446,8 +435,7 @@ class FailoverLoop:
             held = outcome.leases.get(slot)
             if held is None:
                 if self._local_replica(slot).is_running:
-                    # After a suspend the lease may have expired while the guard still
-                    # sleeps.
+                    # After a suspend the lease may have expired while the guard still sleeps.
                     self.leases.has_seen(self.clock())
                 elif slot not in outcome.owned:
                     self.leases.remove(slot)
@@ -478,14 +466,6 @@ class FailoverLoop:
         except StoreError as error:
             self.agent.emit_event("failed", "store", str(error))
             return False
-        return True
-
-    def _restore_promises(self) -> bool:
-        """Restore this boot's promises; return False if they are unknown."""
-        promises = self.store.read_promises()
-        if promises is None:
-            return False
-        self.failover.voter.promises.update(promises)
         return True
 
     def _restore_leases(self) -> None:

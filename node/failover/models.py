@@ -55,6 +55,11 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     is_leaving: bool = False
     """Whether this device is handing over its slots before it stops."""
 
+    def name_of(self, device: str) -> str:
+        """Return a peer's name, or its device id if the peer is unknown."""
+        peer = self.view.peers.get(device)
+        return peer.name if peer else device
+
     def is_stuck(self, me: str, slot: Slot) -> bool:
         """Return whether a local slot is unhealthy while Podman is not working.
 

@@ -13,10 +13,11 @@ from msgspec import Struct, field
 from edge.errors import WireError
 from edge.names import Counter, Seconds, Short, Slot, SlotName, Text
 from edge.trust.versions import VERSION_JUMP_MAX
+from edge.units import MIB
 
 CONFLICT_WINDOW = 10.0
 """Maximum seconds between two term raises that belong to the same conflict."""
-STATE_FILE_MAX = 1024 * 1024  # bytes; 1,024 slots are about 150 KiB
+STATE_FILE_MAX = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
 class SlotOwner(
@@ -70,6 +71,12 @@ class OwnershipTable(Struct):
     raised: dict[Slot, tuple[int, float]] = field(default_factory=dict)
     """How many times in a row this device raised a slot's term, and when last."""
 
+    versions: dict[Slot, int] = field(default_factory=dict)
+    """The revision that each slot's owner claimed; kept after the owner is gone."""
+
+    ended: dict[Slot, int] = field(default_factory=dict)
+    """For jobs, the finished runs that the owner claimed; kept after it is gone."""
+
     def copy(self) -> "OwnershipTable":
         """Return a copy to revert to if saving fails."""
         return OwnershipTable(
@@ -78,12 +85,6 @@ class OwnershipTable(Struct):
             rivals={slot: {*devices} for slot, devices in self.rivals.items()},
             raised={**self.raised},
         )
-
-    versions: dict[Slot, int] = field(default_factory=dict)
-    """The revision that each slot's owner claimed; kept after the owner is gone."""
-
-    ended: dict[Slot, int] = field(default_factory=dict)
-    """For jobs, the finished runs that the owner claimed; kept after it is gone."""
 
     def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
         """Return the revision each slot last ran; claims override the plan."""
@@ -145,8 +146,7 @@ class OwnershipTable(Struct):
 
     def raise_term(self, slot: Slot, term: int) -> None:
         """Set a higher term for a slot that this device owns."""
-        owner = self.owners[slot]
-        self.owners[slot] = msgspec.structs.replace(owner, term=term)
+        self.owners[slot] = msgspec.structs.replace(self.owners[slot], term=term)
 
     def keep_only(self, slots: Iterable[Slot]) -> None:
         """Forget slots that no deployment has any more."""

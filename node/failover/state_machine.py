@@ -16,11 +16,11 @@ from edge.placement import Load
 from netmesh.view import NEVER, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import Claim, ClaimState
-from node.failover.conflicts import ClaimsBySlot, ConflictResolver, display_name, is_drained
+from node.failover.conflicts import ClaimsBySlot, ConflictResolver, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
 from node.failover.owners import OwnershipTable, SavedState, SlotOwner
-from node.failover.reporting import events
-from node.failover.takeover_order import TakeoverRanking
+from node.failover.reporting.events import takeover_event
+from node.failover.takeover_order import IsolationState, TakeoverRanking
 from node.lease.manager import AddressedLeaseMessage, DesiredLease, LeaseManager
 from node.lease.protocol import LeaseMessage, Voter
 
@@ -99,27 +99,27 @@ class FailoverMachine:
 
     def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Decide this device's slots and claims; ``now`` uses the view's clock."""
-        events: list[FailoverEvent] = []
         self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_claims(inputs)
         conflicts.record_revisions(self.ownership, claimed)
-        events += self._apply_claims(inputs, claimed, now)
+        events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
-        mail, waits = self._step_leases(inputs, now)
+        messages, waits = self._step_leases(inputs, now)
         waits = self._startup_waits(inputs, now) | waits
         leases = self.leasing.held(now)
-        places, standby = self._places(inputs), self._standby(inputs)
+        owned = {slot: self.ownership.term(slot) for slot in self._owned_slots(inputs)}
+        standby = self._standby(inputs)
         return FailoverOutcome(
-            owned=places,
-            versions=self.ownership.last_revisions((*places, *standby), inputs.versions),
-            ended={s: self.ownership.ended[s] for s in places if s in self.ownership.ended},
+            owned=owned,
+            versions=self.ownership.last_revisions((*owned, *standby), inputs.versions),
+            ended={s: self.ownership.ended[s] for s in owned if s in self.ownership.ended},
             waits=waits,
             lapsed=self._lapsed(inputs, now),
             standby=standby,
             unschedulable=dict(self._unschedulable),
             claims=self._claims(inputs, waits),
-            messages=tuple(mail),
+            messages=tuple(messages),
             leases=leases,
             notes=self.leasing.notes(now),
             events=tuple(events),
@@ -128,16 +128,12 @@ class FailoverMachine:
 
     def _apply_hub_documents(self, inputs: FailoverInput, now: float) -> None:
         """Apply the voters, assignments and site plan from operators and the hub."""
-        strict = [
-            each.workload.lease
-            for each in inputs.movable.values()
-            if each.workload.failover == "strict"
-        ]
+        workloads = (each.workload for each in inputs.movable.values())
+        strict = [each.lease for each in workloads if each.failover == "strict"]
         self.voter.longest_lease = max([self.voter.longest_lease, *strict])
         self.leasing.set_voters(inputs.voters, now)
         self.voter.planned = frozenset(inputs.planned) if inputs.has_plan else None
-        slots = {*inputs.movable, *inputs.assigned}
-        self.ownership.keep_only(slots)
+        self.ownership.keep_only({*inputs.movable, *inputs.assigned})
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
                 self.ownership.since[slot] = now
@@ -151,8 +147,7 @@ class FailoverMachine:
                     self.ownership.since[slot] = now
         for slot, owner in self.ownership.owners.items():
             if owner.device == self.me:
-                # Owned since before this start, so any peer may have taken it
-                # meanwhile.
+                # Owned since before this start, so any peer may have taken it meanwhile.
                 self.ownership.since.setdefault(slot, NEVER)
 
     def _apply_claims(
@@ -172,22 +167,21 @@ class FailoverMachine:
             is_successor = is_higher and self._has_claim(inputs, slot, device)
             if is_successor or self._is_reclaimed(inputs, slot, device, now):
                 self.ownership.update_owner(slot, device, max(term, owner.term + 1))
-                text = f"{self._name(inputs, device)} holds the lease"
+                text = f"{inputs.name_of(device)} holds the lease"
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
                 self.ownership.raise_term(slot, term + 1)
-        return (
-            events
-            + ConflictResolver(
-                me=self.me,
-                ownership=self.ownership,
-                snapshot=inputs,
-                claimed=claimed,
-                now=now,
-                leased=frozenset(self.leasing.held(now)),
-            ).resolve()
+        leased = frozenset(self.leasing.held(now))
+        resolver = ConflictResolver(
+            me=self.me,
+            ownership=self.ownership,
+            snapshot=inputs,
+            claimed=claimed,
+            now=now,
+            leased=leased,
         )
+        return events + resolver.resolve()
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether another device has kept claiming a ``strict`` slot.
@@ -261,24 +255,22 @@ class FailoverMachine:
     ) -> list[FailoverEvent]:
         """Take over the orphaned slots for which it is this device's turn."""
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
-        brake = takeover_order.isolation_state(inputs.view)
-        events = self._isolation_events(inputs, brake, bool(rankings))
+        isolation = takeover_order.isolation_state(inputs.view)
+        events = self._isolation_events(inputs, isolation, bool(rankings))
         self._unschedulable = {}
         for slot, ranking in sorted(rankings.items()):
             if not ranking.order:
                 self._unschedulable[slot] = _unschedulable_reason(ranking)
                 events += self._unschedulable_events(inputs, slot, now)
-            elif brake != "held" and now >= self._turn_at(slot, ranking, brake):
+            elif isolation != "held" and now >= self._turn_at(slot, ranking, isolation):
                 events.append(self._take(inputs, slot, now))
         return events
 
-    def _turn_at(
-        self, slot: Slot, ranking: TakeoverRanking, brake: takeover_order.IsolationState
-    ) -> float:
+    def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: IsolationState) -> float:
         """Return when this device may take a slot; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
-        delay = takeover_order.HALF_SITE_DELAY if brake == "half" else 0.0
+        delay = takeover_order.HALF_SITE_DELAY if isolation == "half" else 0.0
         rank = ranking.order.index(self.me)
         return self._orphans[slot] + delay + rank * takeover_order.RANK_DELAY
 
@@ -286,43 +278,30 @@ class FailoverMachine:
         before = self.ownership.holder(slot)
         term = self.ownership.take_over(slot, self.me, now)
         self._orphans.pop(slot, None)
-        return events.takeover_event(inputs, slot, before, term, now)
+        return takeover_event(inputs, slot, before, term, now)
 
     def _step_leases(
         self, inputs: FailoverInput, now: float
     ) -> tuple[list[AddressedLeaseMessage], dict[Slot, str]]:
         """Acquire and renew the leases of this device's ``strict`` slots."""
-        wanted: dict[Slot, DesiredLease] = {}
-        for slot in self._owned_slots(inputs):
-            workload = inputs.movable[slot].workload
-            if workload.failover != "strict" or self._is_handed_over(inputs, slot):
-                continue
-            backoff = LEASE_BACKOFF * self._rank_among_voters()
-            term = self.ownership.term(slot)
-            wanted[slot] = DesiredLease(term=term, lease=workload.lease, backoff=backoff)
+        strict, wanted = self._strict_slots(inputs), {}
+        for slot in strict:
+            if not self._is_handed_over(inputs, slot):
+                backoff = LEASE_BACKOFF * self._rank_among_voters()
+                term, lease = self.ownership.term(slot), inputs.movable[slot].workload.lease
+                wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
         running = frozenset(slot for slot in inputs.local if self._is_running(inputs, slot))
-        mail = self.leasing.step(wanted, running, now)
+        messages = self.leasing.step(wanted, running, now)
         held = self.leasing.held(now)
-        strict = [
-            slot
-            for slot in self._owned_slots(inputs)
-            if inputs.movable[slot].workload.failover == "strict"
-        ]
         waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
-        return mail, waits
+        return messages, waits
 
     def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
         """Return whether this leaving device may release a ``strict`` slot now."""
         if not inputs.is_leaving:
             return False
-        for device, entries in inputs.view.gossip.items():
-            peer = inputs.view.peers.get(device)
-            body = entries.get(slot, b"")
-            claim = claims.decode(device, slot, body)
-            is_successor = claim is not None and claim.term > self.ownership.term(slot)
-            if peer is not None and peer.state == "alive" and is_successor:
-                return True
-        return False
+        peer_claims = (self._claim_of(inputs, slot, device) for device in inputs.view.gossip)
+        return any(each and each.term > self.ownership.term(slot) for each in peer_claims)
 
     def _rank_among_voters(self) -> int:
         order = sorted(self.voter.voters)
@@ -332,9 +311,8 @@ class FailoverMachine:
         held = self.leasing.held(now)
         return frozenset(
             slot
-            for slot in self._owned_slots(inputs)
-            if inputs.movable[slot].workload.failover == "strict"
-            and (slot not in held or self._is_handed_over(inputs, slot))
+            for slot in self._strict_slots(inputs)
+            if (slot not in held or self._is_handed_over(inputs, slot))
             and self._is_running(inputs, slot)
         )
 
@@ -391,9 +369,8 @@ class FailoverMachine:
 
     def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
         alive = {each.device for each in inputs.view.peers.values() if each.state == "alive"}
-        return frozenset(
-            alive | ({self.me} if inputs.can_take_over and not inputs.is_leaving else set())
-        )
+        is_candidate = inputs.can_take_over and not inputs.is_leaving
+        return frozenset(alive | {self.me} if is_candidate else alive)
 
     def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
         return [
@@ -402,8 +379,10 @@ class FailoverMachine:
             if owner.device == self.me and slot in inputs.movable
         ]
 
-    def _places(self, inputs: FailoverInput) -> dict[Slot, int]:
-        return {slot: self.ownership.term(slot) for slot in self._owned_slots(inputs)}
+    def _strict_slots(self, inputs: FailoverInput) -> list[Slot]:
+        """Return this device's slots that may only run under a lease."""
+        owned = self._owned_slots(inputs)
+        return [slot for slot in owned if inputs.movable[slot].workload.failover == "strict"]
 
     def _standby(self, inputs: FailoverInput) -> tuple[Slot, ...]:
         """Return the slots for which this device is a standby, and pulls images."""
@@ -467,9 +446,9 @@ class FailoverMachine:
         return min(times, default=None)
 
     def _isolation_events(
-        self, inputs: FailoverInput, brake: takeover_order.IsolationState, has_orphans: bool
+        self, inputs: FailoverInput, isolation: IsolationState, has_orphans: bool
     ) -> list[FailoverEvent]:
-        is_isolated = brake == "held" and has_orphans
+        is_isolated = isolation == "held" and has_orphans
         if is_isolated == self._is_isolated:
             return []
         self._is_isolated = is_isolated
@@ -484,7 +463,7 @@ class FailoverMachine:
     ) -> list[FailoverEvent]:
         if self._orphans.get(slot) != now:
             return []
-        holder = self._name(inputs, self.ownership.holder(slot))
+        holder = inputs.name_of(self.ownership.holder(slot))
         text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
 
@@ -492,10 +471,6 @@ class FailoverMachine:
     def _is_running(inputs: FailoverInput, slot: Slot) -> bool:
         local = inputs.local.get(slot)
         return local is not None and local.is_running
-
-    @staticmethod
-    def _name(inputs: FailoverInput, device: str) -> str:
-        return display_name(inputs.view.peers.get(device), device)
 
 
 def _unschedulable_reason(ranking: TakeoverRanking) -> str:

@@ -11,6 +11,7 @@ import msgspec
 
 from edge import files
 from edge.errors import StoreError
+from edge.units import MIB
 from node.device import checksum
 from node.failover import owners
 from node.failover.owners import SavedState
@@ -18,7 +19,7 @@ from node.lease.protocol import LeasePromise
 
 STATE_FILE = "failover.json"
 PROMISES_FILE = "promises.json"
-PROMISES_MAX = 1024 * 1024  # bytes
+PROMISES_MAX = MIB  # bytes
 
 
 class FailoverStore:
@@ -79,10 +80,5 @@ class FailoverStore:
         checksum.write(self._disk / STATE_FILE, content)
 
     def _store_promises(self, promises: Mapping[str, LeasePromise]) -> None:
-        content = msgspec.json.encode(
-            {
-                slot: (each.device, each.term, each.until, each.round)
-                for slot, each in promises.items()
-            }
-        )
-        files.write_volatile(f"{self._run}/{PROMISES_FILE}", content)
+        entries = {slot: (p.device, p.term, p.until, p.round) for slot, p in promises.items()}
+        files.write_volatile(f"{self._run}/{PROMISES_FILE}", msgspec.json.encode(entries))

@@ -1,4 +1,4 @@
-"""Mesh I/O for update permits (`node.rollout.update_permits`): inputs, gossip and messages.
+"""Exchanges update permits (`node.rollout.update_permits`) with neighbours over the mesh.
 
 Neighbours count a replica as down as soon as its permit is granted, before it stops.
 """
@@ -55,7 +55,7 @@ class PermitExchange(Struct, kw_only=True):
 
     agent: Agent
     mesh: MeshSender
-    switches: UpdatePermits
+    permits: UpdatePermits
 
     @property
     def waits(self) -> dict[Slot, str]:
@@ -70,20 +70,20 @@ class PermitExchange(Struct, kw_only=True):
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
             return PREPARING_REASON
-        return self.switches.outcome.waits.get(slot, WAITING_FOR_PERMIT)
+        return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT)
 
     def step(
         self, inputs: PermitSiteInput, messages: list[PeerMessage], now: float
     ) -> PermitStepResult:
         """Request this device's permits, and answer the neighbours' requests."""
-        before, previous_waits = self.switches.outcome, self.waits
+        before, previous_waits = self.permits.outcome, self.waits
         ready = {
             Slot(slot): each.version
             for slot, each in self.agent.disruptive_updates.items()
             if self.agent.is_update_ready(slot, each.version)
         }
-        self.switches.set_pending(ready)
-        outcome = self.switches.step(self._permit_input(inputs), messages, now)
+        self.permits.set_pending(ready)
+        outcome = self.permits.step(self._permit_input(inputs), messages, now)
         for key in sorted(before.intents.keys() - outcome.intents.keys()):
             self.mesh.withdraw(key)
         for key, body in sorted(outcome.intents.items()):

@@ -84,9 +84,9 @@ class LeaseGuard:
     def is_guarded(self, now: float) -> bool:
         """Return whether the guard's heartbeat is recent."""
         heartbeat = self._read_heartbeat()
-        return (
-            heartbeat is not None and -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
-        )
+        if heartbeat is None:
+            return False
+        return -HEARTBEAT_MAX_LEAD <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
 
     def ensure_running(self, now: float) -> None:
         """Start the guard if it is not running, and replace one that hangs.

@@ -172,8 +172,7 @@ class LeaseManager(Struct, kw_only=True):
             holder = LeaseHolder(me=self.me, slot=slot, term=want.term, lease=want.lease)
             holder.not_before = self._not_before(want.lease)
             if before is not None:
-                # A raised term continues the same ownership, so its promises still
-                # stand.
+                # A raised term continues the same ownership, so its promises still stand.
                 holder.until, holder.newest_note = before.until, before.newest_note
                 holder.not_before = before.not_before
             self.holders[slot] = holder

@@ -225,13 +225,6 @@ class Voter(Struct, kw_only=True):
         if held.round <= message.round and held.term <= message.term:
             del self.promises[message.slot]
 
-    def forget(self, slots: Iterable[str]) -> None:
-        """Forget slots that no deployment has any more."""
-        for slot in set(slots):
-            self.promises.pop(slot, None)
-            self.terms.pop(slot, None)
-            self.notes.pop(slot, None)
-
     def _objection(
         self, message: LeaseRequest, device: str, now: float
     ) -> tuple[DenialReason | None, LeasePromise | None]:

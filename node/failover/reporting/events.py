@@ -41,8 +41,7 @@ def _takeover_cause(inputs: FailoverInput, device: str) -> str:
     if peer is None:
         return f"{device} left"
     if peer.state == "alive":
-        is_drained_now = is_drained(inputs, device)
-        return f"{peer.name} {'is drained' if is_drained_now else 'does not claim it'}"
+        return f"{peer.name} {'is drained' if is_drained(inputs, device) else 'does not claim it'}"
     why = f" ({peer.reason})" if peer.reason else ""
     return f"{peer.name} is {peer.state}{why}"
 
@@ -66,11 +65,8 @@ class PeerEventTracker(Struct):
         events: list[FailoverEvent] = []
         for device, peer in sorted(view.peers.items()):
             before = self._states.get(device, "unknown")
-            if peer.state in {
-                "suspect",
-                before,
-            }:  # most suspicions are brief and not worth an event
-                continue
+            if peer.state in {"suspect", before}:
+                continue  # most suspicions are brief and not worth an event
             self._states[device] = peer.state
             parts = DeviceEventFields()
             if dead_after := _dead_after(peer):
