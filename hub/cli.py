@@ -9,11 +9,12 @@ import secrets
 import shlex
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from edge.errors import ConfigError, EdgeError
+from edge.units import DAY
 from hub import settings
 from hub.settings import FILE, Settings
 from hub.usage import SETTING_FLAGS, parser
@@ -25,6 +26,7 @@ EXIT_FAILURE, EXIT_NOT_FOUND = 1, 3
 CODE_BYTES = 15  # 120 bits, too many to guess
 ROOT_FINGERPRINT = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 PRIVATE_UMASK = 0o077  # new files are readable by their owner only
+Command = Callable[[argparse.Namespace, Settings], int]
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -53,6 +55,21 @@ def _check_unknown_variables(problems: Sequence[str], options: argparse.Namespac
         raise ConfigError("; ".join(problems))
     for problem in problems:
         print(f"warning: {problem}; ignoring it", file=sys.stderr)
+
+
+def _needs_hub(command: Command) -> Command:
+    """Decorate a command so that it fails if the state folder has no hub."""
+
+    def run(options: argparse.Namespace, config: Settings) -> int:
+        from hub.keys import identity
+
+        if identity.exists(config.state):
+            return command(options, config)
+        remedy = f"run `{settings.command_line('init', config.state)}`"
+        print(f"edge-hub: cannot find a hub in {config.state}; {remedy}", file=sys.stderr)
+        return EXIT_NOT_FOUND
+
+    return run
 
 
 def _init(options: argparse.Namespace, config: Settings) -> int:
@@ -119,39 +136,29 @@ def _install_setup(options: argparse.Namespace, config: Settings) -> Any:  # noq
     )
 
 
+@_needs_hub
 def _run(_options: argparse.Namespace, config: Settings) -> int:
     from hub import daemon
-    from hub.keys import identity
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     asyncio.run(daemon.run(_with_url(config, ())))
     return 0
 
 
+@_needs_hub
 def _status(options: argparse.Namespace, config: Settings) -> int:
     from hub.intake import adoption
     from hub.keys import identity
     from hub.store.state import FLEET_KEY
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     with _open_database(config) as store:
         meta = store.meta()
     hub_keys = identity.load(config.state)
     info = _hub_info(config, identity.fingerprint(hub_keys), meta.get(adoption.CODE_KEY, ""))
-    _print_info(
-        options,
-        config,
-        {
-            **info,
-            "key": hub_keys.key.public,
-            "fleet": meta.get(FLEET_KEY, ""),
-            "database": store.engine.name,
-            "running": _is_running(config),
-            **({"hubs": _list_hubs(options, config, meta)} if config.database else {}),
-        },
-    )
+    info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_KEY, "")
+    info["database"], info["running"] = store.engine.name, _is_running(config)
+    if config.database:
+        info["hubs"] = _list_hubs(options, config, meta)
+    _print_info(options, config, info)
     return 0
 
 
@@ -170,13 +177,12 @@ def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, st
     return f"\n{'':13}".join(lines) or "none running"
 
 
+@_needs_hub
 def _broker(options: argparse.Namespace, config: Settings) -> int:
     """Write the certificate, revocation list and rules for an external broker."""
     from hub.broker import export
     from hub.keys import identity
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     with _open_database(config) as store:
         hub_keys = identity.load(config.state)
         address = settings.parse_broker_url(config.broker_url)
@@ -193,14 +199,12 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
     return 0
 
 
+@_needs_hub
 def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     """Send a test alert to every receiver; works while the hub is running."""
     from hub.alerts.notifications import delivery, receivers
-    from hub.keys import identity
     from hub.store.state import FLEET_KEY
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     with _open_database(config) as store:
         fleet = store.meta().get(FLEET_KEY, "")
     problems = delivery.send_test_alert(config.state, fleet, time.time())
@@ -213,14 +217,12 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     return EXIT_FAILURE if any(problems.values()) else 0
 
 
+@_needs_hub
 def _backup(options: argparse.Namespace, config: Settings) -> int:
     """Back up the database, keys and settings; works while the hub is running."""
-    from hub.keys import identity
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
     advice = "keep it secret: it contains the hub's private keys"
     print(f"wrote {options.file}; {advice}", file=sys.stderr)
@@ -257,14 +259,13 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     return 0
 
 
+@_needs_hub
 def _move_database(options: argparse.Namespace, config: Settings) -> int:
     """Copy all data to another database and point ``hub.toml`` at it."""
     from hub import daemon
     from hub.keys import identity
     from hub.store import backup, move_database
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     target = settings.parse_database_url(options.target, "the command line")
     message = f"the fleet is in {settings.without_password(target) or 'SQLite'}"
     if target == config.database:
@@ -281,18 +282,16 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
     return 0
 
 
+@_needs_hub
 def _certificate(options: argparse.Namespace, config: Settings) -> int:
     """Install the dashboard's certificate; a running hub uses it within a minute."""
     from hub.dashboard import certificate
-    from hub.keys import identity
     from hub.store import backup
 
-    if not identity.exists(config.state):
-        return _report_missing_hub(config)
     now = time.time()
     ends_at = certificate.install(config.state, options.chain, options.key, now)
     backup.chown_to_owner(config.state)
-    days = f"valid for {(ends_at - now) / settings.DAY:.0f} days"
+    days = f"valid for {(ends_at - now) / DAY:.0f} days"
     where = config.dashboard or f"no URL yet: set `dashboard` in {config.state / FILE}"
     print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
     return 0
@@ -383,22 +382,11 @@ def _print_info(options: argparse.Namespace, config: Settings, info: dict[str, o
         )
 
 
-def _report_missing_hub(config: Settings) -> int:
-    init_command = settings.command_line("init", config.state)
-    problem = f"cannot find a hub in {config.state}; run `{init_command}`"
-    print(f"edge-hub: {problem}", file=sys.stderr)
-    return EXIT_NOT_FOUND
-
-
-def _flatten(errors: BaseExceptionGroup[EdgeError]) -> list[EdgeError]:
+def _flatten(error: BaseException) -> list[BaseException]:
     """Return the errors in nested exception groups."""
-    flat: list[EdgeError] = []
-    for error in errors.exceptions:
-        if isinstance(error, BaseExceptionGroup):
-            flat += _flatten(error)
-        else:
-            flat.append(error)
-    return flat
+    if isinstance(error, BaseExceptionGroup):
+        return [leaf for each in error.exceptions for leaf in _flatten(each)]
+    return [error]
 
 
 COMMANDS = {

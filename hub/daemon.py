@@ -18,7 +18,7 @@ import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from edge.errors import ConfigError, EdgeError
 from edge.names import FleetName
 from edge.trust import hubkeys
 from edge.trust.judge import CLOCK_SKEW_MAX
+from edge.units import DAY
 from hub.alerts import loop as alerts
 from hub.api import packages, server
 from hub.api.connections import forwarding
@@ -38,6 +39,7 @@ from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard.service import DashboardService
 from hub.intake import adoption
+from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import identity
 from hub.leader_election.candidate import LeaderCandidate, Leadership
@@ -74,9 +76,7 @@ RECOVERY_POLL_INTERVAL = 1.0
 """Seconds between checks whether a restored hub may resume signing."""
 DECIDE_PAUSE_FACTOR = 2.0
 """The pause after a background decision, as a multiple of the time it took."""
-UPKEEP_INTERVAL = 24 * 3600.0
 RETRY_DELAY = 1.0
-DAY = 24 * 3600.0
 
 
 def log(text: str) -> None:
@@ -90,13 +90,16 @@ async def run(settings: Settings) -> None:
     with lock_state_folder(settings.state):
         stop = _stop_signal()
         run_hub = partial(_run_hub, settings, stop)
-        while await (
-            LeaderCandidate(
-                config=settings, lead=run_hub, check=check_clock, stop=stop, log=log
-            ).run()
-            if settings.database
-            else run_hub(None)
-        ):
+        while True:
+            if settings.database:
+                candidate = LeaderCandidate(
+                    config=settings, lead=run_hub, check=check_clock, stop=stop, log=log
+                )
+                must_restart = await candidate.run()
+            else:
+                must_restart = await run_hub(None)
+            if not must_restart:
+                return
             log("restarting with the keys of the hub that this one replaces")
 
 
@@ -123,8 +126,7 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leadership: Leadersh
         )
         check_clock(writer.state, time.time())
         storage.load(writer.history, settings.state, time.time(), log)
-        # Exclude long-lived objects from garbage collection, which delays every
-        # response.
+        # Exclude long-lived objects from garbage collection, which delays every response.
         gc.freeze()
         gc.set_threshold(GC_THRESHOLD)
         await _serve(settings, writer, stop, leadership)
@@ -208,21 +210,19 @@ async def _serve(
         link = HubMqttClient(writer=writer, settings=settings, rng=SystemRandom(), log=log)
         link.check = leadership.heartbeat.confirm_lock if leadership else None
         async with asyncio.TaskGroup() as group:
-            tasks = [
-                group.create_task(coroutine)
-                for coroutine in (
-                    _flush_loop(writer),
-                    _decide_loop(writer),
-                    _certificate_loop(writer, settings, context),
-                    _announce_mdns(writer, settings),
-                    alerts.run(writer, settings.state, log),
-                    storage.save_periodically(writer.history, settings.state, time.time, log),
-                    link.run(),
-                    dashboard.serve_shared(settings, log),
-                    relay.run(writer, log),
-                    *([leadership.track_hubs(writer)] if leadership else ()),
-                )
-            ]
+            loops = (
+                _flush_loop(writer),
+                _decide_loop(writer),
+                _certificate_loop(writer, settings, context),
+                _announce_mdns(writer, settings),
+                alerts.run(writer, settings.state, log),
+                storage.save_periodically(writer.history, settings.state, time.time, log),
+                link.run(),
+                dashboard.serve_shared(settings, log),
+                relay.run(writer, log),
+                *([leadership.track_hubs(writer)] if leadership else ()),
+            )
+            tasks = [group.create_task(loop) for loop in loops]
             await _wait_for_any(stop, writer.replaced)
             api.poll.close()
             for task in tasks:
@@ -238,7 +238,7 @@ def _stop_signal() -> asyncio.Event:
 
 
 async def _wait_for_any(*events: asyncio.Event) -> None:
-    tasks = [asyncio.ensure_future(task.wait()) for task in events]
+    tasks = [asyncio.ensure_future(event.wait()) for event in events]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -257,11 +257,7 @@ async def _decide_loop(writer: StateWriter) -> None:
     loop = asyncio.get_running_loop()
     due = writer.queue.decision_due
     while True:
-        try:
-            async with asyncio.timeout(next_decision_delay(writer)):
-                await due.wait()
-        except TimeoutError:
-            pass
+        await wait_for_event(due, next_decision_delay(writer))
         due.clear()
         started = loop.time()
         if not await _try_step(writer.decide):
@@ -287,9 +283,7 @@ async def _certificate_loop(
     """
     due = writer.queue.certificate_due
     while True:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(UPKEEP_INTERVAL):
-                await due.wait()
+        await wait_for_event(due, DAY)
         due.clear()
         names = settings.certificate_names(addresses.ranked_addresses(netlink.read_network_state()))
         names += signed_host_names(writer.state)

@@ -19,7 +19,6 @@ FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
 ENV_PREFIX = "EDGE_HUB_"
 API_PORT, BROKER_PORT, RELAY_PORT = 8443, 8883, 8500
-DAY = 24 * 3600.0
 LOOPBACK = ("localhost", "127.0.0.1")
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
 POSTGRES_SCHEMES = ("postgresql://", "postgres://")
@@ -171,13 +170,8 @@ def load(
 def render_toml(settings: Settings) -> str:
     """Return a ``hub.toml`` with the settings that differ from the defaults."""
     defaults = Settings()
-    lines = [
-        f"{setting.name} = {_to_toml(getattr(settings, setting.name))}"
-        for setting in fields(Settings)
-        if setting.name != "state"
-        and getattr(settings, setting.name) != getattr(defaults, setting.name)
-    ]
-    return "".join(f"{line}\n" for line in lines)
+    changed = (key for key in KEYS if getattr(settings, key) != getattr(defaults, key))
+    return "".join(f"{k} = {_to_toml(getattr(settings, k))}\n" for k in changed if k != "state")
 
 
 def command_line(verb: str, state: Path) -> str:
@@ -189,17 +183,17 @@ def command_line(verb: str, state: Path) -> str:
 def parse_host_port(text: str, port: int) -> HostPort:
     """Parse ``address:port``; ``port`` is the default port."""
     is_bare_ipv6 = text.count(":") > 1 and not text.startswith("[")
-    parts = _split_address(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
-    number = _check_port(parts.port, text) if parts.port is not None else port
-    host = parts.hostname or ""
+    host, number = _split_address(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
+    if number is not None and not 0 < number <= PORT_MAX:
+        raise ConfigError(f"cannot use the address {text!r}: invalid port")
     # Mosquitto would treat `::` as IPv6 only, and the hub could no longer reach it.
-    return HostPort(host="" if host == ANY_IPV6 else host, port=number)
+    return HostPort(host="" if host == ANY_IPV6 else host, port=number or port)
 
 
 def parse_broker_url(url: str) -> HostPort:
     """Return the host and port of a broker URL."""
-    parts = _split_address(url, url)
-    return HostPort(host=parts.hostname or "", port=parts.port or BROKER_PORT)
+    host, port = _split_address(url, url)
+    return HostPort(host=host, port=port or BROKER_PORT)
 
 
 def parse_database_url(text: object, source: str) -> str:
@@ -231,25 +225,13 @@ def url_host(host: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
-class _Parts:
-    """The host and port of a parsed address."""
-
-    def __init__(self, text: str) -> None:
-        parts = urlsplit(text)
-        self.hostname, self.port = parts.hostname, parts.port
-
-
-def _split_address(text: str, original: str) -> _Parts:
+def _split_address(url: str, original: str) -> tuple[str, int | None]:
+    """Return the host and port of a URL; an error quotes ``original``."""
     try:
-        return _Parts(text)
+        parts = urlsplit(url)
+        return parts.hostname or "", parts.port
     except ValueError as error:
         raise ConfigError(f"cannot use the address {original!r}: {error}") from error
-
-
-def _check_port(number: int, original: str) -> int:
-    if not 0 < number <= PORT_MAX:
-        raise ConfigError(f"cannot use the address {original!r}: invalid port")
-    return number
 
 
 def _parse_value(key: str, value: object, source: str) -> object:
@@ -308,9 +290,8 @@ def _parse_flag(value: object, source: str) -> bool:
 def _parse_days(value: object, source: str) -> float:
     days = parse_number(value)
     if days <= 0.0:
-        raise invalid_setting(
-            "certificate_days", value, source, "expected a positive number of days"
-        )
+        advice = "expected a positive number of days"
+        raise invalid_setting("certificate_days", value, source, advice)
     return days
 
 
@@ -328,4 +309,5 @@ def _to_toml(value: object) -> str:
             return str(value)
 
 
-READER = SettingsReader(ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_value)
+KEYS = tuple(each.name for each in fields(Settings))
+READER = SettingsReader(ENV_PREFIX, KEYS, _parse_value)

@@ -60,9 +60,13 @@ def parser() -> argparse.ArgumentParser:
         "pass-on", help="forward connections to the hub's new machine after a move"
     )
     pass_on.add_argument("address", help="the new machine's address, without a port")
+    move = commands.add_parser(
+        "move-database", help="move the data to another database; stop all hubs first"
+    )
+    move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
     install, uninstall = _add_install(commands)
     configurable = [init, run, status, broker, test_alert, backup, restore]
-    configurable += [certificate, pass_on, _add_move(commands), install]
+    configurable += [certificate, pass_on, move, install]
     for command in configurable:
         for name, text in SETTING_FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
@@ -71,7 +75,7 @@ def parser() -> argparse.ArgumentParser:
     return top_level
 
 
-def _add_broker(commands: Any) -> Any:  # noqa: ANN401
+def _add_broker(commands: Any) -> Any:  # noqa: ANN401 - argparse's type is private
     broker = commands.add_parser(
         "broker", help="write the certificates and rules for an external MQTT broker"
     )
@@ -83,14 +87,6 @@ def _add_broker(commands: Any) -> Any:  # noqa: ANN401
     help_text = "also write the configuration for this broker"
     broker.add_argument("--for", dest="kind", choices=products, default="", help=help_text)
     return broker
-
-
-def _add_move(commands: Any) -> Any:  # noqa: ANN401 - argparse's type is private
-    move = commands.add_parser(
-        "move-database", help="move the data to another database; stop all hubs first"
-    )
-    move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
-    return move
 
 
 def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa: ANN401

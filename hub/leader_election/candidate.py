@@ -18,8 +18,8 @@ from edge.errors import ConfigError, StoreAway
 from edge.trust import hubkeys
 from hub import settings
 from hub.api import server
-from hub.api.connections import listener as connections_listener
 from hub.api.connections import proxy_protocol
+from hub.api.connections.listener import accept
 from hub.intake import adoption
 from hub.intake.writer import StateWriter
 from hub.keys import identity
@@ -106,34 +106,33 @@ class LeaderCandidate:
             with server.bind(api.host, api.port) as listener:
                 address = f"{settings.url_host(host)}:{api.port}"
                 postgres.register_hub(address)
-                pulse = HubHeartbeat(postgres)
-                forwarder = LeaderProxy(pulse, address, self.log)
+                heartbeat = HubHeartbeat(postgres)
+                proxy = LeaderProxy(heartbeat, address, self.log)
                 async with _background_tasks() as tasks:
-                    tasks.create_task(pulse.run())
-                    tasks.create_task(forwarder.watch_leader())
-                    accept_loop = connections_listener.accept(listener, tasks, forwarder.forward)
-                    accepting = tasks.create_task(accept_loop)
-                    if not await self._follow(follower, pulse):
+                    tasks.create_task(heartbeat.run())
+                    tasks.create_task(proxy.watch_leader())
+                    accepting = tasks.create_task(accept(listener, tasks, proxy.forward))
+                    if not await self._follow(follower, heartbeat):
                         return False
                     state = await asyncio.to_thread(self._begin_term, store, follower)
                     accepting.cancel()
                     await asyncio.wait({accepting})
-                    forwarder.is_accepting = False
+                    proxy.is_accepting = False
                     return await self.lead(
-                        Leadership(store=store, state=state, listener=listener, heartbeat=pulse)
+                        Leadership(store=store, state=state, listener=listener, heartbeat=heartbeat)
                     )
 
-    async def _follow(self, follower: FollowerState, pulse: HubHeartbeat) -> bool:
+    async def _follow(self, follower: FollowerState, heartbeat: HubHeartbeat) -> bool:
         """Sync state until this hub gets the lock; return False if stopped first."""
         read_at = -SYNC_INTERVAL
-        while not pulse.has_lock and not self.stop.is_set():
+        while not heartbeat.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= SYNC_INTERVAL:
                 self.check(await asyncio.to_thread(follower.sync), time.time())
-                read_at, pulse.is_eligible = time.monotonic(), True
+                read_at, heartbeat.is_eligible = time.monotonic(), True
                 continue
-            await pulse.wait_for_beat()
-            leader = roles.find_leader(pulse.hubs)
-            if not pulse.has_lock:
+            await heartbeat.wait_for_beat()
+            leader = roles.find_leader(heartbeat.hubs)
+            if not heartbeat.has_lock:
                 self._log_once(f"following {leader.address}" if leader else NO_LEADER_MESSAGE)
         return not self.stop.is_set()
 
@@ -188,9 +187,8 @@ def _own_address(listen_host: str, database_side: str) -> str:
     """Return the address at which other hubs reach this one, preferring IPv4."""
     if listen_host not in WILDCARD_HOSTS:
         try:
-            return proxy_protocol.normalise_address(
-                str(socket.getaddrinfo(listen_host, None)[0][4][0])
-            )
+            address = socket.getaddrinfo(listen_host, None)[0][4][0]
+            return proxy_protocol.normalise_address(str(address))
         except (OSError, UnicodeError) as error:
             advice = "set `listen` to an address of this machine"
             raise ConfigError(f"cannot listen on {listen_host!r}; {advice}") from error

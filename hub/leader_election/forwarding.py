@@ -29,12 +29,12 @@ LIMITS = ConnectionLimits()
 class LeaderProxy:
     """Forwards connections to the leader; ``address`` is this hub's own address."""
 
-    def __init__(self, pulse: HubHeartbeat, address: str, log: Callable[[str], None]) -> None:
+    def __init__(self, heartbeat: HubHeartbeat, address: str, log: Callable[[str], None]) -> None:
         self._log = log
         self._unreachable_leader = ""
         self.is_accepting = True
         """Whether this proxy owns the hub's port, and so must not forward to itself."""
-        self._heartbeat = pulse
+        self._heartbeat = heartbeat
         self._address = address
         self._host = settings.parse_host_port(address, settings.API_PORT).host
         self._quota = Quota(total_max=LIMITS.open_max, sender_max=LIMITS.address_max)
@@ -93,7 +93,7 @@ class LeaderProxy:
         # The leader may be our own previous process, whose database session lingers.
         if not self._leader or (self.is_accepting and self._leader == self._address):
             return None
-        leader, upstream = (settings.parse_host_port(self._leader, settings.API_PORT), None)
+        leader, upstream = settings.parse_host_port(self._leader, settings.API_PORT), None
         with suppress(OSError):
             async with asyncio.timeout(CONNECT_TIMEOUT):
                 source = (self._host, 0)

@@ -60,5 +60,5 @@ def _row(hub: HubSession, meta: Mapping[str, str], now: float) -> HubRow:
         return HubRow(address=hub.address, role="silent", since=hub.last_seen)
     if not hub.has_lock:
         return HubRow(address=hub.address, role="follower", since=hub.since)
-    since, term = (float(meta.get(LEADER_SINCE_KEY, hub.since)), int(meta.get(TERM_KEY, 1)))
+    since, term = float(meta.get(LEADER_SINCE_KEY, hub.since)), int(meta.get(TERM_KEY, 1))
     return HubRow(address=hub.address, role="leader", since=since, term=term)

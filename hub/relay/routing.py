@@ -53,9 +53,9 @@ class PortRouter(Struct, kw_only=True):
         kind = datagram[0] if datagram else 0
         if len(datagram) == HANDSHAKE_SIZES.get(kind):
             return self._route_handshake(datagram, source)
-        return (
-            self._route_reply(datagram[FIRST_INDEX], source) if kind in {COOKIE, TRANSPORT} else ()
-        )
+        if kind in {COOKIE, TRANSPORT}:
+            return self._route_reply(datagram[FIRST_INDEX], source)
+        return ()
 
     def check_activity(self) -> bool:
         """Update `is_active`; return whether it changed."""
