@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
+from edge import debug_log
 from edge.errors import ConfigError, EdgeError
 from hub import settings
 from hub.settings import FILE, Settings
@@ -30,6 +31,7 @@ PRIVATE_UMASK = 0o077  # new files are readable by their owner only
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
+    debug_log.configure(options.log_level)
     os.umask(PRIVATE_UMASK)
     try:
         _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)

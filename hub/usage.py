@@ -8,7 +8,7 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-from edge import __version__
+from edge import __version__, debug_log
 
 SETTING_FLAGS = {
     "state": "folder for the keys and database (default: /var/lib/tutti-hub)",
@@ -68,6 +68,7 @@ def parser() -> argparse.ArgumentParser:
             command.add_argument(f"--{name.replace('_', '-')}", help=text)
     for command in (*configurable, uninstall):
         command.add_argument("-o", choices=("table", "json"), default="table", dest="o")
+        command.add_argument("--log-level", choices=debug_log.LEVELS, help=debug_log.OPTION_HELP)
     return top_level
 
 

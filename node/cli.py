@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from edge import __version__, joinfile, text_utils
+from edge import __version__, debug_log, joinfile, text_utils
 from edge.errors import (
     ConfigError,
     EdgeError,
@@ -52,6 +52,7 @@ SETTING_FLAGS = {
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
+    debug_log.configure(options.log_level)
     try:
         _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
@@ -145,6 +146,7 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
 def _add_output(parser: argparse.ArgumentParser) -> None:
     formats = ("table", "json")
     parser.add_argument("-o", choices=formats, default="table", dest="output", help="output format")
+    parser.add_argument("--log-level", choices=debug_log.LEVELS, help=debug_log.OPTION_HELP)
 
 
 def _add_common(parser: argparse.ArgumentParser) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 import click
 
-from edge import __version__
+from edge import __version__, debug_log
 from edge.ctl import options
 from edge.ctl.options import GlobalOptions
 from edge.ctl.output import terminal
@@ -136,6 +136,7 @@ class LazyGroup(click.Group):
 @click.version_option(__version__, message="%(version)s")
 @options.output_option
 @options.context_option
+@options.log_level_option
 @click.pass_context
 def cli(ctx: click.Context, context_name: str | None, output_as: str | None) -> None:
     """Run containers on fleets of small devices, even while the hub is down."""
@@ -144,6 +145,7 @@ def cli(ctx: click.Context, context_name: str | None, output_as: str | None) -> 
 
 def main(arguments: list[str] | None = None) -> None:
     """Run a command and exit; with ``arguments``, exit by raising `SystemExit`."""
+    debug_log.configure(None)
     code = run(lambda: cli.main(arguments, "edgectl", standalone_mode=False))
     for stream in (sys.stdout, sys.stderr):
         try:

@@ -1,6 +1,6 @@
 """Global options and the parameter types that commands share.
 
-``-o json`` and ``--context`` may come before or after the command name.
+``-o json``, ``--context`` and ``--log-level`` may come before or after the command name.
 """
 
 import functools
@@ -9,6 +9,8 @@ from collections.abc import Callable
 from typing import Any, Concatenate, NamedTuple, ParamSpec
 
 import click
+
+from edge import debug_log
 
 Arguments = ParamSpec("Arguments")
 
@@ -137,6 +139,7 @@ def with_global_options(
 
     @output_option
     @context_option
+    @log_level_option
     @click.pass_context
     @functools.wraps(command)
     def run(ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> int | None:
@@ -158,6 +161,17 @@ def output_option(command: Callable[..., Any]) -> Callable[..., None]:
         "output_as",
         type=click.Choice([TABLE, WIDE, JSON, YAML]),
         help="Output format.",
+    )(command)
+
+
+def log_level_option(command: Callable[..., Any]) -> Callable[..., None]:
+    """Add ``--log-level``, which takes effect as soon as it is parsed."""
+    return click.option(
+        "--log-level",
+        type=click.Choice(debug_log.LEVELS),
+        expose_value=False,
+        callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
+        help=debug_log.OPTION_HELP,
     )(command)
 
 

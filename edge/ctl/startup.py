@@ -1,9 +1,11 @@
 """Start `edgectl` quickly: tune Python, and query the hub while modules still load."""
 
 import gc
+import os
 import sys
 from collections.abc import Sequence
 
+from edge import debug_log
 from edge.install import extras
 
 GC_THRESHOLD = 50_000
@@ -30,7 +32,9 @@ def _prefetch(args: Sequence[str]) -> None:
     is_deploy = args[:1] == ["deploy"] and has_file
     if not is_deploy and args[:2] != ["get", "nodes"]:
         return
-    if any(arg.startswith(("--context", "--help", "-h")) for arg in args):
+    if any(arg.startswith(("--context", "--log-level", "--help", "-h")) for arg in args):
+        return
+    if debug_log.VARIABLE in os.environ:  # the log is not on yet, and would miss this request
         return
     extras.import_msgspec()
     from edge.ctl.fleet import prefetch

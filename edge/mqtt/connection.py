@@ -26,6 +26,7 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
+from edge.debug_log import debug
 from edge.errors import WireError
 from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, LimitedSocket
@@ -146,6 +147,7 @@ class MqttConnection:
         properties.SessionExpiryInterval = settings.session_for
         properties.ReceiveMaximum = settings.queue_max
         properties.MaximumPacketSize = settings.packet_max
+        debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
         self._client.connect(
             settings.host,
             settings.port,
@@ -168,6 +170,7 @@ class MqttConnection:
             except ValueError as error:
                 raise WireError(f"cannot publish to {topic!r}: {error}") from error
             code = await self._wait_for_ack(sent.rc, sent.mid)
+        debug("mqtt", "PUBLISH %s, %s bytes: reason code %s", topic, len(payload), code)
         if code is None:
             return PublishResult.OFFLINE
         if qos:  # at QoS 0 the acknowledgement is generated locally
@@ -177,6 +180,7 @@ class MqttConnection:
     async def subscribe(self, topics: list[str], qos: int = 1) -> None:
         """Subscribe, and wait for the broker's acknowledgement."""
         if topics and not self.ended.done():
+            debug("mqtt", "SUBSCRIBE %s", " ".join(topics))
             filters = [(topic, SubscribeOptions(qos=qos)) for topic in topics]
             try:
                 code, packet = self._client.subscribe(filters)
@@ -203,6 +207,7 @@ class MqttConnection:
         """Close the socket and wake all waiters; only the first call has an effect."""
         if self.ended.done():
             return
+        debug("mqtt", "disconnected: %s", reason)
         is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT in reason
         is_takeover = code == SESSION_TAKEN_OVER
         self.ended.set_result(
@@ -324,6 +329,7 @@ class MqttConnection:
     def _on_message(self, _: mqtt.Client, __: object, message: mqtt.MQTTMessage) -> None:
         self._messages += 1
         payload, retain = bytes(message.payload), bool(message.retain)
+        debug("mqtt", "received %s, %s bytes", message.topic, len(payload))
         received = ReceivedPacket(
             message=MqttMessage(topic=message.topic, payload=payload, retain=retain),
             packet=message.mid,

@@ -148,8 +148,8 @@ class HttpConnection:
         with self._closing_on_error(f"cannot get a response from {self.at}"):
             if self._inner.sock is not None:
                 self._inner.sock.settimeout(RESPONSE_TIMEOUT)
-            self._inner.request(method, self._prefix + path, body=body, headers=merged)
-            return RegistryResponse(self._inner.getresponse(), self.at)
+            response = client.send_request(self._inner, method, self._prefix + path, body, merged)
+            return RegistryResponse(response, self.at)
 
     @contextmanager
     def _closing_on_error(self, problem: str) -> Iterator[None]:

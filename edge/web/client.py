@@ -14,10 +14,11 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol
 
+from edge.debug_log import debug
 from edge.errors import TrustError, Unreachable, WireError
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 
 DEFAULT_PORTS = {"https": 443, "http": 80}
 MIN_BYTES_PER_SECOND = 4096  # the speed of a 2G link
+API_PREFIXES = ("/v1/", "/v2/")
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 CertificateCheck = Callable[[Mapping[str, object]], None]
 """Inspects the server's certificate before any data is sent; may raise `TrustError`."""
@@ -109,6 +111,27 @@ def new_connection(
     if proxy:
         connection.set_tunnel(host, port, dict(proxy.headers))
     return connection
+
+
+def send_request(
+    connection: http.client.HTTPConnection,
+    method: str,
+    path: str,
+    body: bytes | Iterable[bytes] | None,
+    headers: Mapping[str, str],
+) -> http.client.HTTPResponse:
+    """Send a request and return its response once the headers have arrived.
+
+    The debug log shows only the paths of the hub's and the registries' APIs, without the
+    query. Any other path may be a credential, as in a signed download link.
+    """
+    shown = path.partition("?")[0] if path.startswith(API_PREFIXES) else "/..."
+    request = f"{method} {connection.host}:{connection.port}{shown}"
+    debug("http", "%s", request)
+    connection.request(method, path, body, dict(headers))
+    response = connection.getresponse()
+    debug("http", "%s: %s", request, response.status)
+    return response
 
 
 def read_body(response: http.client.HTTPResponse, limit: int, server: object) -> bytes:

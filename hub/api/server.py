@@ -24,6 +24,7 @@ import h11
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
+from edge.debug_log import debug
 from edge.errors import ConfigError
 from hub.api.connections.listener import IsHubAddress, TlsListener
 from hub.api.requests import BODY_TIMEOUT
@@ -105,6 +106,19 @@ class _Server(uvicorn.Server):
         self.ready.set()
 
 
+async def _log_responses(application: Application, scope: Any, receive: Any, send: Any) -> None:  # noqa: ANN401 - ASGI
+    """Log each response with its route's pattern, since a path may contain a token."""
+
+    async def log_and_send(message: dict[str, object]) -> None:
+        if message["type"] == "http.response.start":
+            route = getattr(scope.get("route"), "path", "(other)")
+            client = scope["client"][0]
+            debug("api", "%s %s from %s: %s", scope["method"], route, client, message["status"])
+        await send(message)
+
+    await application(scope, receive, log_and_send)
+
+
 def bind(address: str, port: int) -> socket.socket:
     """Return a listening socket; raise `ConfigError` if the address is in use.
 
@@ -138,7 +152,7 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
 ) -> AsyncIterator[None]:
     """Serve while the context is open; ``counters`` counts refused connections."""
     config = uvicorn.Config(
-        application,
+        partial(_log_responses, application),
         http="h11",
         interface="asgi3",
         ws="none",

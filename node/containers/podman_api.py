@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
+from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
 from edge.model import MIB
 
@@ -146,6 +147,7 @@ class PodmanApi:
             "DELETE": self._session.delete,
         }[request.method]
         more = {"data": body} if body is not None else {}
+        debug("podman", "%s %s %s", request.method, request.path, dict(request.query))
         reply = send(
             request.path,
             params=dict(request.query),
@@ -154,6 +156,7 @@ class PodmanApi:
             stream=True,
             **more,
         )
+        debug("podman", "%s %s: %s", request.method, request.path, reply.status_code)
         try:
             return PodmanReply(reply.status_code, _read(reply))
         finally:

@@ -3,6 +3,8 @@
 import shutil
 import subprocess
 
+from edge.debug_log import debug
+
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
 TIMEOUT = 30.0  # seconds, enough for a slow and busy board
 
@@ -15,6 +17,7 @@ def list_ruleset() -> str:
     program = shutil.which("nft", path=SEARCH_PATH)
     if program is None:
         return ""
+    debug("nft", "nft --terse list ruleset")
     try:
         result = subprocess.run(
             [program, "--terse", "list", "ruleset"],

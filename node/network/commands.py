@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 
+from edge.debug_log import debug
 from edge.errors import RuntimeFailure
 
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
@@ -15,8 +16,12 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
     path = shutil.which(program, path=SEARCH_PATH)
     if path is None:
         raise RuntimeFailure(f"{program} is not installed")
+    debug(program, "%s %s", program, " ".join(args))
+    if program == "nft":  # the input of wg contains a private key
+        for line in filter(str.strip, text.splitlines()):
+            debug(program, "| %s", line.strip())
     try:
-        return subprocess.run(
+        result = subprocess.run(
             [path, *args],
             input=text.encode(),
             capture_output=True,
@@ -25,6 +30,8 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RuntimeFailure(f"cannot run {program}: {error}") from error
+    debug(program, "exit code %s", result.returncode)
+    return result
 
 
 def run_checked(program: str, *args: str, text: str = "") -> None:

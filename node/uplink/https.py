@@ -124,8 +124,9 @@ class HubApi:
             connection = http.client.HTTPConnection(self._host, self._port)
             connection.sock = secure
             content_type = {"Content-Type": "application/json"} if body else {}
-            connection.request(method, path, body=body, headers={**content_type, **headers})
-            response = connection.getresponse()
+            response = client.send_request(
+                connection, method, path, body, {**content_type, **headers}
+            )
             return response.status, client.read_body(response, RESPONSE_MAX, self.url)
 
 

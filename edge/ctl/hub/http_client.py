@@ -230,8 +230,7 @@ class HubConnection:
         with self._errors():
             if self._inner.sock is not None:
                 self._inner.sock.settimeout(RESPONSE_TIMEOUT + wait)
-            self._inner.request(method, path, body=body, headers=dict(headers))
-            return self._inner.getresponse()
+            return client.send_request(self._inner, method, path, body, headers)
 
     @contextmanager
     def _errors(self) -> Iterator[None]:

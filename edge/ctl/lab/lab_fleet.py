@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import files
+from edge import debug_log, files
 from edge.ctl import main
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
@@ -374,6 +374,7 @@ class LabFleet:
             "PYTHONUNBUFFERED": "1",
             # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
+            debug_log.VARIABLE: os.environ.get(debug_log.VARIABLE, ""),
             "EDGE_NODE_HOOKS": str(podman.hooks_dir(machine)),
         }
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from email.message import EmailMessage
 
+from edge.debug_log import debug
 from edge.errors import Unreachable
 from edge.web import client
 from hub.alerts.notifications import address_policy, receivers
@@ -37,6 +38,7 @@ def post_webhook(
             status = connection.getresponse().status
         finally:
             connection.close()
+    debug("alerts", "POST to %s: %s", host, status)  # the path is often the credential
     if status not in SUCCESS_STATUSES:
         raise Unreachable(f"cannot notify {host}: it returned HTTP {status}")
 

@@ -10,6 +10,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
+from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
 from node.containers import podman_api
 from node.containers.podman_api import API_VERSION, BAD_REQUEST, NOT_FOUND
@@ -94,6 +95,7 @@ async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
     version = "1.0" if request.verb in {"GET", "HEAD"} else "1.1"
     first = f"{request.verb} {path} HTTP/{version}"
     lines = [first, *map(": ".join, headers.items())]
+    debug("podman", "%s %s (stream)", request.verb, request.path)
     loop = asyncio.get_running_loop()
     reader = _ResetTolerantReader(CHUNK_SIZE, loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)

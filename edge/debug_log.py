@@ -1,0 +1,50 @@
+"""The debug log: requests to Podman, nftables, the broker, the hub and registries.
+
+It is off by default. When it is on, records go through the standard `logging` module to
+stderr, under the logger ``tutti.<component>``. `logging` is imported only then, which
+keeps `edgectl` quick to start.
+
+The log must never contain a secret. Callers pass methods, paths, topics, sizes and
+status codes, but no bodies, headers, payloads or URL queries. The loggers of libraries
+stay off, because some of them print exactly those.
+"""
+
+import os
+import sys
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import logging
+
+LEVELS = ("info", "debug")
+VARIABLE = "EDGE_LOG_LEVEL"
+OPTION_HELP = f"Use debug to log requests to stderr (default: ${VARIABLE}, or info)."
+
+_logger: "logging.Logger | None" = None
+
+
+def configure(level: str | None) -> None:
+    """Set the log level; None takes it from the environment.
+
+    An unknown value is only a warning, so that a typo cannot keep a remote device down.
+    """
+    global _logger  # noqa: PLW0603 - one switch for the whole process
+    level = (level or os.environ.get(VARIABLE) or "info").lower()
+    if level not in LEVELS:
+        sys.stderr.write(f"warning: ignoring {VARIABLE}={level!r}; use info or debug\n")
+    _logger = None
+    if level == "debug":
+        import logging  # noqa: PLC0415 - see the module's docstring
+
+        handler = logging.StreamHandler()
+        handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+        _logger = logging.getLogger("tutti")
+        _logger.handlers, _logger.propagate = [handler], False
+        _logger.setLevel(logging.DEBUG)
+
+
+def debug(component: str, message: str, *args: object) -> None:
+    """Log ``message % args`` on one line; control characters from peers are escaped."""
+    if _logger is not None:
+        line = (message % args).encode("unicode_escape").decode()
+        _logger.getChild(component).debug("%s", line)
