@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
+from edge import debug_log
 from edge.errors import ConfigError, EdgeError
 from edge.units import DAY
 from hub import settings
@@ -32,6 +33,7 @@ Command = Callable[[argparse.Namespace, Settings], int]
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run one command and exit with its code."""
     options = parser().parse_args(arguments)
+    debug_log.configure(options.log_level)
     os.umask(PRIVATE_UMASK)
     try:
         _check_unknown_variables(settings.READER.unknown_variables(os.environ), options)
