@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Unpack
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from edge import envelope
 from edge.api.alerts import Alerts
@@ -268,7 +268,8 @@ class StateWriter:
         stored = await self.database.read()
         reports = {row.device: row for row in stored.reports} | self.backlog.reports
         before = self.state
-        self.state = load_state(self.identity.key.public, replace(stored, reports=reports.values()))
+        snapshot = structs.replace(stored, reports=reports.values())
+        self.state = load_state(self.identity.key.public, snapshot)
         self.state.presence = before.presence
         self.state.broker_since = before.broker_since
         self.state.subscribed_since = before.subscribed_since

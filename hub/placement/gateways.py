@@ -71,12 +71,12 @@ def plan_gateways(
             continue
         port = ports.get((site_a, site_b)) or free.pop()
         outbound, inbound = calls.get((site_a, site_b), ()), calls.get((site_b, site_a), ())
-        for local, remote, called, allowed in (
-            (gateway_a, gateway_b, outbound, inbound),
-            (gateway_b, gateway_a, inbound, outbound),
+        for site, remote_site, local, remote, called, allowed in (
+            (site_a, site_b, gateway_a, gateway_b, outbound, inbound),
+            (site_b, site_a, gateway_b, gateway_a, inbound, outbound),
         ):
             gateway = Door(
-                site=remote.site,
+                site=remote_site,
                 by=local.device,
                 device=remote.device,
                 number=sites.numbers[remote.device],
@@ -85,7 +85,7 @@ def plan_gateways(
                 services=called,
                 welcome=allowed,
             )
-            by_site.setdefault(local.site, []).append(gateway)
+            by_site.setdefault(site, []).append(gateway)
     return {site: tuple(gateways) for site, gateways in by_site.items()}
 
 
