@@ -1,4 +1,4 @@
-"""A process that ends with the hub, and orphans that are ended for sure."""
+"""Child processes that exit with the hub, and the clean-up of orphans."""
 
 import asyncio
 import os
@@ -15,10 +15,10 @@ from edge.errors import ConfigError
 from hub.broker import child_process
 
 # Ignores SIGTERM and says when it does.
-STUBBORN = "import signal,time;signal.signal(15,signal.SIG_IGN);print(1,flush=True);"
-STUBBORN += "time.sleep(1000)"
+IGNORES_SIGTERM = "import signal,time;signal.signal(15,signal.SIG_IGN);print(1,flush=True);"
+IGNORES_SIGTERM += "time.sleep(1000)"
 # Forgets the first SIGTERM, as Mosquitto does while it starts.
-FORGETFUL = """
+IGNORES_FIRST_SIGTERM = """
 import signal, time
 signal.signal(15, lambda *_: signal.signal(15, signal.SIG_DFL))
 print(1, flush=True)
@@ -28,39 +28,34 @@ while True:
 
 
 def sleeper() -> subprocess.Popen[bytes]:
-    """A process that is somebody's orphan."""
     return subprocess.Popen(["sleep", "1000"])
 
 
 async def started(*argv: str) -> asyncio.subprocess.Process:
-    """A child that has said that it is ready."""
+    """Start a child and wait until it prints that it is ready."""
     process = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE)
     assert process.stdout is not None
     await process.stdout.readline()
     return process
 
 
-def test_a_program_of_the_system_is_found():
-    """Mosquitto lies in /usr/sbin."""
+def test_finds_a_program_in_usr_sbin():
     assert Path(child_process.find_program("mosquitto")).is_absolute()
 
 
-def test_a_program_that_is_missing_is_named():
-    """The operator reads what to install."""
+def test_missing_program_error_names_it():
     with pytest.raises(ConfigError, match="cannot start no-such-program"):
         child_process.find_program("no-such-program")
 
 
-def test_a_child_is_tied_and_less_than_root():
-    """The death signal is set after the account: a later change would cancel it."""
-    words = child_process.tie_to_parent(("prog", "-c", "x"), "nobody")
-    assert words[1:3] == ("--pdeathsig", "KILL")
-    assert "--no-new-privs" in words
-    assert words[-4:] == ("--", "prog", "-c", "x")
+def test_child_gets_a_death_signal_and_drops_privileges():
+    argv = child_process.tie_to_parent(("prog", "-c", "x"), "nobody")
+    assert argv[1:3] == ("--pdeathsig", "KILL")
+    assert "--no-new-privs" in argv
+    assert argv[-4:] == ("--", "prog", "-c", "x")
 
 
-def test_without_an_account_nothing_else_changes():
-    """A hub that is not root stays who it is."""
+def test_child_keeps_the_current_user_without_an_account():
     assert child_process.tie_to_parent(("prog",))[1:] == ("--pdeathsig", "KILL", "--", "prog")
 
 
@@ -68,8 +63,7 @@ def test_without_an_account_nothing_else_changes():
     ("account", "mode", "expected"),
     [("nobody", 0o711, True), ("nobody", 0o700, False), ("no-such", 0o711, False)],
 )
-def test_an_account_must_exist_and_reach_the_folder(account, mode, expected):
-    """Below a private folder only root can go on."""
+def test_account_must_exist_and_have_access_to_the_folder(account, mode, expected):
     above = Path(f"/tmp/tutti-child-{os.getpid()}")
     above.mkdir(mode=0o700)
     try:
@@ -80,16 +74,16 @@ def test_an_account_must_exist_and_reach_the_folder(account, mode, expected):
         above.rmdir()
 
 
-def test_a_link_in_the_folder_is_not_followed(tmp_path):
-    """Whoever can write there must not have us give away another file."""
+def test_grant_access_does_not_follow_symlinks(tmp_path):
+    """Otherwise write access to the folder would be enough to take over any file."""
     link = tmp_path / "link"
     link.symlink_to(tmp_path / "nothing")  # following it would fail
     child_process.grant_access(link, pwd.getpwuid(os.getuid()).pw_name, as_owner=True)
     assert link.lstat().st_uid == os.getuid()
 
 
-def test_a_child_may_open_as_many_files_as_it_has_clients():
-    """The usual 1,024 would be the end of a fleet of 1,000."""
+def test_raises_the_open_file_limit_of_a_child():
+    """The default of 1,024 is too low for 1,000 devices."""
     process = sleeper()
     try:
         child_process.raise_open_file_limit(process.pid, 2000)
@@ -99,24 +93,22 @@ def test_a_child_may_open_as_many_files_as_it_has_clients():
         process.wait()
 
 
-async def test_an_orphan_is_ended(tmp_path):
-    """It is the process that was written down, and it goes."""
-    orphan, record = sleeper(), tmp_path / "pid"
-    child_process.write_pid_file(record, orphan.pid)
+async def test_stops_an_orphan(tmp_path):
+    orphan, pid_file = sleeper(), tmp_path / "pid"
+    child_process.write_pid_file(pid_file, orphan.pid)
     reaping = asyncio.create_task(asyncio.to_thread(orphan.wait))
-    assert await child_process.stop_orphan(record)
+    assert await child_process.stop_orphan(pid_file)
     assert await reaping == -signal.SIGTERM
-    assert not record.exists()
+    assert not pid_file.exists()
 
 
-async def test_a_number_that_was_given_away_is_left_alone(tmp_path):
-    """After a reboot the number may be anybody's."""
-    other, record = sleeper(), tmp_path / "pid"
+async def test_does_not_stop_another_process_with_a_reused_pid(tmp_path):
+    other, pid_file = sleeper(), tmp_path / "pid"
     try:
-        child_process.write_pid_file(record, other.pid)
-        pid, begun = record.read_text().split()
-        record.write_text(f"{pid} {int(begun) - 1}")
-        assert not await child_process.stop_orphan(record)
+        child_process.write_pid_file(pid_file, other.pid)
+        pid, start_time = pid_file.read_text().split()
+        pid_file.write_text(f"{pid} {int(start_time) - 1}")
+        assert not await child_process.stop_orphan(pid_file)
         assert other.poll() is None
     finally:
         other.kill()
@@ -124,34 +116,31 @@ async def test_a_number_that_was_given_away_is_left_alone(tmp_path):
 
 
 @pytest.mark.parametrize("written", [b"", b"1", b"x y", b"-1 5", b"999999999 1", b"1 0"])
-async def test_a_record_that_names_nobody_ends_nobody(tmp_path, written):
-    """A torn or invented record is not an order to kill."""
+async def test_ignores_an_invalid_pid_file(tmp_path, written):
     (tmp_path / "pid").write_bytes(written)
     assert not await child_process.stop_orphan(tmp_path / "pid")
 
 
-async def test_no_record_is_no_orphan(tmp_path):
-    """The first start."""
+async def test_missing_pid_file_means_no_orphan(tmp_path):
     assert not await child_process.stop_orphan(tmp_path / "pid")
 
 
-async def test_a_child_that_forgets_a_signal_is_asked_again():
-    """Mosquitto does while it starts."""
-    process = await started(sys.executable, "-c", FORGETFUL)
+async def test_repeats_sigterm_for_a_child_that_ignores_the_first():
+    """Mosquitto ignores signals while it starts."""
+    process = await started(sys.executable, "-c", IGNORES_FIRST_SIGTERM)
     await child_process.stop_process(process)
     assert process.returncode == -signal.SIGTERM
 
 
-async def test_a_child_that_does_not_listen_is_killed():
-    """After the time it has to finish; the hub does not hang at its end."""
-    process = await started(sys.executable, "-c", STUBBORN)
+async def test_kills_a_child_that_ignores_sigterm():
+    process = await started(sys.executable, "-c", IGNORES_SIGTERM)
     await child_process.stop_process(process, within=0.5)
     assert process.returncode == -signal.SIGKILL
 
 
-async def test_a_task_that_is_cancelled_ends_its_child_all_the_same():
+async def test_cancelled_task_still_stops_its_child():
     """That is how the hub stops its broker."""
-    process = await started(sys.executable, "-c", STUBBORN)
+    process = await started(sys.executable, "-c", IGNORES_SIGTERM)
 
     async def supervise() -> None:
         try:
@@ -166,8 +155,7 @@ async def test_a_task_that_is_cancelled_ends_its_child_all_the_same():
     assert process.returncode == -signal.SIGKILL
 
 
-async def test_ending_what_has_ended_is_fine():
-    """Twice is not an error."""
+async def test_stopping_an_exited_process_succeeds():
     process = await asyncio.create_subprocess_exec("true")
     await process.wait()
     await child_process.stop_process(process)

@@ -1,4 +1,4 @@
-"""What the broker is told, line by line."""
+"""Mosquitto's configuration file and access control list."""
 
 import pytest
 from hypothesis import given
@@ -59,61 +59,54 @@ def granted(access: str, topic: str, name: str = "n1") -> bool:
         "crlfile /var/lib/tutti-hub/broker/crl.pem",
     ],
 )
-def test_every_limit_and_every_check_is_set(option):
-    """None of them is the broker's default."""
+def test_sets_every_limit_and_security_option(option):
+    """None of them is Mosquitto's default."""
     name, _, value = option.partition(" ")
     assert options()[name] == value
 
 
-def test_limits_are_settings():
-    """A bigger machine may serve more."""
+def test_limits_are_configurable():
     changed = BrokerSettings(folder="/x", limits=BrokerLimits(connections_max=7, save_interval=9))
-    found = options(changed)
-    assert (found["max_connections"], found["autosave_interval"]) == ("7", "9")
+    rendered = options(changed)
+    assert (rendered["max_connections"], rendered["autosave_interval"]) == ("7", "9")
 
 
 @pytest.mark.parametrize(("address", "expected"), [("", "8883"), ("::1", "8883 ::1")])
-def test_it_listens_where_it_is_told(address, expected):
-    """Everywhere, or on one address."""
+def test_listens_on_the_configured_address(address, expected):
     assert options(BrokerSettings(folder="/x", address=address))["listener"] == expected
 
 
 @pytest.mark.parametrize(("keeps_root", "account"), [(True, "root"), (False, None)])
-def test_it_stays_root_only_when_told(keeps_root, account):
-    """Without the line it changes to an account of its own."""
-    found = options(BrokerSettings(folder="/x", keeps_root=keeps_root))
-    assert found.get("user") == account
+def test_keeps_running_as_root_only_if_configured(keeps_root, account):
+    rendered = options(BrokerSettings(folder="/x", keeps_root=keeps_root))
+    assert rendered.get("user") == account
 
 
 @pytest.mark.parametrize("bad", ["/a\nallow_anonymous true", "/a ", "\t/a", "/a\x00"])
 @pytest.mark.parametrize("part", ["folder", "address"])
-def test_a_value_cannot_become_another_line(bad, part):
-    """A folder with a line break in its name would set an option."""
+def test_rejects_values_that_could_inject_another_line(bad, part):
     with pytest.raises(ConfigError, match=f"cannot give the broker {part}"):
         mosquitto_config.render_config(BrokerSettings(**{"folder": "/x", part: bad}))
 
 
 @given(st.text(max_size=20))
-def test_no_fleet_name_writes_a_rule_of_its_own(name):
-    """Whatever the name, the list has the lines it should, or there is none."""
+def test_fleet_name_cannot_inject_a_rule(name):
     expected = mosquitto_config.render_acl(SHOP).count("\n")
     try:
-        found = mosquitto_config.render_acl(FleetName(name))
+        rendered = mosquitto_config.render_acl(FleetName(name))
     except ConfigError:
         assert not names.is_name(name)
     else:
-        assert found.count("\n") == expected
+        assert rendered.count("\n") == expected
 
 
 @pytest.mark.parametrize("name", ["", "view.wall", "a b", "a\nuser Hub", "#"])
-def test_no_dashboard_name_writes_a_rule_of_its_own(name):
-    """Names arrive without their prefix, in the alphabet of names."""
+def test_dashboard_name_cannot_inject_a_rule(name):
     with pytest.raises(ConfigError, match="cannot write rules for dashboard"):
         mosquitto_config.render_acl(SHOP, [name])
 
 
-def test_a_device_may_read_all_it_subscribes_to():
-    """The rules and `edge.topics` do not drift apart."""
+def test_device_may_read_every_topic_it_subscribes_to():
     for topic in topics.for_node(SHOP, N1):
         assert granted("read", topic)
 
@@ -121,21 +114,19 @@ def test_a_device_may_read_all_it_subscribes_to():
 @pytest.mark.parametrize(
     "topic", [topics.report, topics.status, topics.event, topics.telemetry_system]
 )
-def test_a_device_writes_its_own_and_never_its_neighbours(topic):
-    """What `edge.topics` builds for a node, that node may write."""
+def test_device_may_write_only_its_own_topics(topic):
     assert granted("write", topic(SHOP, N1))
     assert not granted("write", topic(SHOP, NodeName("n2")))
 
 
-def test_a_device_tells_the_figures_of_its_own_workloads_only():
-    """The hub cannot say beforehand which will run there."""
+def test_device_may_publish_only_its_own_workload_metrics():
     for node, may in ((N1, True), (NodeName("n2"), False)):
         topic = topics.telemetry_workload(SHOP, node, "web", "proxy")
         assert granted("write", topic) is may
         assert granted("write", topics.telemetry_past(SHOP, node)) is may
 
 
-def test_only_workloads_give_a_device_topics_without_end_under_its_name():
+def test_only_workload_metrics_use_a_wildcard_under_the_device_name():
     """Each topic may hold a retained message in the broker's memory."""
     rules = mosquitto_config.render_acl(SHOP).splitlines()
     own = [r for r in rules if r.startswith("pattern write") and "/nodes/%u/" in r]
@@ -146,44 +137,40 @@ def test_only_workloads_give_a_device_topics_without_end_under_its_name():
 
 
 @pytest.mark.parametrize("topic", [topics.desired, topics.secrets])
-def test_what_a_device_obeys_it_can_neither_write_nor_read_of_others(topic):
-    """Only the hub writes there."""
+def test_device_cannot_write_its_desired_state_or_read_that_of_others(topic):
     assert not granted("write", topic(SHOP, N1))
     assert not granted("read", topic(SHOP, NodeName("n2")))
 
 
-def test_a_device_cannot_read_what_others_say():
-    """Reports and telemetry are for the hub and dashboards."""
+def test_device_cannot_read_reports_or_telemetry():
     for build in (topics.report, topics.status, topics.event, topics.telemetry_system):
         assert not granted("read", build(SHOP, N1))
         assert not granted("read", build(SHOP, NodeName("n2")))
 
 
-def test_another_fleet_is_another_world():
-    """Two fleets on one broker do not meet."""
+def test_device_cannot_read_topics_of_another_fleet():
     assert not granted("read", topics.desired(FleetName("else"), N1))
 
 
-def test_the_hub_writes_everything_under_its_root():
-    """And nothing above it."""
+def test_hub_may_write_everything_under_the_fleet_root():
     assert "user Hub\ntopic readwrite edge/v1/shop/#\n" in mosquitto_config.render_acl(SHOP)
 
 
-def test_a_dashboard_is_a_user_of_its_own():
-    """Sorted and once each, so that an equal list is an equal file."""
-    found = mosquitto_config.render_acl(SHOP, ["wall", "b", "wall"])
-    assert found == mosquitto_config.render_acl(SHOP, ["b", "wall"])
+def test_each_dashboard_is_a_separate_user():
+    """They are sorted and deduplicated, so that equal lists give equal files."""
+    rendered = mosquitto_config.render_acl(SHOP, ["wall", "b", "wall"])
+    assert rendered == mosquitto_config.render_acl(SHOP, ["b", "wall"])
     assert (
         "user view.b\n"
         "topic read edge/v1/shop/nodes/+/status\n"
         "topic read edge/v1/shop/nodes/+/versions\n"
         "topic read edge/v1/shop/nodes/+/telemetry/#\n"
         "topic read edge/v1/shop/alerts/+\n"
-    ) in found
+    ) in rendered
 
 
-def test_the_hubs_queue_has_room_for_a_whole_fleet_that_comes_back() -> None:
-    """Else what was kept fills it, and the first who return count as offline."""
+def test_queue_limit_fits_a_whole_fleet_reconnecting() -> None:
+    """Otherwise retained messages fill the queue, and the first devices count as offline."""
     limits = mosquitto_config.BrokerLimits()
-    kept, will, anew = 2, 1, 3
-    assert limits.queued_max >= (kept + will + anew) * limits.connections_max
+    kept, will, new = 2, 1, 3
+    assert limits.queued_max >= (kept + will + new) * limits.connections_max

@@ -18,55 +18,52 @@ ROOT = "edge/v1/shop"
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A new hub's."""
+    """The state folder of a new hub."""
     desks.make(tmp_path)
     return tmp_path
 
 
-def kinds(outlet: Outlet, topic: str) -> list[str]:
+def kinds(broker: Outlet, topic: str) -> list[str]:
     """The kinds of documents a topic holds."""
-    return [type(each).__name__ for each in outlet.held(f"{ROOT}/{topic}")]
+    return [type(each).__name__ for each in broker.held(f"{ROOT}/{topic}")]
 
 
-async def test_a_deploy_reaches_the_device_that_is_to_run_it(folder: Path) -> None:
-    """Deployment first, assignment last; nothing for the other one."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1, N2)
-        desks.report(desk, N1)
-        outlet = Outlet()
-        publisher = Publisher(desk, outlet)
-        await desks.post(desk, signed(builders.deployment()))
+async def test_deployment_is_published_only_to_its_assigned_device(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1, N2)
+        desks.report(writer, N1)
+        broker = Outlet()
+        publisher = Publisher(writer, broker)
+        await desks.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
-        assert kinds(outlet, "nodes/n1/desired") == ["Deployment", "Assignment"]
-        assert kinds(outlet, "nodes/n2/desired") == []
-        assert kinds(outlet, "fleet/trust") == ["Trust"]
+        assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
+        assert kinds(broker, "nodes/n2/desired") == []
+        assert kinds(broker, "fleet/trust") == ["Trust"]
 
 
-async def test_what_is_published_is_not_published_again(folder: Path) -> None:
-    """An idle fleet hears nothing."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        outlet = Outlet()
-        publisher = Publisher(desk, outlet)
-        await desks.post(desk, signed(builders.deployment()))
+async def test_unchanged_topics_are_not_published_again(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        broker = Outlet()
+        publisher = Publisher(writer, broker)
+        await desks.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
-        outlet.sent.clear()
-        desk.queue.publish("n1", "n2")
-        desk.queue.publish_fleet()
+        broker.sent.clear()
+        writer.queue.publish("n1", "n2")
+        writer.queue.publish_fleet()
         await publisher.publish_due()
-        assert outlet.sent == []
+        assert broker.sent == []
 
 
-async def test_a_broker_that_lost_everything_is_whole_again(folder: Path) -> None:
-    """Every topic, from memory."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        await desks.post(desk, signed(builders.deployment()))
+async def test_republishes_everything_to_a_wiped_broker(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        await desks.post(writer, signed(builders.deployment()))
         before, after = Outlet(), Outlet()
-        await Publisher(desk, before).publish_due()
-        wiped = Publisher(desk, after)
+        await Publisher(writer, before).publish_due()
+        wiped = Publisher(writer, after)
         wiped.republish_all()
         await wiped.publish_due()
         held = {topic for topic, payload in before.retained.items() if payload}
@@ -75,101 +72,97 @@ async def test_a_broker_that_lost_everything_is_whole_again(folder: Path) -> Non
         }
 
 
-async def test_what_could_not_be_sent_is_unknown(folder: Path) -> None:
-    """The next connection sends it."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        outlet = Outlet()
-        outlet.verdict = PublishResult.OFFLINE
-        publisher = Publisher(desk, outlet)
+async def test_messages_that_failed_while_offline_are_sent_again(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        broker = Outlet()
+        broker.verdict = PublishResult.OFFLINE
+        publisher = Publisher(writer, broker)
         publisher.republish_all()
         await publisher.publish_due()
         assert publisher.published == {}
-        outlet.verdict = PublishResult.ACCEPTED
+        broker.verdict = PublishResult.ACCEPTED
         publisher.republish_all()
         await publisher.publish_due()
-        assert kinds(outlet, "fleet/trust") == ["Trust"]
+        assert kinds(broker, "fleet/trust") == ["Trust"]
 
 
-async def test_what_the_broker_refuses_is_told_and_not_tried_in_a_loop(folder: Path) -> None:
-    """Its rules do not change by asking."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        outlet = Outlet()
-        outlet.verdict = PublishResult.REFUSED
-        publisher = Publisher(desk, outlet)
+async def test_refused_publish_emits_an_event_and_is_not_retried(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        broker = Outlet()
+        broker.verdict = PublishResult.REFUSED
+        publisher = Publisher(writer, broker)
         await publisher.publish_due()
-        told = desk.backlog.take_batch().events
-        assert f"{ROOT}/fleet/trust" in {e.subject for e in told if e.kind == "unpublished"}
-        outlet.sent.clear()
-        desk.queue.publish_fleet()
+        events = writer.backlog.take_batch().events
+        assert f"{ROOT}/fleet/trust" in {e.subject for e in events if e.kind == "unpublished"}
+        broker.sent.clear()
+        writer.queue.publish_fleet()
         await publisher.publish_due()
-        assert outlet.sent == []
+        assert broker.sent == []
 
 
-async def test_a_revoked_devices_topics_are_cleared(folder: Path) -> None:
-    """Also again, after its last will."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        outlet = Outlet()
-        publisher = Publisher(desk, outlet)
-        await desks.post(desk, signed(builders.deployment()))
+async def test_clears_the_topics_of_a_revoked_device(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        broker = Outlet()
+        publisher = Publisher(writer, broker)
+        await desks.post(writer, signed(builders.deployment()))
         await publisher.publish_due()
-        await desks.post(desk, signed(builders.revocation(devices=(N1.id,))))
+        await desks.post(writer, signed(builders.revocation(devices=(N1.id,))))
         await publisher.publish_due()
         leaves = ("desired", "secrets", "plan", "wanted", "report", "status")
         topics = [f"{ROOT}/nodes/n1/{leaf}" for leaf in leaves]
-        assert [outlet.retained[topic] for topic in topics] == [b""] * len(topics)
-        assert kinds(outlet, "fleet/revocation") == ["Revocation"]
-        outlet.sent.clear()
-        desk.queue.republish("n1")
+        assert [broker.retained[topic] for topic in topics] == [b""] * len(topics)
+        assert kinds(broker, "fleet/revocation") == ["Revocation"]
+        broker.sent.clear()
+        writer.queue.republish("n1")
         await publisher.publish_due()
-        assert set(outlet.sent) == set(topics)
+        assert set(broker.sent) == set(topics)
 
 
-async def test_what_the_broker_did_not_keep_is_sent_to_who_connects_again(
+async def test_resends_unretained_documents_to_a_reconnected_device(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before the plan that rests on it; nobody else is sent anything."""
     monkeypatch.setattr(site_messages, "LARGE", 0)
     topic = f"{ROOT}/nodes/n1/plan"
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1, N2)
-        desks.report(desk, N1)
-        await desk.decide()
-        outlet = Outlet()
-        publisher = Publisher(desk, outlet)
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1, N2)
+        desks.report(writer, N1)
+        await writer.decide()
+        broker = Outlet()
+        publisher = Publisher(writer, broker)
         await publisher.publish_due()
-        assert [each for each in outlet.sent if each == topic] == [topic, topic]
-        assert [each for each, _ in outlet.passed] == [topic]
-        assert kinds(outlet, "nodes/n1/plan") == ["Plan"]
-        outlet.sent.clear()
-        desk.queue.publish("n1")
+        assert [each for each in broker.sent if each == topic] == [topic, topic]
+        assert [each for each, _ in broker.passed] == [topic]
+        assert kinds(broker, "nodes/n1/plan") == ["Plan"]
+        broker.sent.clear()
+        writer.queue.publish("n1")
         await publisher.publish_due()
-        assert outlet.sent == []
-        desk.queue.publish_to_connected("n1")
-        desk.queue.publish_to_connected("n2")
+        assert broker.sent == []
+        writer.queue.publish_to_connected("n1")
+        writer.queue.publish_to_connected("n2")
         await publisher.publish_due()
-        assert outlet.sent == [topic, topic]
+        assert broker.sent == [topic, topic]
 
 
-async def test_at_anothers_broker_who_connects_is_sent_all_that_it_reads(folder: Path) -> None:
-    """At its own topics: no other device pays for it."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1, N2)
-        desks.report(desk, N1)
-        await desks.post(desk, signed(builders.deployment()))
-        await desks.post(desk, signed(builders.revocation(devices=(N2.id,))))
-        outlet = Outlet()
-        publisher = Publisher(desk, outlet, is_builtin=False)
+async def test_external_broker_resends_all_messages_to_a_reconnected_device(folder: Path) -> None:
+    """Only on the device's own topics, so that other devices get no extra traffic."""
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1, N2)
+        desks.report(writer, N1)
+        await desks.post(writer, signed(builders.deployment()))
+        await desks.post(writer, signed(builders.revocation(devices=(N2.id,))))
+        broker = Outlet()
+        publisher = Publisher(writer, broker, is_builtin=False)
         await publisher.publish_due()
-        outlet.sent, outlet.passed, outlet.retained = [], [], {}
-        desk.queue.publish_to_connected("n1")
+        broker.sent, broker.passed, broker.retained = [], [], {}
+        writer.queue.publish_to_connected("n1")
         await publisher.publish_due()
-        assert all(each.startswith(f"{ROOT}/nodes/n1/") for each in outlet.sent)
-        assert kinds(outlet, "nodes/n1/desired") == ["Deployment", "Assignment"]
-        *bundles, notice = (payload for _, payload in outlet.passed)
+        assert all(each.startswith(f"{ROOT}/nodes/n1/") for each in broker.sent)
+        assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
+        *bundles, notice = (payload for _, payload in broker.passed)
         first = [builders.opened(envelope.unbundle(each)[0])[0] for each in bundles]
         assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
         assert recovery.has_notice(notice)

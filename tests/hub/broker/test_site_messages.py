@@ -25,118 +25,113 @@ PLAN = signed(
 LEDGER: Ledger = ledger_of((*CHAIN, WEB, PLAN))
 
 
-def shelf() -> DocumentCache:
-    """Everything, as the hub keeps it."""
-    made = DocumentCache()
+def build_cache() -> DocumentCache:
+    cache = DocumentCache()
     for each in (*CHAIN, WEB, PLAN):
         document, digest = opened(each)
-        made.put(document, digest, each)
-    return made
+        cache.put(document, digest, each)
+    return cache
 
 
-SHELF = shelf()
+CACHE = build_cache()
 
 
-def the_plan() -> Plan:
-    """The plan of the site."""
+def site_plan() -> Plan:
     return LEDGER.plans["home"]
 
 
-def kept(stream: str) -> CachedDocument:
-    """What the shelf has of a stream."""
-    found = SHELF.get(stream)
-    assert found is not None
-    return found
+def cached(stream: str) -> CachedDocument:
+    result = CACHE.get(stream)
+    assert result is not None
+    return result
 
 
-def wanted(
-    device: Device, *held: str, bases: dict[str, frozenset[str]] | None = None
+def message_for(
+    device: Device, *held: str, dependencies: dict[str, frozenset[str]] | None = None
 ) -> RetainedMessage:
-    """What a device should find that lists these streams in its report."""
+    """Return the plan message for a device whose report lists these streams."""
     listed = tuple(
-        Held(stream=each, version=kept(each).counter[0], digest=kept(each).digest) for each in held
+        Held(stream=each, version=cached(each).counter[0], digest=cached(each).digest)
+        for each in held
     )
-    standing = replace(standings(LEDGER)[device.name], latest=heard(device, held=listed))
-    library = PlanDocuments(
-        fleet=FleetName(builders.FLEET), ledger=LEDGER, cache=SHELF, dependencies=bases or {}
+    status = replace(standings(LEDGER)[device.name], latest=heard(device, held=listed))
+    source = PlanDocuments(
+        fleet=FleetName(builders.FLEET), ledger=LEDGER, cache=CACHE, dependencies=dependencies or {}
     )
-    return site_messages.plan_message(library, standing, LEDGER.plans.get("home"))
+    return site_messages.plan_message(source, status, LEDGER.plans.get("home"))
 
 
-def kinds(wish: RetainedMessage) -> list[str]:
-    """The first words of the streams in a message."""
-    return [each.stream.partition("/")[0] for each in wish.documents]
+def kinds(message: RetainedMessage) -> list[str]:
+    """Return the document kinds in a message."""
+    return [each.stream.partition("/")[0] for each in message.documents]
 
 
-def test_a_plan_comes_last_after_all_it_rests_on() -> None:
-    """A device judges in the order of arrival."""
-    found = list(dict.fromkeys(kinds(wanted(N1))))
-    assert found == ["voucher", "member", "node", "deployment", "plan"]
+def test_plan_follows_its_dependencies() -> None:
+    """A device verifies documents in the order of arrival."""
+    result = list(dict.fromkeys(kinds(message_for(N1))))
+    assert result == ["voucher", "member", "node", "deployment", "plan"]
 
 
-def test_it_names_the_members_of_the_plan_and_nobody_else() -> None:
-    """n3 is no member; nothing of it is sent, and it gets nothing."""
-    streams = {each.stream for each in wanted(N1).documents}
+def test_only_plan_members_are_included_and_get_a_plan() -> None:
+    streams = {each.stream for each in message_for(N1).documents}
     assert f"member/{N2.id}" in streams
     assert f"member/{N3.id}" not in streams
-    assert wanted(N3).documents == ()
+    assert message_for(N3).documents == ()
 
 
-def test_what_a_device_lists_is_not_sent_again() -> None:
-    """The deployment is in its report."""
-    assert "deployment" not in kinds(wanted(N1, "deployment/web"))
+def test_reported_documents_are_not_sent_again() -> None:
+    assert "deployment" not in kinds(message_for(N1, "deployment/web"))
 
 
-def test_whoever_lists_the_plan_holds_what_it_rests_on() -> None:
-    """Neighbours' documents are in no report: the plan stands for them."""
-    digest = kept("plan/home").digest
-    rests_on = plan_dependencies(LEDGER, SHELF, the_plan())
-    assert kept(f"member/{N2.id}").digest in rests_on
-    found = wanted(N1, "plan/home", "deployment/web", bases={digest: rests_on})
-    assert kinds(found) == ["plan"]
-    assert rests_on <= found.surplus
+def test_device_that_reports_the_plan_is_not_sent_its_dependencies() -> None:
+    """Reports do not list neighbours' documents; the plan implies them."""
+    digest = cached("plan/home").digest
+    needed = plan_dependencies(LEDGER, CACHE, site_plan())
+    assert cached(f"member/{N2.id}").digest in needed
+    result = message_for(N1, "plan/home", "deployment/web", dependencies={digest: needed})
+    assert kinds(result) == ["plan"]
+    assert needed <= result.surplus
 
 
-def test_an_unknown_plan_stands_for_nothing() -> None:
-    """The hub was restored: it sends everything once more."""
-    assert "member" in kinds(wanted(N1, "plan/home"))
+def test_device_with_an_unknown_plan_is_sent_all_dependencies() -> None:
+    """This happens after the hub is restored."""
+    assert "member" in kinds(message_for(N1, "plan/home"))
 
 
-def test_a_newer_document_of_a_member_is_no_part_of_an_older_basis() -> None:
-    """Whoever holds that plan may hold the older one."""
-    newer = replace(kept(f"node/{N2.id}"), counter=(9,))
-    other = DocumentCache(newest={**SHELF.newest, f"node/{N2.id}": newer})
-    assert newer.digest not in plan_dependencies(LEDGER, other, the_plan())
+def test_updated_member_document_is_not_a_dependency_of_an_older_plan() -> None:
+    newer = replace(cached(f"node/{N2.id}"), counter=(9,))
+    other = DocumentCache(newest={**CACHE.newest, f"node/{N2.id}": newer})
+    assert newer.digest not in plan_dependencies(LEDGER, other, site_plan())
 
 
-def test_a_takers_way_back_comes_before_the_newest_version() -> None:
-    """It may take a slot over that runs the version before."""
+def test_rollback_revision_precedes_the_newest_revision() -> None:
+    """The device may take over a slot that still runs the older revision."""
     web = builders.workload(failover="available")
     newest = signed(builders.deployment(version=2, workloads=(web,), fallback=1))
     ledger = ledger_of((*CHAIN, WEB, newest, PLAN))
-    stocked = shelf()
+    cache = build_cache()
     document, digest = opened(newest)
-    stocked.put(document, digest, newest)
-    library = PlanDocuments(
-        fleet=FleetName(builders.FLEET), ledger=ledger, cache=stocked, dependencies={}
+    cache.put(document, digest, newest)
+    source = PlanDocuments(
+        fleet=FleetName(builders.FLEET), ledger=ledger, cache=cache, dependencies={}
     )
-    standing = standings(ledger, N2)["n2"]
-    wish = site_messages.plan_message(library, standing, ledger.plans["home"])
-    found = [each for each in wish.documents if each.stream == "deployment/web"]
-    assert [each.counter for each in found] == [(1,), (2,)]
+    status = standings(ledger, N2)["n2"]
+    message = site_messages.plan_message(source, status, ledger.plans["home"])
+    result = [each for each in message.documents if each.stream == "deployment/web"]
+    assert [each.counter for each in result] == [(1,), (2,)]
 
 
-def test_much_is_sent_ahead_and_kept_nowhere(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The broker would hold it once for each device of a large site."""
-    little = wanted(N1)
+def test_dependencies_are_not_retained_on_a_large_site(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The broker would store one copy per device."""
+    little = message_for(N1)
     monkeypatch.setattr(site_messages, "LARGE", 1)
-    much = wanted(N1)
+    much = message_for(N1)
     assert little.unretained == ()
     assert kinds(much) == ["plan"]
     assert much.digests == little.digests
 
 
-def test_whoever_lists_the_newest_plan_is_asked_for_its_voters_only() -> None:
-    """A newer document of a neighbour brings a newer plan."""
-    bases = {kept("plan/home").digest: frozenset({"sha256:other"})}
-    assert kinds(wanted(N1, "plan/home", bases=bases)) == ["deployment", "plan"]
+def test_device_with_the_newest_plan_is_not_sent_member_documents() -> None:
+    """A change to a neighbour's document causes a new plan anyway."""
+    dependencies = {cached("plan/home").digest: frozenset({"sha256:other"})}
+    assert kinds(message_for(N1, "plan/home", dependencies=dependencies)) == ["deployment", "plan"]
