@@ -13,37 +13,32 @@ N1 = Device("n1")
 
 
 def state(*envelopes: bytes, **changes: object) -> str:
-    """The word for n1, which reported just now."""
+    """Return the state of n1, which has just reported."""
     ledger = ledger_of((*enrolled(N1), *envelopes))
-    told = DeviceSignals(**{"reports": {N1.id: heard(N1)}, **changes})
-    return devices.device_statuses(ledger, told, NOW)["n1"].state
+    given = DeviceSignals(**{"reports": {N1.id: heard(N1)}, **changes})
+    return devices.device_statuses(ledger, given, NOW)["n1"].state
 
 
-def test_a_member_that_reports_is_ready() -> None:
-    """The usual case needs no operator's approval."""
+def test_reporting_member_is_ready() -> None:
     assert state() == "ready"
 
 
 @pytest.mark.parametrize("scheduling", ["cordoned", "drained"])
-def test_the_operators_scheduling_is_the_state(scheduling: str) -> None:
-    """What the operator asked for is what is shown."""
+def test_cordoned_and_drained_are_shown_as_the_state(scheduling: str) -> None:
     assert state(signed(builders.node(N1, scheduling=scheduling))) == scheduling
 
 
-def test_revoked_comes_before_everything() -> None:
-    """Nobody may take a revoked device for one that is merely drained."""
+def test_revoked_takes_precedence_over_drained() -> None:
     gone = builders.revocation(devices=(N1.id,))
     drained = builders.node(N1, scheduling="drained")
     assert state(signed(drained), signed(gone)) == "revoked"
 
 
-def test_a_revoked_voucher_revokes_its_devices() -> None:
-    """Descendants are included."""
+def test_revoking_a_voucher_revokes_its_devices() -> None:
     assert state(signed(builders.revocation(vouchers=("v1",)))) == "revoked"
 
 
-def test_a_device_waits_for_approval_where_its_voucher_says_so() -> None:
-    """Approval is a node document, nothing else."""
+def test_device_is_pending_until_approved_if_its_voucher_requires_it() -> None:
     envelopes = [signed(builders.trusted()), signed(builders.voucher(approve=True))]
     ledger = ledger_of([*envelopes, signed(builders.member(N1))])
     assert standings(ledger, N1)["n1"].state == "pending"
@@ -51,18 +46,16 @@ def test_a_device_waits_for_approval_where_its_voucher_says_so() -> None:
     assert standings(approved, N1)["n1"].state == "ready"
 
 
-def test_a_device_that_never_reported_is_offline() -> None:
-    """A member document alone says nothing of now."""
+def test_device_that_never_reported_is_offline() -> None:
     assert state(reports={}) == "offline"
 
 
-def test_who_is_there_is_known_when_all_were_heard_or_had_time_to_return() -> None:
-    """A hub that started anew takes an old report for a sign of life."""
+def test_presence_is_known_once_all_devices_are_seen_or_time_out() -> None:
     ledger = ledger_of(enrolled(N1))
-    told = {"reports": {N1.id: heard(N1)}}
+    given = {"reports": {N1.id: heard(N1)}}
     online, gone = (Presence(is_online=each, at=NOW) for each in (True, False))
-    assert devices.presence_known_at(ledger, DeviceSignals(**told)) == 0.0
-    listening = DeviceSignals(**told, subscribed_since=NOW)
+    assert devices.presence_known_at(ledger, DeviceSignals(**given)) == 0.0
+    listening = DeviceSignals(**given, subscribed_since=NOW)
     assert devices.presence_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
@@ -74,18 +67,17 @@ def test_who_is_there_is_known_when_all_were_heard_or_had_time_to_return() -> No
     assert devices.presence_known_at(ended, listening) == 0.0
 
 
-def test_a_last_will_makes_it_offline_at_once() -> None:
-    """Dashboards learn within a keepalive."""
+def test_last_will_makes_a_device_offline_at_once() -> None:
     assert state(presence={N1.id: Presence(is_online=False, at=NOW)}) == "offline"
 
 
-def test_silence_beyond_the_slowest_uplink_is_offline() -> None:
-    """A metered device reports daily: a day of silence is no alarm."""
+def test_device_is_offline_after_the_offline_timeout() -> None:
+    """A metered device reports only once a day."""
     assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT)}) == "ready"
     assert state(reports={N1.id: heard(N1, NOW - OFFLINE_TIMEOUT - 1)}) == "offline"
 
 
-def test_who_does_not_return_to_a_new_broker_is_offline() -> None:
+def test_device_that_does_not_reconnect_to_a_restarted_broker_is_offline() -> None:
     """A broker that was killed sends no last wills."""
     since = NOW - RECONNECT_TIMEOUT - 1
     silent = {N1.id: heard(N1, since - 5)}
@@ -95,8 +87,7 @@ def test_who_does_not_return_to_a_new_broker_is_offline() -> None:
     assert state(reports=silent, presence=returned, broker_since=since) == "ready"
 
 
-def test_labels_are_the_vouchers_until_a_node_document_speaks() -> None:
-    """The operator's newest word counts, and replaces all of the one before."""
+def test_node_document_replaces_the_labels_and_site_of_the_voucher() -> None:
     voucher = builders.voucher(labels={"role": "sensor"}, site="north")
     base = [signed(builders.trusted()), signed(voucher), signed(builders.member(N1))]
     before = standings(ledger_of(base))["n1"]
@@ -106,67 +97,63 @@ def test_labels_are_the_vouchers_until_a_node_document_speaks() -> None:
     assert (after.site, after.labels) == ("south", {"room": "2"})
 
 
-def test_placement_sees_facts_as_labels_and_the_secrets_sealed_to_it() -> None:
-    """What a device says of itself can be required, under its own prefix."""
+def test_node_view_includes_fact_labels_and_sealed_secrets() -> None:
     envelopes = (*enrolled(N1), signed(builders.secret("web/token", N1)))
     ledger = ledger_of(envelopes)
-    standing = standings(ledger, N1)["n1"]
-    view = devices.node_view(standing, devices.sealed_secrets(ledger)[N1.id])
+    status = standings(ledger, N1)["n1"]
+    view = devices.node_view(status, devices.sealed_secrets(ledger)[N1.id])
     assert view.labels["fact.arch"] == view.architecture == "amd64"
     assert view.sealed == {"web/token"}
 
 
 def test_facts_are_unknown_before_the_first_report() -> None:
-    """Placement then filters by nothing the device would have to say."""
-    standing = standings(ledger_of(enrolled(N1)))["n1"]
-    assert not devices.node_view(standing, frozenset()).is_known
+    status = standings(ledger_of(enrolled(N1)))["n1"]
+    assert not devices.node_view(status, frozenset()).is_known
 
 
-def test_one_member_is_found_by_name() -> None:
-    """The API asks for one without folding a whole fleet."""
+def test_looks_up_a_device_status_by_name() -> None:
     ledger = ledger_of(enrolled(N1))
-    found = devices.device_status(ledger, signals(N1), "n1", NOW)
-    assert found == standings(ledger, N1)["n1"]
+    result = devices.device_status(ledger, signals(N1), "n1", NOW)
+    assert result == standings(ledger, N1)["n1"]
     assert devices.device_status(ledger, signals(N1), "n2", NOW) is None
 
 
-def test_a_replaced_device_is_listed_no_more() -> None:
-    """Its name is another's, and a name stands for one row."""
+def test_replaced_device_is_not_listed() -> None:
     spare = Device("spare")
-    told = (
+    given = (
         signed(builders.revocation(devices=(N1.id,))),
         signed(builders.voucher("v2", replaces="n1")),
         builders.successor(spare, "n1", "v2"),
     )
-    ledger = ledger_of((*enrolled(N1), *told))
-    found = devices.device_statuses(ledger, devices.DeviceSignals(), NOW)
-    assert {name: each.device for name, each in found.items()} == {"n1": spare.id}
+    ledger = ledger_of((*enrolled(N1), *given))
+    result = devices.device_statuses(ledger, devices.DeviceSignals(), NOW)
+    assert {name: each.device for name, each in result.items()} == {"n1": spare.id}
 
 
-def test_devices_report_in_what_all_of_them_read() -> None:
-    """In rollouts each believes what others report."""
+def test_common_schema_is_the_lowest_among_unrevoked_devices() -> None:
     old, new = N1, Device("n2")
-    told = {
+    given = {
         old.id: heard(old),
         new.id: heard(new, schemas=schemas.encode_capabilities(schemas.newest_schema())),
     }
     ledger = ledger_of(enrolled(old, new))
-    assert devices.common_schema(ledger, told) == schemas.FIRST_SCHEMA
+    assert devices.common_schema(ledger, given) == schemas.FIRST_SCHEMA
     gone = signed(builders.revocation(devices=(old.id,)))
     left = ledger_of((*enrolled(old, new), gone))
-    assert devices.common_schema(left, told) == schemas.newest_schema()
+    assert devices.common_schema(left, given) == schemas.newest_schema()
     assert devices.common_schema(left, {}) == schemas.newest_schema()
 
 
-def test_what_reports_say_alike_is_kept_once() -> None:
-    """Nineteen neighbours are most of a report, and facts seldom change."""
+def test_equal_neighbours_and_labels_are_shared_between_reports() -> None:
 
-    def said(facts: Facts, before: devices.ReceivedReport | None = None) -> devices.ReceivedReport:
+    def record(
+        facts: Facts, before: devices.ReceivedReport | None = None
+    ) -> devices.ReceivedReport:
         seen = (Neighbour(device="d-2", name="n2", state="alive"),)
         return devices.record_report(builders.report(N1, neighbours=seen), NOW, facts, before)
 
-    first = said(builders.facts())
-    second = said(builders.facts(), first)
+    first = record(builders.facts())
+    second = record(builders.facts(), first)
     assert second.report.neighbours[0] is first.report.neighbours[0]
     assert second.labels is first.labels
-    assert said(builders.facts(cpus=2), first).labels["fact.cpus"] == "2"
+    assert record(builders.facts(cpus=2), first).labels["fact.cpus"] == "2"

@@ -10,77 +10,71 @@ from tests.support.builders import Device, signed
 from tests.support.fleets import shelf_of
 
 
-def kept(stream: str, size: int) -> CachedDocument:
-    """An envelope of so many bytes."""
+def cached(stream: str, size: int) -> CachedDocument:
+    """Return a cached document whose envelope has this size."""
     body = b'"' + b"x" * (size - 2) + b'"'
     return CachedDocument(stream=stream, counter=(1,), digest=stream, envelope=body)
 
 
-def test_the_newest_of_a_stream_replaces_the_one_before() -> None:
-    """A tombstone shares the stream of its deployment."""
-    shelf = shelf_of(signed(builders.deployment()), signed(builders.tombstone()))
-    assert shelf.get("deployment/web").counter == (2,)
+def test_newest_document_replaces_the_previous_one_in_its_stream() -> None:
+    cache = shelf_of(signed(builders.deployment()), signed(builders.tombstone()))
+    assert cache.get("deployment/web").counter == (2,)
 
 
-def test_trust_is_kept_from_the_first_to_the_last() -> None:
-    """A device that was away follows the chain."""
-    shelf = shelf_of(*(signed(builders.trusted(n)) for n in (1, 2, 3)))
-    assert [each.counter for each in shelf.trust_since(1)] == [(2,), (3,)]
-    assert [each.counter for each in shelf.newest_trust(2)] == [(2,), (3,)]
+def test_keeps_all_trust_documents() -> None:
+    """A device that was offline follows the chain."""
+    cache = shelf_of(*(signed(builders.trusted(n)) for n in (1, 2, 3)))
+    assert [each.counter for each in cache.trust_since(1)] == [(2,), (3,)]
+    assert [each.counter for each in cache.newest_trust(2)] == [(2,), (3,)]
 
 
-def test_secrets_are_found_by_their_recipient() -> None:
-    """Publishing to one device does not look at everyone's secrets."""
+def test_indexes_secrets_by_recipient() -> None:
     n1, n2 = Device("n1"), Device("n2")
     secrets = (builders.secret("web/a", n1), builders.secret("web/b", n2))
-    shelf = shelf_of(*(signed(each) for each in secrets))
-    assert shelf.sealed[n1.id] == {f"secret/web/a/{n1.id}"}
+    cache = shelf_of(*(signed(each) for each in secrets))
+    assert cache.sealed[n1.id] == {f"secret/web/a/{n1.id}"}
 
 
-def test_a_page_holds_what_fits_and_says_where_to_go_on() -> None:
-    """A fleet's documents do not fit into one answer."""
-    shelf = DocumentCache(newest={f"s/{n}": kept(f"s/{n}", 400_000) for n in range(5)})
-    first, after = shelf.page("s/", "")
-    second, _ = shelf.page("s/", after)
+def test_page_returns_one_bundle_and_a_cursor() -> None:
+    cache = DocumentCache(newest={f"s/{n}": cached(f"s/{n}", 400_000) for n in range(5)})
+    first, after = cache.page("s/", "")
+    second, _ = cache.page("s/", after)
     assert [each.stream for each in first] == ["s/0", "s/1"]
     assert after == "s/1"
     assert second[0].stream == "s/2"
-    assert shelf.page("s/", "s/3") == ((shelf.newest["s/4"],), "")
-    assert shelf.page("nothing/", "") == ((), "")
+    assert cache.page("s/", "s/3") == ((cache.newest["s/4"],), "")
+    assert cache.page("nothing/", "") == ((), "")
 
 
-def test_what_fits_is_a_bundle_every_reader_takes() -> None:
-    """One byte too many and a device could not read any of it."""
-    many = [kept(f"s/{n}", 100_000) for n in range(30)]
-    found = fit_in_bundle(iter(many), reserved=50_000, count=1)
-    assert 0 < len(found) < len(many)
-    assert len(envelope.unbundle(envelope.bundle(k.envelope for k in found))) > 0
+def test_fit_in_bundle_respects_the_size_limit() -> None:
+    many = [cached(f"s/{n}", 100_000) for n in range(30)]
+    result = fit_in_bundle(iter(many), reserved=50_000, count=1)
+    assert 0 < len(result) < len(many)
+    assert len(envelope.unbundle(envelope.bundle(k.envelope for k in result))) > 0
 
 
-def test_a_bundle_holds_a_bounded_number_of_documents() -> None:
-    """Small documents meet the other limit."""
-    many = [kept(f"s/{n}", 10) for n in range(600)]
+def test_fit_in_bundle_respects_the_count_limit() -> None:
+    many = [cached(f"s/{n}", 10) for n in range(600)]
     assert len(fit_in_bundle(iter(many), count=1)) == envelope.BUNDLE_COUNT_MAX - 1
 
 
-def test_the_way_back_is_an_older_version_of_a_deployment() -> None:
-    """Where there is one, and it was kept."""
-    back = signed(builders.deployment())
+def test_returns_the_rollback_revision_if_it_is_cached() -> None:
+    previous = signed(builders.deployment())
     newest = signed(builders.deployment(version=2, fallback=1))
-    shelf = shelf_of(back, newest)
-    found = shelf.rollback_revision(shelf.newest["deployment/web"])
-    assert found is not None
-    assert (found.stream, found.counter) == ("deployment/web", (1,))
-    assert found.envelope == back
+    cache = shelf_of(previous, newest)
+    result = cache.rollback_revision(cache.newest["deployment/web"])
+    assert result is not None
+    assert (result.stream, result.counter) == ("deployment/web", (1,))
+    assert result.envelope == previous
     alone = shelf_of(newest)
     assert alone.rollback_revision(alone.newest["deployment/web"]) is None
-    without = shelf_of(back)
+    without = shelf_of(previous)
     assert without.rollback_revision(without.newest["deployment/web"]) is None
 
 
-def test_parts_keep_the_order_and_no_part_is_larger_than_asked() -> None:
-    """Only a document that is larger by itself has a part of its own."""
+def test_split_into_bundles_keeps_order_and_size() -> None:
+    """An oversized document gets a bundle of its own."""
     sizes = (40, 40, 40, 500, 40)
-    many = [kept(f"s/{n}", size) for n, size in enumerate(sizes)]
-    found = [[each.stream for each in part] for part in split_into_bundles(many, 100)]
-    assert found == [["s/0", "s/1"], ["s/2"], ["s/3"], ["s/4"]]
+    many = [cached(f"s/{n}", size) for n, size in enumerate(sizes)]
+    result = [[each.stream for each in part] for part in split_into_bundles(many, 100)]
+    assert result == [["s/0", "s/1"], ["s/2"], ["s/3"], ["s/4"]]

@@ -3,37 +3,33 @@ from tests.support import builders
 from tests.support.builders import signed
 
 
-def lineage(*documents: object) -> RevisionHistory:
-    """What is kept after these were accepted."""
-    made = RevisionHistory()
+def history_of(*documents: object) -> RevisionHistory:
+    history = RevisionHistory()
     for each in documents:
-        made.put(each, builders.digest(each), signed(each))
-    return made
+        history.put(each, builders.digest(each), signed(each))
+    return history
 
 
-def test_every_version_is_kept_as_it_was_signed() -> None:
-    """To look back, and to undo."""
+def test_keeps_each_revision_with_its_envelope() -> None:
     one, two = builders.deployment(), builders.deployment(version=2)
-    made = lineage(one, two)
-    assert [each.document for each in made.revisions("web")] == [one, two]
-    found = made.revision("web", 1)
-    assert found is not None
-    assert (found.envelope, found.digest) == (signed(one), builders.digest(one))
-    assert made.deployment("web", 1) == one
-    assert made.revision("web", 3) is None
+    history = history_of(one, two)
+    assert [each.document for each in history.revisions("web")] == [one, two]
+    revision = history.revision("web", 1)
+    assert revision is not None
+    assert (revision.envelope, revision.digest) == (signed(one), builders.digest(one))
+    assert history.deployment("web", 1) == one
+    assert history.revision("web", 3) is None
 
 
-def test_the_oldest_ones_go() -> None:
-    """But for the one that the newest goes back to."""
+def test_drops_the_oldest_revisions_except_the_rollback_target() -> None:
     first = builders.deployment()
     many = [builders.deployment(version=n, fallback=1) for n in range(2, HISTORY_LIMIT + 3)]
-    kept = [each.document.version for each in lineage(first, *many).revisions("web")]
+    kept = [each.document.version for each in history_of(first, *many).revisions("web")]
     assert kept == [1, *range(3, HISTORY_LIMIT + 3)]
 
 
-def test_an_end_is_a_version_and_no_deployment() -> None:
-    """Nothing goes back to it."""
-    made = lineage(builders.deployment(), builders.tombstone())
-    assert len(list(made.revisions("web"))) == 2
-    assert made.deployment("web", 2) is None
+def test_tombstone_is_a_revision_but_not_a_deployment() -> None:
+    history = history_of(builders.deployment(), builders.tombstone())
+    assert len(list(history.revisions("web"))) == 2
+    assert history.deployment("web", 2) is None
     assert pinned_revision(builders.tombstone()) == 0
