@@ -23,61 +23,57 @@ N1, N2 = Device("n1"), Device("n2")
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A new hub's."""
+    """The state folder of a new hub."""
     desks.make(tmp_path)
     return tmp_path
 
 
-def told(desk: StateWriter, kind: str) -> list[str]:
-    """Subjects of events of a kind that wait to be written."""
-    return [each.subject for each in desk.backlog.events if each.kind == kind]
+def event_subjects(writer: StateWriter, kind: str) -> list[str]:
+    """Return the subjects of the buffered events of one kind."""
+    return [each.subject for each in writer.backlog.events if each.kind == kind]
 
 
-async def test_before_adoption_only_trust_is_taken(folder: Path) -> None:
-    """It belongs to nobody: nobody can say what runs."""
-    async with desks.open_desk(folder) as desk:
-        answer = await desks.post(desk, signed(builders.deployment()), code=CODE)
-        assert answer.status == 403
-        assert not desk.adopted.is_set()
+async def test_rejects_deployments_before_adoption(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        response = await desks.post(writer, signed(builders.deployment()), code=CODE)
+        assert response.status == 403
+        assert not writer.adopted.is_set()
 
 
-async def test_adoption_takes_effect_without_a_restart(folder: Path) -> None:
-    """And survives one."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk)
-        assert desk.adopted.is_set()
-        assert desk.adoption_code == ""
+async def test_adoption_takes_effect_at_once_and_survives_a_restart(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer)
+        assert writer.adopted.is_set()
+        assert writer.adoption_code == ""
     async with desks.open_desk(folder) as again:
         assert again.state.is_adopted
         assert again.adopted.is_set()
 
 
-async def test_a_wrong_code_leaves_no_trace(folder: Path) -> None:
-    """The right one still works."""
-    async with desks.open_desk(folder) as desk:
-        trust = signed(desks.trust_for(desk.identity))
-        assert (await desks.post(desk, trust, code="wrong")).status == 403
-        assert desk.state.ledger.trust is None
-        assert (await desks.post(desk, trust, code=CODE)).status == 200
+async def test_wrong_adoption_code_changes_nothing(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        trust = signed(desks.trust_for(writer.identity))
+        assert (await desks.post(writer, trust, code="wrong")).status == 403
+        assert writer.state.ledger.trust is None
+        assert (await desks.post(writer, trust, code=CODE)).status == 200
 
 
-async def test_a_new_hub_becomes_the_one_that_was_lost(
+async def test_new_hub_takes_over_the_keys_of_a_lost_hub(
     folder: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """Root's documents name the lost one; the next start has its keys."""
     lost = desks.make(tmp_path_factory.mktemp("lost"))
     trust, keys = signed(desks.trust_for(lost)), identity.export_keys(lost).text
-    async with desks.open_desk(folder) as desk:
-        answer = await desk.submit(envelope.bundle([trust]), "wrong", keys)
-        assert answer.status == 403
-        other = identity.export_keys(desk.identity).text
-        answer = await desk.submit(envelope.bundle([trust]), CODE, other)
-        assert answer.status == 403
-        assert not desk.replaced.is_set()
-        answer = await desk.submit(envelope.bundle([trust]), CODE, keys)
-        assert answer.status == 200
-        assert desk.replaced.is_set()
-        assert not desk.adopted.is_set()  # it would sign with the wrong key
+    async with desks.open_desk(folder) as writer:
+        response = await writer.submit(envelope.bundle([trust]), "wrong", keys)
+        assert response.status == 403
+        other = identity.export_keys(writer.identity).text
+        response = await writer.submit(envelope.bundle([trust]), CODE, other)
+        assert response.status == 403
+        assert not writer.replaced.is_set()
+        response = await writer.submit(envelope.bundle([trust]), CODE, keys)
+        assert response.status == 200
+        assert writer.replaced.is_set()
+        assert not writer.adopted.is_set()  # it would sign with the wrong key
     store = Database(folder / "hub.db")
     daemon.install_restored_keys(store, folder)
     assert not store.meta()[adoption.RESTORED_KEYS]
@@ -87,75 +83,69 @@ async def test_a_new_hub_becomes_the_one_that_was_lost(
         assert again.state.is_adopted
 
 
-async def test_nonsense_is_no_hubs_keys(folder: Path) -> None:
-    """It is answered, and changes nothing."""
-    async with desks.open_desk(folder) as desk:
-        trust = envelope.bundle([signed(desks.trust_for(desk.identity))])
-        assert (await desk.submit(trust, CODE, "AAAA")).status == 403
-        assert (await desk.submit(trust, CODE)).status == 200
+async def test_rejects_malformed_replacement_keys(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        trust = envelope.bundle([signed(desks.trust_for(writer.identity))])
+        assert (await writer.submit(trust, CODE, "AAAA")).status == 403
+        assert (await writer.submit(trust, CODE)).status == 200
 
 
-async def test_a_hub_offers_root_its_keys_until_they_are_signed(folder: Path) -> None:
-    """Sealed: whoever asks gets them, and only root opens them."""
-    async with desks.open_desk(folder) as desk:
-        assert desk.sealed_keys == ""
-        await desks.founded(desk)
-        assert hubkeys.unseal(desk.sealed_keys, builders.ROOT) == identity.export_keys(
-            desk.identity
+async def test_offers_its_sealed_keys_until_root_has_signed_them(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        assert writer.sealed_keys == ""
+        await desks.founded(writer)
+        assert hubkeys.unseal(writer.sealed_keys, builders.ROOT) == identity.export_keys(
+            writer.identity
         )
-        ca = desk.identity.ca_pem.decode() + desk.sealed_keys
-        await desks.post(desk, signed(desks.trust_for(desk.identity, 2, ca=ca)))
-        assert desk.state.is_adopted
-        assert desk.sealed_keys == ""
+        ca = writer.identity.ca_pem.decode() + writer.sealed_keys
+        await desks.post(writer, signed(desks.trust_for(writer.identity, 2, ca=ca)))
+        assert writer.state.is_adopted
+        assert writer.sealed_keys == ""
 
 
-async def test_a_deploy_is_decided_before_it_is_answered(folder: Path) -> None:
-    """Document and assignments are one transaction, and survive together."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        answer = await desks.post(desk, signed(builders.deployment()))
-        assert answer.results[0].result == "accepted"
-        assert desk.state.assignments[N1.id].replicas == (builders.place("web/web.1"),)
-        assert "n1" in desk.queue.take_batch().nodes
+async def test_deploy_is_scheduled_and_stored_before_the_response(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        response = await desks.post(writer, signed(builders.deployment()))
+        assert response.results[0].result == "accepted"
+        assert writer.state.assignments[N1.id].replicas == (builders.place("web/web.1"),)
+        assert "n1" in writer.queue.take_batch().nodes
     async with desks.open_desk(folder) as again:
         assert again.state.assignments[N1.id].seq == 1
         assert again.state.slot_owners["web/web.1"].node == "n1"
 
 
-async def test_deciding_again_signs_nothing(folder: Path) -> None:
-    """Neither now nor after a restart."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        await desks.post(desk, signed(builders.deployment()))
-        await desk.flush()
-        await desk.decide()
+async def test_deciding_again_after_a_restart_signs_nothing(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        await desks.post(writer, signed(builders.deployment()))
+        await writer.flush()
+        await writer.decide()
     async with desks.open_desk(folder) as again:
         await again.decide()
         assert again.state.assignments[N1.id].seq == 1
 
 
-async def test_a_device_that_joins_is_placed_soon_after(folder: Path) -> None:
-    """Not while it waits for its certificate."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk)
-        desk.queue.decision_due.clear()
+async def test_new_device_is_scheduled_after_it_gets_its_certificate(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer)
+        writer.queue.decision_due.clear()
         everywhere = builders.workload(every="*")
-        await desks.post(desk, signed(builders.deployment(workloads=(everywhere,))))
-        answer = await desks.post(desk, signed(builders.member(N1)))
-        assert answer.results[0].certificate.startswith("-----BEGIN CERTIFICATE")
-        assert desk.queue.decision_due.is_set()
-        await desk.decide()
-        assert desk.state.assignments[N1.id].replicas[0].slot == "web/web@n1"
+        await desks.post(writer, signed(builders.deployment(workloads=(everywhere,))))
+        response = await desks.post(writer, signed(builders.member(N1)))
+        assert response.results[0].certificate.startswith("-----BEGIN CERTIFICATE")
+        assert writer.queue.decision_due.is_set()
+        await writer.decide()
+        assert writer.state.assignments[N1.id].replicas[0].slot == "web/web@n1"
 
 
-async def test_a_disk_that_is_full_changes_nothing(folder: Path) -> None:
-    """Memory goes back to what is written; the same request works later."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        store = desk.database._store  # noqa: SLF001 - the disk is what fails
+async def test_failed_commit_reverts_the_state_and_can_be_retried(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        store = writer.database._store  # noqa: SLF001 - the disk is what fails
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -163,52 +153,52 @@ async def test_a_disk_that_is_full_changes_nothing(folder: Path) -> None:
 
         store.commit = full
         with pytest.raises(StoreError):
-            await desks.post(desk, signed(builders.deployment()))
+            await desks.post(writer, signed(builders.deployment()))
         store.commit = commit
-        async with desk.committed_state() as state:
+        async with writer.committed_state() as state:
             assert state.ledger.deployments == {}
             assert state.reports[N1.id].report.node == "n1"
-        assert told(desk, "placed") == []
-        answer = await desks.post(desk, signed(builders.deployment()))
-        assert answer.results[0].result == "accepted"
-        kinds = [each.kind for each in desk.backlog.events]
-        assert told(desk, "placed") == ["web/web.1"]
+        assert event_subjects(writer, "placed") == []
+        response = await desks.post(writer, signed(builders.deployment()))
+        assert response.results[0].result == "accepted"
+        kinds = [each.kind for each in writer.backlog.events]
+        assert event_subjects(writer, "placed") == ["web/web.1"]
         assert kinds.index("placed") > kinds.index("accepted")
 
 
-async def test_a_disk_that_stays_full_leaves_time_for_other_things(folder: Path) -> None:
-    """Each failed change has the fleet read anew, and the loops try each second."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        store = desk.database._store  # noqa: SLF001 - the disk is what fails
+async def test_repeated_commit_failures_limit_database_reloads(folder: Path) -> None:
+    """Each failed change reloads the whole fleet, and the loops retry every second."""
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        store = writer.database._store  # noqa: SLF001 - the disk is what fails
         commit, documents, reads = store.commit, store.documents, []
 
         def full(_: WriteBatch) -> None:
             raise StoreError("the disk is full")
 
         def slowly():
-            desk.clock.now += 10
-            reads.append(desk.clock.now)
+            writer.clock.now += 10
+            reads.append(writer.clock.now)
             return documents()
 
         store.commit, store.documents = full, slowly
-        ends_at = desk.clock.now + 200
-        while desk.clock.now < ends_at:
+        ends_at = writer.clock.now + 200
+        while writer.clock.now < ends_at:
             with pytest.raises(StoreError, match="the disk is full"):
-                await desk.sign_beacon()
-            desk.clock.now += 1
+                await writer.sign_beacon()
+            writer.clock.now += 1
         assert len(reads) == 5
         store.commit = commit
-        desk.clock.now += 40
-        assert (await desks.post(desk, signed(builders.deployment()))).status == 200
+        writer.clock.now += 40
+        assert (await desks.post(writer, signed(builders.deployment()))).status == 200
 
 
-async def test_after_a_disk_that_was_full_rollouts_are_looked_at_again(folder: Path) -> None:
-    """Memory was read anew, and no report would be news to it."""
-    async with desks.open_desk(folder) as desk:
-        await rolled_out(desk)
-        assert desk.state.rollout_states
-        store = desk.database._store  # noqa: SLF001 - the disk is what fails
+async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) -> None:
+    """Rollout states are lost in the reload, and no report would trigger one."""
+    async with desks.open_desk(folder) as writer:
+        await start_rollout(writer)
+        assert writer.state.rollout_states
+        store = writer.database._store  # noqa: SLF001 - the disk is what fails
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -216,34 +206,32 @@ async def test_after_a_disk_that_was_full_rollouts_are_looked_at_again(folder: P
 
         store.commit = full
         with pytest.raises(StoreError):
-            await desks.post(desk, signed(builders.deployment("other")))
+            await desks.post(writer, signed(builders.deployment("other")))
         store.commit = commit
-        desk.queue.decision_due.clear()
-        async with desk.committed_state() as state:
+        writer.queue.decision_due.clear()
+        async with writer.committed_state() as state:
             assert state.rollout_states == {}
-        assert desk.queue.decision_due.is_set()
-        await desk.decide()
-        assert desk.state.rollout_states.keys() == {"web"}
+        assert writer.queue.decision_due.is_set()
+        await writer.decide()
+        assert writer.state.rollout_states.keys() == {"web"}
 
 
-async def test_reports_are_written_with_the_next_flush(folder: Path) -> None:
-    """A restart finds them."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1, address="10.0.0.1")
-        await desk.flush()
-        assert not desk.backlog.take_batch()
+async def test_flush_writes_the_buffered_reports(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1, address="10.0.0.1")
+        await writer.flush()
+        assert not writer.backlog.take_batch()
     async with desks.open_desk(folder) as again:
         assert again.state.reports[N1.id].report.address == "10.0.0.1"
 
 
-async def test_a_flush_that_fails_keeps_what_it_had(folder: Path) -> None:
-    """It is written when the disk takes it."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
-        desk.emit_event("kind", "subject", "text")
-        store = desk.database._store  # noqa: SLF001 - the disk is what fails
+async def test_failed_flush_keeps_reports_and_events(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
+        writer.emit_event("kind", "subject", "text")
+        store = writer.database._store  # noqa: SLF001 - the disk is what fails
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -251,109 +239,102 @@ async def test_a_flush_that_fails_keeps_what_it_had(folder: Path) -> None:
 
         store.commit = full
         with pytest.raises(StoreError):
-            await desk.flush()
+            await writer.flush()
         store.commit = commit
-        assert set(desk.backlog.reports) == {N1.id}
-        await desk.flush()
-        assert "text" in {each.text for each in await desk.database.events(0, 99)}
+        assert set(writer.backlog.reports) == {N1.id}
+        await writer.flush()
+        assert "text" in {each.text for each in await writer.database.events(0, 99)}
 
 
-async def test_what_was_decided_and_refused_is_told(folder: Path) -> None:
-    """`edgectl events` shows it."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        desks.report(desk, N1)
+async def test_emits_events_for_decisions_and_refusals(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        desks.report(writer, N1)
         two = builders.deployment(workloads=(builders.workload(replicas=1),))
-        await desks.post(desk, signed(two))
+        await desks.post(writer, signed(two))
         sensor = builders.workload("sensor", require={"role": "sensor"})
-        await desks.post(desk, signed(builders.deployment("s", workloads=(sensor,))))
-        await desks.post(desk, signed(builders.deployment("x"), builders.STRANGER))
-        assert "deployment/web" in told(desk, "accepted")
-        assert told(desk, "assigned") == ["n1"]
-        assert told(desk, "unplaced") == ["s/sensor.1"]
-        assert told(desk, "refused") == ["deployment"]
-        assert desk.backlog.counters == {"deployment: not-authorised": 1}
+        await desks.post(writer, signed(builders.deployment("s", workloads=(sensor,))))
+        await desks.post(writer, signed(builders.deployment("x"), builders.STRANGER))
+        assert "deployment/web" in event_subjects(writer, "accepted")
+        assert event_subjects(writer, "assigned") == ["n1"]
+        assert event_subjects(writer, "unplaced") == ["s/sensor.1"]
+        assert event_subjects(writer, "refused") == ["deployment"]
+        assert writer.backlog.counters == {"deployment: not-authorised": 1}
 
 
-async def test_a_revocation_opens_the_way_to_the_door(folder: Path) -> None:
-    """The broker's side closes the connection."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
-        await desks.post(desk, signed(builders.revocation(devices=(N1.id,))))
-        assert desk.queue.access_due.is_set()
-        assert desk.queue.take_batch().is_fleet_due
+async def test_revocation_triggers_access_control_and_a_fleet_publish(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
+        await desks.post(writer, signed(builders.revocation(devices=(N1.id,))))
+        assert writer.queue.access_due.is_set()
+        assert writer.queue.take_batch().is_fleet_due
 
 
-async def test_beacons_rise_across_restarts(folder: Path) -> None:
-    """A device refuses one that does not."""
-    async with desks.open_desk(folder) as desk:
-        await desk.sign_beacon()  # nobody adopted it yet: it has nothing to say
-        await desks.founded(desk)
-        await desk.sign_beacon()
+async def test_beacon_sequence_continues_after_a_restart(folder: Path) -> None:
+    """A device rejects a beacon with a lower number."""
+    async with desks.open_desk(folder) as writer:
+        await writer.sign_beacon()  # nobody adopted it yet: it has nothing to say
+        await desks.founded(writer)
+        await writer.sign_beacon()
     async with desks.open_desk(folder, Clock(NOW + 60)) as again:
         await again.sign_beacon()
-        kept = again.state.cache.get("beacon")
-        assert kept is not None
-        assert kept.counter == (1, 1, 2)
+        beacon = again.state.cache.get("beacon")
+        assert beacon is not None
+        assert beacon.counter == (1, 1, 2)
 
 
-async def test_a_document_dated_ahead_never_raises_the_floor(folder: Path) -> None:
-    """An operator's laptop was a month ahead."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk)
+async def test_future_dated_document_does_not_raise_the_time_floor(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer)
         ahead = builders.deployment(issued_at=NOW + 30 * builders.DAY)
-        answer = await desks.post(desk, signed(ahead))
-        assert (answer.status, answer.results[0].reason) == (400, "future-dated")
-        assert desk.state.ledger.floor <= NOW
+        response = await desks.post(writer, signed(ahead))
+        assert (response.status, response.results[0].reason) == (400, "future-dated")
+        assert writer.state.ledger.floor <= NOW
 
 
-async def test_nonsense_is_answered(folder: Path) -> None:
-    """With a name, and counted."""
-    async with desks.open_desk(folder) as desk:
-        answer = await desk.submit(b"{}")
-        assert (answer.status, answer.results[0].reason) == (400, "malformed")
-        assert desk.backlog.counters == {"message: malformed": 1}
+async def test_malformed_bundle_is_refused_and_counted(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        response = await writer.submit(b"{}")
+        assert (response.status, response.results[0].reason) == (400, "malformed")
+        assert writer.backlog.counters == {"message: malformed": 1}
 
 
-async def test_a_damaged_row_is_named_at_the_start(folder: Path) -> None:
-    """The rest goes on."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1)
+async def test_damaged_document_emits_an_event_at_startup(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1)
         forged = documents.sign(builders.deployment(), builders.STRANGER)
         row = desks.row(builders.deployment(), forged)
-        await desk.database.commit(WriteBatch(documents=(row,)))
+        await writer.database.commit(WriteBatch(documents=(row,)))
     async with desks.open_desk(folder) as again:
-        assert told(again, "damaged") == ["deployment/web"]
+        assert event_subjects(again, "damaged") == ["deployment/web"]
         assert again.state.is_adopted
 
 
-async def test_requests_do_not_mix(folder: Path) -> None:
-    """Fifty at once: each is judged on a state that is written."""
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk)
+async def test_concurrent_submissions_all_succeed(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer)
         devices = [Device(f"n{n}") for n in range(50)]
-        posts = (desks.post(desk, signed(builders.member(each))) for each in devices)
+        posts = (desks.post(writer, signed(builders.member(each))) for each in devices)
         answers = await asyncio.gather(*posts)
         assert {each.status for each in answers} == {200}
-        assert len(desk.state.ledger.members) == 50
+        assert len(writer.state.ledger.members) == 50
 
 
-async def test_a_takeover_is_told_and_lasts_over_a_restart(folder: Path) -> None:
-    """The terms devices settled are as good as the hub's own."""
+async def test_takeover_emits_an_event_and_survives_a_restart(folder: Path) -> None:
     slot = Slot("web/web.1")
     web = builders.workload(failover="available")
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, N1, N2)
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, N1, N2)
         for device in (N1, N2):
-            desks.report(desk, device)
-        await desks.post(desk, signed(builders.deployment(workloads=(web,))))
-        assert desk.state.slot_owners[slot] == SlotOwner(node=NodeName("n1"), term=1)
-        took = builders.status(slot, term=2)
-        desks.report(desk, N2, 2, replicas=(took,))
-        await desks.soon(desk.queue.decision_due)
-        await desk.decide()
-        assert told(desk, "takeover") == [slot]
-        await desk.flush()
+            desks.report(writer, device)
+        await desks.post(writer, signed(builders.deployment(workloads=(web,))))
+        assert writer.state.slot_owners[slot] == SlotOwner(node=NodeName("n1"), term=1)
+        claim = builders.status(slot, term=2)
+        desks.report(writer, N2, 2, replicas=(claim,))
+        await desks.soon(writer.queue.decision_due)
+        await writer.decide()
+        assert event_subjects(writer, "takeover") == [slot]
+        await writer.flush()
     async with desks.open_desk(folder) as again:
         assert again.state.slot_owners[slot] == SlotOwner(node=NodeName("n2"), term=2)
         assert again.state.assignments[N1.id].replicas == ()
@@ -365,73 +346,70 @@ ANYWHERE = builders.workload(every="*")
 SLOTS = ("web/web@n1", "web/web@n2")
 
 
-async def rolled_out(desk: StateWriter) -> None:
-    """Version 1 runs on n1 and n2, version 2 is signed, and n1 is its canary."""
-    await desks.founded(desk, N1, N2)
+async def start_rollout(writer: StateWriter) -> None:
+    """Run revision 1 on n1 and n2, then deploy revision 2 with n1 as the canary."""
+    await desks.founded(writer, N1, N2)
     for device in (N1, N2):
-        desks.report(desk, device)
-    await desks.post(desk, signed(builders.deployment(workloads=(ANYWHERE,))))
+        desks.report(writer, device)
+    await desks.post(writer, signed(builders.deployment(workloads=(ANYWHERE,))))
     for device, slot in zip((N1, N2), SLOTS, strict=True):
-        desks.report(desk, device, 2, replicas=(builders.status(slot),))
+        desks.report(writer, device, 2, replicas=(builders.status(slot),))
     newest = builders.deployment(
         version=2, workloads=(ANYWHERE,), rollout=builders.rollout(), fallback=1
     )
-    await desks.post(desk, signed(newest))
+    await desks.post(writer, signed(newest))
 
 
-async def test_a_rollout_is_remembered_with_the_decision_it_belongs_to(folder: Path) -> None:
-    """And goes on after a restart where it was."""
-    async with desks.open_desk(folder) as desk:
-        await rolled_out(desk)
-        assert told(desk, "rollout") == ["web"]
-        assert desk.state.next_decision_at is not None
+async def test_rollout_continues_after_a_restart(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await start_rollout(writer)
+        assert event_subjects(writer, "rollout") == ["web"]
+        assert writer.state.next_decision_at is not None
     async with desks.open_desk(folder) as again:
         assert again.state.rollout_records["web"].version == 2
         assert again.state.assignments[N1.id].replicas[0].version == 2
         await again.decide()
-        assert told(again, "rollout") == []
+        assert event_subjects(again, "rollout") == []
 
 
-async def test_a_proof_opens_the_next_wave_and_goes_along(folder: Path) -> None:
-    """The report that says so decides at once, and its device is told to all."""
-    async with desks.open_desk(folder) as desk:
-        await rolled_out(desk)
-        desk.queue.decision_due.clear()
+async def test_health_proof_starts_the_next_wave(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await start_rollout(writer)
+        writer.queue.decision_due.clear()
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(desk, N1, 3, replicas=(status,))
-        assert desk.queue.decision_due.is_set()
-        desk.queue.take_batch()
-        await desk.decide()
-        assert desk.state.assignments[N2.id].replicas[0].version == 2
-        assert desk.state.evidence["web"].waves.keys() == {1}
-        assert "n2" in desk.queue.take_batch().nodes
+        desks.report(writer, N1, 3, replicas=(status,))
+        assert writer.queue.decision_due.is_set()
+        writer.queue.take_batch()
+        await writer.decide()
+        assert writer.state.assignments[N2.id].replicas[0].version == 2
+        assert writer.state.evidence["web"].waves.keys() == {1}
+        assert "n2" in writer.queue.take_batch().nodes
 
 
-async def test_evidence_is_remembered_with_the_decision_it_was_chosen_for(folder: Path) -> None:
-    """Its device may be drained by the time the hub starts again."""
-    async with desks.open_desk(folder) as desk:
-        await rolled_out(desk)
+async def test_rollout_evidence_survives_a_restart(folder: Path) -> None:
+    """Its device may be drained by the time the hub restarts."""
+    async with desks.open_desk(folder) as writer:
+        await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(desk, N1, 3, replicas=(status,))
-        await desk.decide()
-        chosen = desk.state.evidence
+        desks.report(writer, N1, 3, replicas=(status,))
+        await writer.decide()
+        chosen = writer.state.evidence
         assert chosen["web"].waves[1]
-        desks.report(desk, N1, 4)
-        await desk.flush()
+        desks.report(writer, N1, 4)
+        await writer.flush()
     async with desks.open_desk(folder) as again:
         assert again.state.evidence == chosen
         await again.decide()
         assert again.state.evidence["web"].waves == chosen["web"].waves
 
 
-async def test_other_evidence_is_told_to_who_still_needs_it(folder: Path) -> None:
-    """Where it was lost others are chosen; whoever has not changed is told again."""
-    async with desks.open_desk(folder) as desk:
-        await rolled_out(desk)
+async def test_new_evidence_is_published_to_devices_that_still_need_it(folder: Path) -> None:
+    async with desks.open_desk(folder) as writer:
+        await start_rollout(writer)
         status = builders.status(SLOTS[0], 2, proved=True)
-        desks.report(desk, N1, 3, replicas=(status,))
-        await desk.decide()
-        desk.state.evidence.clear()
-        desk.queue.take_batch()
-        await desk.decide()
-        assert desk.queue.take_batch().nodes == ("n2",)
+        desks.report(writer, N1, 3, replicas=(status,))
+        await writer.decide()
+        writer.state.evidence.clear()
+        writer.queue.take_batch()
+        await writer.decide()
+        assert writer.queue.take_batch().nodes == ("n2",)
