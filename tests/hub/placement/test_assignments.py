@@ -20,8 +20,7 @@ AVAILABLE = builders.deployment(workloads=(builders.workload(replicas=9, failove
 ON_N1 = builders.assignment(N1, seq=4, replicas=(builders.place("web/web.1"),))
 
 
-def test_a_place_becomes_an_assignment() -> None:
-    """The first of a device has sequence number 1, the first of a slot term 1."""
+def test_first_assignment_starts_at_sequence_and_term_one() -> None:
     plan = assignments.plan_assignments(desired(WEB, web_1="n1"), known(FLEET))
     (signed,) = plan.assignments
     assert (signed.node, signed.seq) == ("n1", 1)
@@ -29,15 +28,13 @@ def test_a_place_becomes_an_assignment() -> None:
     assert plan.slot_owners == {"web/web.1": SlotOwner(node=NodeName("n1"), term=1)}
 
 
-def test_what_did_not_change_is_not_signed_again() -> None:
-    """An idle fleet hears nothing."""
-    holdings = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
-    before = known(FLEET, ON_N1, slot_owners=holdings)
+def test_unchanged_assignment_is_not_signed_again() -> None:
+    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
+    before = known(FLEET, ON_N1, slot_owners=owners)
     assert assignments.plan_assignments(desired(WEB, web_1="n1"), before) == AssignmentPlan()
 
 
-def test_a_newer_deployment_keeps_slot_and_term() -> None:
-    """The container is replaced, the place is not."""
+def test_newer_revision_keeps_slot_and_term() -> None:
     newer = builders.deployment(version=2, workloads=WEB.workloads)
     plan = assignments.plan_assignments(desired(newer, web_1="n1"), known(FLEET, ON_N1))
     (signed,) = plan.assignments
@@ -45,24 +42,22 @@ def test_a_newer_deployment_keeps_slot_and_term() -> None:
     assert signed.replicas == (builders.place("web/web.1", 2, term=1),)
 
 
-def test_a_slot_that_moves_has_its_term_raised_by_one() -> None:
-    """The highest term wins wherever two claim it."""
-    holdings = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
+def test_moving_a_slot_raises_its_term_by_one() -> None:
+    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
     plan = assignments.plan_assignments(
-        desired(WEB, web_1="n2"), known(fleet, ON_N1, slot_owners=holdings)
+        desired(WEB, web_1="n2"), known(fleet, ON_N1, slot_owners=owners)
     )
     given_to = places_of(plan.assignments)
     assert given_to["n1"] == ()
     assert given_to["n2"][0].term == 7
 
 
-def test_a_job_that_moves_takes_along_what_is_over() -> None:
-    """And no run makes a new assignment while it stays."""
+def test_moved_job_carries_its_finished_runs() -> None:
     job = builders.workload(replicas=9, run=Run())
     migrate = builders.deployment(workloads=(job,))
     done = builders.status("web/web.1", state="done", ended=1)
-    fleet = {**FLEET, "n1": standing(replicas=(done,))}
+    fleet = {**FLEET, "n1": n1_status(replicas=(done,))}
     assert not assignments.plan_assignments(
         desired(migrate, web_1="n1"), known(fleet, ON_N1)
     ).assignments
@@ -72,57 +67,50 @@ def test_a_job_that_moves_takes_along_what_is_over() -> None:
     assert place.ended == 1
 
 
-def standing(**changes: object) -> DeviceStatus:
-    """Return what is known of n1, with a report that says this."""
+def n1_status(**changes: object) -> DeviceStatus:
+    """Return the status of n1 with a report that has these fields."""
     return replace(FLEET["n1"], latest=heard(N1, **changes))
 
 
-def test_a_slot_without_a_place_does_not_forget_its_term() -> None:
-    """It may come back anywhere."""
-    holdings = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
-    plan = assignments.plan_assignments(
-        desired(WEB, web_1="n2"), known(FLEET, slot_owners=holdings)
-    )
+def test_unassigned_slot_keeps_its_term() -> None:
+    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=6)}
+    plan = assignments.plan_assignments(desired(WEB, web_1="n2"), known(FLEET, slot_owners=owners))
     assert places_of(plan.assignments)["n2"][0].term == 7
 
 
-def test_what_would_move_without_a_cause_stays() -> None:
-    """The node would refuse to give it up, and there would be two."""
+def test_replica_does_not_move_without_a_cause() -> None:
+    """The device would refuse to stop it, so there would be two copies."""
     plan = assignments.plan_assignments(desired(WEB, web_1="n2"), known(FLEET, ON_N1))
     assert plan.assignments == ()
 
 
-def test_what_finds_no_place_stays_too() -> None:
-    """The hub cannot take away."""
+def test_unplaced_replica_stays_assigned() -> None:
     assert assignments.plan_assignments(desired(WEB), known(FLEET, ON_N1)).assignments == ()
 
 
-def test_a_tombstone_empties_the_assignment() -> None:
-    """The node finds the cause beside it in the same message."""
+def test_deleted_deployment_empties_the_assignment() -> None:
     plan = assignments.plan_assignments(desired(), known(FLEET, ON_N1))
     assert places_of(plan.assignments) == {"n1": ()}
 
 
-def test_a_drained_node_hands_over_what_must_stay_available() -> None:
-    """First the new one is healthy, then the old one goes."""
+def test_drained_node_keeps_an_available_replica_until_its_successor_is_healthy() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
     first = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), known(fleet, ON_N1))
     assert first.is_handing_over
     assert list(places_of(first.assignments)) == ["n2"]
     healthy = heard(N2, replicas=(builders.status("web/web.1"),))
-    fleet["n2"] = replace(fleet["n2"], heard=healthy)
+    fleet["n2"] = replace(fleet["n2"], latest=healthy)
     after = known(fleet, ON_N1, *first.assignments, slot_owners=first.slot_owners)
     then = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), after)
     assert places_of(then.assignments) == {"n1": ()}
     assert not then.is_handing_over
 
 
-def test_what_devices_hand_over_themselves_the_hub_does_not_move() -> None:
-    """It follows the taker's term, and lets go of the old one when it is healthy."""
+def test_hub_follows_a_handover_between_devices() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], scheduling="drained")}
-    asked = desired(AVAILABLE, web_1="n3")
+    wanted = desired(AVAILABLE, web_1="n3")
     slot = Slot("web/web.1")
-    first = assignments.plan_assignments(asked, known(fleet, ON_N1, handed_over=frozenset({slot})))
+    first = assignments.plan_assignments(wanted, known(fleet, ON_N1, handed_over=frozenset({slot})))
     assert (first.assignments, first.is_handing_over) == ((), True)
     taken = {slot: (NodeName("n2"), builders.place(slot, term=2))}
     then = assignments.plan_assignments(
@@ -132,46 +120,41 @@ def test_what_devices_hand_over_themselves_the_hub_does_not_move() -> None:
     assert places_of(then.assignments) == {"n2": (builders.place(slot, term=2),)}
     assert then.is_handing_over
     healthy = heard(N2, replicas=(builders.status(slot, term=2),))
-    fleet["n2"] = replace(fleet["n2"], heard=healthy)
+    fleet["n2"] = replace(fleet["n2"], latest=healthy)
     after = known(fleet, ON_N1, *then.assignments, slot_owners=then.slot_owners)
     last = assignments.plan_assignments(desired(AVAILABLE, web_1="n2"), after)
     assert places_of(last.assignments) == {"n1": ()}
 
 
-def test_a_revoked_device_is_assigned_nothing_and_told_nothing() -> None:
-    """Its slots go to others with a higher term."""
+def test_revoked_device_gets_no_assignment() -> None:
     fleet = {**FLEET, "n1": replace(FLEET["n1"], is_revoked=True)}
     plan = assignments.plan_assignments(desired(WEB, web_1="n2"), known(fleet, ON_N1))
     assert list(places_of(plan.assignments)) == ["n2"]
 
 
-def test_a_new_generation_is_signed_for_everyone() -> None:
-    """Documents of the hub before it count nothing any more."""
+def test_new_generation_causes_new_assignments() -> None:
     plan = assignments.plan_assignments(desired(WEB, generation=2, web_1="n1"), known(FLEET, ON_N1))
     assert plan.assignments[0].counter == (2, 1, 5)
 
 
-def test_a_lost_assignment_does_not_bring_back_its_number() -> None:
-    """A device refuses what is not newer than the one it holds."""
+def test_sequence_number_of_a_lost_assignment_is_not_reused() -> None:
     before = known(FLEET, seq_floors={N1.id: 41})
     plan = assignments.plan_assignments(desired(WEB, web_1="n1"), before)
     assert plan.assignments[0].seq == 42
 
 
-def test_one_document_holds_so_many_and_what_was_there_stays() -> None:
-    """Beyond the limit newcomers wait."""
+def test_replica_limit_prefers_replicas_already_assigned() -> None:
     many = builders.deployment(workloads=(builders.workload(replicas=2000),))
     places = {Slot(f"web/web.{n}"): NodeName("n1") for n in range(1, 1500)}
     last = builders.assignment(N1, replicas=(builders.place("web/web.1400"),))
-    want = DesiredPlacement(deployments={"web": many}, places=places, generation=1)
-    plan = assignments.plan_assignments(want, known(FLEET, last))
+    wanted = DesiredPlacement(deployments={"web": many}, places=places, generation=1)
+    plan = assignments.plan_assignments(wanted, known(FLEET, last))
     replicas = places_of(plan.assignments)["n1"]
     assert len(replicas) == assignments.REPLICAS_MAX
     assert "web/web.1400" in {each.slot for each in replicas}
 
 
-def test_the_holder_of_a_slot_is_who_got_it_last() -> None:
-    """During a hand-over two are assigned it."""
+def test_highest_term_owns_a_slot_during_a_handover() -> None:
     on_n2 = builders.assignment(N2, replicas=(builders.place("web/web.1", term=2),))
     assert assignments.owners_by_slot([ON_N1, on_n2], {}) == {"web/web.1": "n2"}
 
@@ -184,31 +167,30 @@ VERSIONS = st.integers(1, 3)
 
 
 @given(st.lists(st.tuples(PLACES, VERSIONS), min_size=1, max_size=4))
-def test_planning_again_signs_nothing_and_terms_never_fall(
+def test_planning_converges_and_terms_never_decrease(
     steps: list[tuple[dict[Slot, NodeName], int]],
 ) -> None:
-    """Whatever was asked before: the loop comes to rest, numbers only rise."""
     last: dict[str, Assignment] = {}
-    holdings: dict[Slot, SlotOwner] = {}
+    owners: dict[Slot, SlotOwner] = {}
     version = 0
     for places, step in steps:
         version += step
         deployment = builders.deployment(version=version, workloads=WEB.workloads)
-        want = DesiredPlacement(deployments={"web": deployment}, places=places, generation=1)
+        wanted = DesiredPlacement(deployments={"web": deployment}, places=places, generation=1)
         for _ in range(2):
-            before = known(FLEET, *last.values(), slot_owners=holdings)
-            plan = assignments.plan_assignments(want, before)
+            before = known(FLEET, *last.values(), slot_owners=owners)
+            plan = assignments.plan_assignments(wanted, before)
             for slot, held in plan.slot_owners.items():
-                assert slot not in holdings or held.term == holdings[slot].term + 1
+                assert slot not in owners or held.term == owners[slot].term + 1
             for each in plan.assignments:
                 assert each.device not in last or each.seq == last[each.device].seq + 1
-            holdings |= plan.slot_owners
+            owners |= plan.slot_owners
             last |= {each.device: each for each in plan.assignments}
         assert (
-            assignments.plan_assignments(want, known(FLEET, *last.values(), slot_owners=holdings))
+            assignments.plan_assignments(wanted, known(FLEET, *last.values(), slot_owners=owners))
             == AssignmentPlan()
         )
-        assert assignments.owners_by_slot(last.values(), holdings) == places
+        assert assignments.owners_by_slot(last.values(), owners) == places
 
 
 BEFORE = builders.deployment()
@@ -216,8 +198,8 @@ NEWER = builders.deployment(version=2, fallback=1)
 HELD = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
 
 
-def under_way(places: dict[Slot, NodeName], **versions: int) -> DesiredPlacement:
-    """Version 2 of ``web`` on its way; versions are spelled as in `desired`."""
+def in_rollout(places: dict[Slot, NodeName], **versions: int) -> DesiredPlacement:
+    """Return a rollout of revision 2; ``web_1=2`` gives slot web.1 revision 2."""
     return DesiredPlacement(
         deployments={"web": NEWER},
         previous={"web": BEFORE},
@@ -228,44 +210,41 @@ def under_way(places: dict[Slot, NodeName], **versions: int) -> DesiredPlacement
     )
 
 
-def test_under_a_rollout_each_slot_has_a_version_of_its_own() -> None:
-    """Whatever the newest one is; what waits for its turn goes to nobody yet."""
+def test_rollout_sets_the_revision_of_each_slot() -> None:
     places = {Slot(f"web/web.{n}"): NodeName(f"n{n}") for n in (1, 2)}
     many = builders.deployment(version=2, workloads=(builders.workload(replicas=2),))
-    want = replace(under_way(places, web_1=1, web_2=0), deployments={"web": many})
-    made = assignments.plan_assignments(want, known(FLEET))
-    assert places_of(made.assignments) == {"n1": (builders.place("web/web.1", 1),)}
-    assert dict(made.deferred) == {"web/web.2": "n2"}
-    assert not made.is_handing_over
+    wanted = replace(in_rollout(places, web_1=1, web_2=0), deployments={"web": many})
+    plan = assignments.plan_assignments(wanted, known(FLEET))
+    assert places_of(plan.assignments) == {"n1": (builders.place("web/web.1", 1),)}
+    assert dict(plan.deferred) == {"web/web.2": "n2"}
+    assert not plan.is_handing_over
 
 
-def test_under_a_rollout_a_slot_moves_when_it_is_its_turn() -> None:
-    """Until then it serves where it is."""
-    holdings = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
-    told = known(FLEET, HELD, slot_owners=holdings)
+def test_slot_moves_only_when_the_rollout_reaches_it() -> None:
+    owners = {Slot("web/web.1"): SlotOwner(node=NodeName("n1"), term=1)}
+    current = known(FLEET, HELD, slot_owners=owners)
     there = {Slot("web/web.1"): NodeName("n2")}
     far = builders.deployment(version=2, workloads=(builders.workload(sites=("x",)),))
-    want = replace(under_way(there, web_1=1), deployments={"web": far})
-    assert assignments.plan_assignments(want, told).assignments == ()
-    moved = assignments.plan_assignments(replace(want, versions={Slot("web/web.1"): 2}), told)
+    wanted = replace(in_rollout(there, web_1=1), deployments={"web": far})
+    assert assignments.plan_assignments(wanted, current).assignments == ()
+    moved = assignments.plan_assignments(replace(wanted, versions={Slot("web/web.1"): 2}), current)
     assert places_of(moved.assignments) == {
         "n1": (),
         "n2": (builders.place("web/web.1", 2, term=2),),
     }
 
 
-def test_under_a_rollout_nothing_moves_for_the_sake_of_a_newer_version() -> None:
-    """Placement would like it elsewhere; what serves stays."""
-    told = known(FLEET, HELD)
-    assert assignments.stable_places(under_way({Slot("web/web.1"): NodeName("n2")}), told) == {
+def test_newer_revision_alone_moves_nothing_during_a_rollout() -> None:
+    current = known(FLEET, HELD)
+    assert assignments.stable_places(in_rollout({Slot("web/web.1"): NodeName("n2")}), current) == {
         "web/web.1": "n1"
     }
 
 
-def test_what_the_newest_version_cannot_place_stays_until_the_rollout_is_over() -> None:
-    """It would be missed if the rollout went back."""
-    told = known(FLEET, HELD)
+def test_removed_slot_stays_until_the_rollout_is_over() -> None:
+    """A rollback would need it."""
+    current = known(FLEET, HELD)
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
-    want = replace(under_way({}), deployments={"web": other})
-    assert assignments.stable_places(want, told) == {"web/web.1": "n1"}
-    assert assignments.stable_places(replace(want, previous={}), told) == {}
+    wanted = replace(in_rollout({}), deployments={"web": other})
+    assert assignments.stable_places(wanted, current) == {"web/web.1": "n1"}
+    assert assignments.stable_places(replace(wanted, previous={}), current) == {}

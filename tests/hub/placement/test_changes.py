@@ -1,4 +1,4 @@
-"""Where replicas go, and by which of the operator's words."""
+"""Explaining why a replica moves to a device."""
 
 import pytest
 
@@ -11,15 +11,15 @@ N1, N2 = Device("n1"), Device("n2")
 
 
 def rules(*, before=(), **workload) -> list[str]:
-    """By which rule web/web.1 goes to n2."""
-    shape = builders.deployment(workloads=(builders.workload(**workload),))
+    """Return the rules by which the replica is placed on n2."""
+    deployment = builders.deployment(workloads=(builders.workload(**workload),))
     ledger = ledger_of((*enrolled(N1, N2), *before))
     slots = {None: "web/web.1", "site": "web/web~home"}
     slot = slots.get(workload.get("every"), "web/web@n2")
     was = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
     plan = AssignmentPlan(assignments=(builders.assignment(N2, replicas=(builders.place(slot),)),))
-    found = changes.find_changes(ledger, {N1.id: was}, {"web": shape}, plan)
-    return [each.rule for each in found]
+    moved = changes.find_changes(ledger, {N1.id: was}, {"web": deployment}, plan)
+    return [each.rule for each in moved]
 
 
 @pytest.mark.parametrize(
@@ -33,19 +33,16 @@ def rules(*, before=(), **workload) -> list[str]:
         ({"require": {"gpu": "1"}}, "n1: needs label gpu=1"),
     ],
 )
-def test_the_rule_is_the_operators_own_word(workload, rule):
-    """What the manifest says, or why the device before had to give it up."""
+def test_rule_quotes_the_manifest_or_the_eviction_cause(workload, rule):
     assert rules(**workload) == [rule]
 
 
-def test_a_revoked_device_is_named():
-    """Its work goes to others."""
+def test_rule_names_a_revoked_device():
     gone = signed(builders.revocation(devices=(N1.id,)))
     assert rules(before=(gone,)) == ["n1 is revoked"]
 
 
-def test_what_devices_settled_is_told_elsewhere():
-    """The hub follows, and placed nothing."""
+def test_takeovers_are_not_listed_as_changes():
     place = builders.place("web/web.1")
     plan = AssignmentPlan(
         assignments=(builders.assignment(N2, replicas=(place,)),), taken_over={"web/web.1": None}

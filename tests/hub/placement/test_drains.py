@@ -13,7 +13,7 @@ N1, N2, N3 = DEVICES = Device("n1"), Device("n2"), Device("n3")
 SLOT = Slot("web/web.1")
 
 
-def known(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInput:
+def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInput:
     """n1 is drained and holds the slot; n2 and n3 are its neighbours."""
     web = builders.workload(failover="available")
     base = (
@@ -38,72 +38,64 @@ def known(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInp
     )
 
 
-def test_what_a_neighbour_can_take_is_left_to_the_devices() -> None:
-    """They hand over without a gap."""
-    assert drains.slots_left_to_neighbours(known(), NOW) == {SLOT}
+def test_slot_is_left_to_an_eligible_neighbour() -> None:
+    assert drains.slots_left_to_neighbours(drain_input(), NOW) == {SLOT}
 
 
-def test_only_a_drained_holder_hands_over() -> None:
-    """A cordoned one keeps what it has anyway."""
+def test_cordoned_device_does_not_hand_over() -> None:
     back = signed(builders.node(N1, 2, scheduling="cordoned"))
-    assert drains.slots_left_to_neighbours(known(back), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(back), NOW) == set()
 
 
-def test_what_never_moves_is_the_hubs_to_move() -> None:
-    """Nobody takes over what has no failover, or is gone."""
+def test_slot_without_failover_or_deployment_is_not_left_to_neighbours() -> None:
     fixed = builders.workload(failover="none")
     newer = signed(builders.deployment(version=2, workloads=(fixed,)))
-    assert drains.slots_left_to_neighbours(known(newer), NOW) == set()
-    assert drains.slots_left_to_neighbours(known(signed(builders.tombstone())), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(newer), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(signed(builders.tombstone())), NOW) == set()
 
 
-def test_without_a_neighbour_that_knows_the_slot_the_hub_moves_it() -> None:
-    """To another site, if need be."""
-    assert drains.slots_left_to_neighbours(known(planned=()), NOW) == set()
-    assert drains.slots_left_to_neighbours(known(planned=(N1,)), NOW) == set()
-    assert drains.slots_left_to_neighbours(known(planned=(N3,)), NOW) == {SLOT}
-    assert drains.slots_left_to_neighbours(replace(known(), plans={}), NOW) == set()
+def test_hub_moves_the_slot_if_no_neighbour_has_it_in_a_plan() -> None:
+    assert drains.slots_left_to_neighbours(drain_input(planned=()), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(planned=(N1,)), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(planned=(N3,)), NOW) == {SLOT}
+    assert drains.slots_left_to_neighbours(replace(drain_input(), plans={}), NOW) == set()
     empty = {"home": builders.plan(*DEVICES)}
-    assert drains.slots_left_to_neighbours(replace(known(), plans=empty), NOW) == set()
+    assert drains.slots_left_to_neighbours(replace(drain_input(), plans=empty), NOW) == set()
 
 
-def test_a_neighbour_that_is_silent_does_not_count() -> None:
-    """Nor a drained device that cannot hear of it."""
+def test_hub_moves_the_slot_if_the_devices_are_offline() -> None:
     for silent in ((N2, N3), (N1,)):
-        asked = known()
+        inputs = drain_input()
         names = {each.name for each in silent}
-        standings = {
+        statuses = {
             name: replace(each, is_reporting=each.is_reporting and name not in names)
-            for name, each in asked.statuses.items()
+            for name, each in inputs.statuses.items()
         }
-        assert drains.slots_left_to_neighbours(replace(asked, statuses=standings), NOW) == set()
+        assert drains.slots_left_to_neighbours(replace(inputs, statuses=statuses), NOW) == set()
 
 
-def test_a_neighbour_that_may_not_take_it_does_not_count() -> None:
-    """Cordoned, revoked, or at another site by now."""
+def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
     two_more = (
         signed(builders.node(N2, scheduling="cordoned")),
         signed(builders.revocation(devices=(N3.id,))),
     )
-    assert drains.slots_left_to_neighbours(known(*two_more), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(*two_more), NOW) == set()
     away = (signed(builders.node(each, site="away")) for each in (N2, N3))
-    assert drains.slots_left_to_neighbours(known(*away), NOW) == set()
+    assert drains.slots_left_to_neighbours(drain_input(*away), NOW) == set()
 
 
-def test_a_neighbour_without_room_does_not_count() -> None:
-    """Another replica has the port there."""
+def test_neighbour_without_capacity_does_not_count() -> None:
     web = builders.workload(failover="available", ports=(builders.port(80),))
     newer = signed(builders.deployment(version=2, workloads=(web,)))
     other = builders.workload("db", replicas=2, ports=(builders.port(80),))
     db = signed(builders.deployment("db", workloads=(other,)))
-    asked = known(newer, db)
+    inputs = drain_input(newer, db)
     full = {Slot("db/db.1"): NodeName("n2"), Slot("db/db.2"): NodeName("n3")}
-    assert drains.slots_left_to_neighbours(asked, NOW) == {SLOT}
-    held = {**asked.holders, **full}
-    assert drains.slots_left_to_neighbours(replace(asked, holders=held), NOW) == set()
+    assert drains.slots_left_to_neighbours(inputs, NOW) == {SLOT}
+    held = {**inputs.holders, **full}
+    assert drains.slots_left_to_neighbours(replace(inputs, holders=held), NOW) == set()
 
 
-def test_patience_ends() -> None:
-    """Devices that do not hand over are not waited for."""
-    assert drains.slots_left_to_neighbours(known(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
-    assert drains.slots_left_to_neighbours(known(), NOW + HANDOVER_TIMEOUT) == set()
+def test_hub_moves_the_slot_after_the_handover_timeout() -> None:
+    assert drains.slots_left_to_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT - 1) == {SLOT}
+    assert drains.slots_left_to_neighbours(drain_input(), NOW + HANDOVER_TIMEOUT) == set()

@@ -1,4 +1,4 @@
-"""A ``strict`` slot between two nodes: nobody begins before everybody stopped."""
+"""Fencing: a moving ``strict`` slot starts only after every old copy has stopped."""
 
 from typing import Any
 
@@ -25,27 +25,25 @@ BEFORE, AFTER = NodeName("n1"), NodeName("n4")
 
 def reporting(device: a.Device, *held: Held, **changes: Any) -> DeviceStatus:
     """Return a device whose newest report lists these documents."""
-    said = heard(device, held=held, **changes)
-    return replace(FLEET[NodeName(device.name)], latest=said)
+    latest = heard(device, held=held, **changes)
+    return replace(FLEET[NodeName(device.name)], latest=latest)
 
 
-def took(number: int) -> Held:
-    """Return that n1 holds its assignment of this number."""
+def assignment_held(number: int) -> Held:
     return Held(stream=LACKS.stream, version=number, digest=a.INDEX)
 
 
 def plan_held(number: int) -> Held:
-    """Return that somebody holds the plan of this number."""
     return Held(stream=PLAN.stream, version=number, digest=a.INDEX)
 
 
-def fences(
+def fencing_input(
     *changed: DeviceStatus, last: Assignment | None = LACKS, **fields: Any
 ) -> fencing.FencingInput:
-    """Return what the hub knows: n1 confirmed, everything else is as it was."""
+    """Return an input in which n1 has confirmed the removal, plus these changes."""
     given: dict[str, Any] = {
         "statuses": FLEET
-        | {NodeName("n1"): reporting(N1, took(2))}
+        | {NodeName("n1"): reporting(N1, assignment_held(2))}
         | {each.name: each for each in changed},
         "last": {N1.id: last} if last else {},
         "plans": {},
@@ -54,75 +52,72 @@ def fences(
     return fencing.FencingInput(**(given | fields))
 
 
-def waits(known: fencing.FencingInput) -> str:
-    """Return what the slot waits for on its way from n1 to n4."""
+def wait_reason(known: fencing.FencingInput) -> str:
+    """Return why the slot may not move from n1 to n4 yet."""
     return fencing.blocking_reason(known, SLOT, BEFORE, AFTER)
 
 
-def test_the_holder_confirms_first() -> None:
-    """By the assignment it reports to hold: an old report says nothing of now."""
-    assert "n1 confirms" in waits(fences(last=HAS))
-    assert "n1 confirms" in waits(fences(reporting(N1, took(1))))
-    assert "n1 confirms" in waits(fences(replace(FLEET[BEFORE], latest=None)))
-    assert not waits(fences())
+def test_waits_until_the_owner_confirms_the_removal() -> None:
+    assert "n1 confirms" in wait_reason(fencing_input(last=HAS))
+    assert "n1 confirms" in wait_reason(fencing_input(reporting(N1, assignment_held(1))))
+    assert "n1 confirms" in wait_reason(fencing_input(replace(FLEET[BEFORE], latest=None)))
+    assert not wait_reason(fencing_input())
 
 
-def test_a_copy_that_stops_still_runs() -> None:
-    """Whoever has it: the holder, or a neighbour that took over from it."""
+def test_waits_until_every_copy_has_stopped() -> None:
     copy = a.status(SLOT, state="stopping")
-    assert "n1 stops" in waits(fences(reporting(N1, took(2), replicas=(copy,))))
-    assert "n2 stops" in waits(fences(reporting(N2, replicas=(a.status(SLOT),))))
+    assert "n1 stops" in wait_reason(
+        fencing_input(reporting(N1, assignment_held(2), replicas=(copy,)))
+    )
+    assert "n2 stops" in wait_reason(fencing_input(reporting(N2, replicas=(a.status(SLOT),))))
 
 
-def test_who_only_waits_and_the_next_node_itself_are_no_hindrance() -> None:
-    """One that waits for a lease has no copy."""
+def test_waiting_replicas_and_the_target_device_do_not_block() -> None:
     idle = a.status(SLOT, state="waiting", healthy=False)
-    assert not waits(fences(reporting(N2, replicas=(idle,))))
-    assert not waits(fences(reporting(N4, replicas=(a.status(SLOT),))))
+    assert not wait_reason(fencing_input(reporting(N2, replicas=(idle,))))
+    assert not wait_reason(fencing_input(reporting(N4, replicas=(a.status(SLOT),))))
 
 
-def test_a_revoked_device_is_not_waited_for() -> None:
-    """It gets no word, and its own counts no more."""
+def test_does_not_wait_for_a_revoked_device() -> None:
     gone = replace(reporting(N1, replicas=(a.status(SLOT),)), is_revoked=True)
-    assert not waits(fences(gone, last=HAS))
+    assert not wait_reason(fencing_input(gone, last=HAS))
 
 
-def test_a_holder_that_nobody_knows_is_not_waited_for() -> None:
-    """Of a fleet that was rebuilt."""
-    assert not fencing.blocking_reason(fences(), SLOT, NodeName("n9"), AFTER)
+def test_does_not_wait_for_an_unknown_owner() -> None:
+    assert not fencing.blocking_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
 
 
 @pytest.mark.parametrize(
-    ("told", "site", "is_free"),
+    ("confirmations", "site", "is_free"),
     [(1, "far", False), (2, "far", True), (0, "home", True)],
     ids=["one of three", "two of three", "inside the site"],
 )
-def test_most_voters_must_know_before_another_site_begins(
-    told: int, site: str, *, is_free: bool
+def test_move_to_another_site_waits_for_a_quorum_of_voters(
+    confirmations: int, site: str, *, is_free: bool
 ) -> None:
-    """Any majority that could still grant meets one that grants no more."""
-    taker = replace(FLEET[AFTER], site=site)
+    """Any quorum that could grant a lease then includes a voter that refuses."""
+    successor = replace(FLEET[AFTER], site=site)
     confirmed = [
-        reporting(each, plan_held(5 if number < told else 4))
+        reporting(each, plan_held(5 if number < confirmations else 4))
         for number, each in enumerate((N2, N3))
     ]
-    found = waits(
-        fences(taker, *confirmed, plans={"home": PLAN}, voters={"home": a.voters(N1, N2, N3)})
+    reason = wait_reason(
+        fencing_input(
+            successor, *confirmed, plans={"home": PLAN}, voters={"home": a.voters(N1, N2, N3)}
+        )
     )
-    assert found == "" if is_free else "most voters of site home" in found
+    assert reason == "" if is_free else "most voters of site home" in reason
 
 
-def test_a_plan_that_names_the_slot_keeps_it_at_its_site() -> None:
-    """Whoever holds that one would grant it."""
+def test_waits_while_the_old_site_plan_lists_the_slot() -> None:
     listed = a.plan(N1, N2, N3, seq=5, slots=(a.plan_slot(SLOT, N1),))
     every = [reporting(each, plan_held(5)) for each in (N2, N3)]
-    taker = replace(FLEET[AFTER], site="far")
+    successor = replace(FLEET[AFTER], site="far")
     voters = {"home": a.voters(N1, N2, N3)}
-    assert waits(fences(taker, *every, plans={"home": listed}, voters=voters))
+    assert wait_reason(fencing_input(successor, *every, plans={"home": listed}, voters=voters))
 
 
-def test_the_slot_belongs_to_nobody_in_between() -> None:
-    """First it is taken away, then, confirmed, it is given in the next term."""
+def test_slot_is_unassigned_until_the_move_is_confirmed() -> None:
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
     held = {SLOT: SlotOwner(node=BEFORE, term=3)}
     on_n1 = a.assignment(N1, replicas=(a.place(SLOT, term=3),))
@@ -145,12 +140,11 @@ def test_the_slot_belongs_to_nobody_in_between() -> None:
     assert not then.is_handing_over
 
 
-def test_what_need_not_be_alone_waits_for_nobody() -> None:
-    """``none`` and ``available`` say nothing of two copies."""
+def test_slot_that_is_not_strict_moves_at_once() -> None:
     plain = a.deployment(workloads=(a.workload(failover="none"),))
     fleet = FLEET | {BEFORE: replace(FLEET[BEFORE], scheduling="drained")}
-    made = assignments.plan_assignments(
+    plan = assignments.plan_assignments(
         desired(plain, web_1="n4"),
         known(fleet, HAS, slot_owners={SLOT: SlotOwner(node=BEFORE, term=1)}),
     )
-    assert {each.node for each in made.assignments} == {"n1", "n4"}
+    assert {each.node for each in plan.assignments} == {"n1", "n4"}

@@ -1,4 +1,4 @@
-"""Ways between sites, as the hub plans them."""
+"""Planning the gateways between sites."""
 
 from msgspec.structs import replace
 
@@ -27,8 +27,8 @@ DAILY = builders.workload("daily", calls=("shop/db",))
 RUNNING = {"a": frozenset({("shop", "db")}), "b": frozenset({("reports", "daily")})}
 
 
-def made(db=DB, **changes):
-    """The doors of both sites."""
+def plan_links(db=DB, **changes):
+    """Return the gateways of both sites."""
     fields = {
         "members": MEMBERS,
         "running": RUNNING,
@@ -43,10 +43,9 @@ def made(db=DB, **changes):
     return gateways.plan_gateways(GatewayInput(**fields | changes), deployments)
 
 
-def test_both_sites_know_their_end_of_the_way():
-    """Who has it, who is there, where they meet, and what may be called."""
-    found = made()
-    (here,), (there,) = found["a"], found["b"]
+def test_both_sites_get_their_end_of_the_link():
+    result = plan_links()
+    (here,), (there,) = result["a"], result["b"]
     assert (here.site, here.by, here.device) == ("b", A1.id, B1.id)
     assert (there.site, there.by, there.device) == ("a", B1.id, A1.id)
     assert here.port == there.port == RELAY.port
@@ -55,68 +54,63 @@ def test_both_sites_know_their_end_of_the_way():
     assert (here.number, there.number) == (NUMBERS[B1.id], NUMBERS[A1.id])
 
 
-def test_without_a_call_there_is_no_way():
-    """What is not opened, or called by nobody there, needs none."""
-    assert made(db=replace(DB, reach="site")) == {}
-    assert made(db=replace(DB, accepts=())) == {}
-    assert made(running={**RUNNING, "b": frozenset()}) == {}
+def test_no_link_without_an_allowed_call():
+    assert plan_links(db=replace(DB, reach="site")) == {}
+    assert plan_links(db=replace(DB, accepts=())) == {}
+    assert plan_links(running={**RUNNING, "b": frozenset()}) == {}
 
 
-def test_a_way_stays_with_who_has_it():
-    """And keeps its port, while its device is heard."""
+def test_link_keeps_its_gateway_and_port_while_the_device_is_online():
     plan = builders.plan(A1, A2)
-    door = replace(made()["a"][0], by=A2.id, port=RELAY.port + 7)
-    last = {"a": replace(plan, doors=(door,))}
-    found = made(last=last)["a"][0]
-    assert (found.by, found.port) == (A2.id, RELAY.port + 7)
+    gateway = replace(plan_links()["a"][0], by=A2.id, port=RELAY.port + 7)
+    last = {"a": replace(plan, doors=(gateway,))}
+    result = plan_links(last=last)["a"][0]
+    assert (result.by, result.port) == (A2.id, RELAY.port + 7)
     gone = [FLEET["a1"], replace(FLEET["a2"], is_reporting=False)]
-    found = made(last=last, members={**MEMBERS, "a": gone})["a"][0]
-    assert found.by == A1.id
+    result = plan_links(last=last, members={**MEMBERS, "a": gone})["a"][0]
+    assert result.by == A1.id
 
 
-def test_an_operator_says_where_sites_meet():
-    """A port that is not among theirs is given up; or there is no way at all."""
-    last = {"a": replace(builders.plan(A1, A2), doors=(made()["a"][0],))}
+def test_link_follows_the_configured_relay_address():
+    last = {"a": replace(builders.plan(A1, A2), doors=(plan_links()["a"][0],))}
     elsewhere = RelayAddress(host="relay.example.org", port=30000)
-    found = made(last=last, relay=elsewhere)["a"][0]
-    assert (found.relay, found.port) == ("relay.example.org", 30000)
-    assert made(last=last, relay=None) == {}
+    result = plan_links(last=last, relay=elsewhere)["a"][0]
+    assert (result.relay, result.port) == ("relay.example.org", 30000)
+    assert plan_links(last=last, relay=None) == {}
 
 
-def test_who_is_passed_on_itself_leads_nowhere():
+def test_proxied_device_cannot_be_a_gateway():
     """It does not reach the relay."""
-    standing = FLEET["a1"]
-    told = replace(standing.latest.report, passed_on=True)
-    away = replace(standing, latest=replace(standing.latest, report=told))
-    found = made(members={**MEMBERS, "a": [away, FLEET["a2"]]})
-    assert found["a"][0].by == A2.id
+    status = FLEET["a1"]
+    report = replace(status.latest.report, passed_on=True)
+    away = replace(status, latest=replace(status.latest, report=report))
+    result = plan_links(members={**MEMBERS, "a": [away, FLEET["a2"]]})
+    assert result["a"][0].by == A2.id
 
 
-def test_a_service_needs_no_way_to_itself():
-    """Its copies are at both sites."""
+def test_service_needs_no_link_to_itself():
     db = replace(DB, accepts=())
     both = frozenset({("shop", "db")})
-    assert made(db=db, running={"a": both, "b": both}) == {}
+    assert plan_links(db=db, running={"a": both, "b": both}) == {}
 
 
-def test_without_a_port_the_others_keep_theirs(monkeypatch):
-    """Of three sites two get the only one, and so they do the next time."""
+def test_existing_links_keep_their_ports_when_none_are_free(monkeypatch):
     monkeypatch.setattr(gateways, "PORTS_MAX", 1)
     members = {**MEMBERS, "0": [FLEET["a2"]]}
     running = {**RUNNING, "0": RUNNING["b"]}
-    found = made(members=members, running=running)
-    assert found.keys() == {"0", "a"}
-    last = {"a": replace(builders.plan(A1, A2), doors=(made()["a"][0],))}
-    assert made(members=members, running=running, last=last).keys() == {"a", "b"}
+    result = plan_links(members=members, running=running)
+    assert result.keys() == {"0", "a"}
+    last = {"a": replace(builders.plan(A1, A2), doors=(plan_links()["a"][0],))}
+    assert plan_links(members=members, running=running, last=last).keys() == {"a", "b"}
 
 
-def test_twice_as_many_sites_that_call_one_are_twice_the_work():
-    """Each decision asks this, and 500 sites are 125,000 pairs."""
+def test_work_grows_linearly_with_the_number_of_calling_sites():
+    """Every decision runs this, and 500 sites are 125,000 pairs."""
 
     def work(count):
         shops = [f"b{each}" for each in range(count)]
         members = MEMBERS | dict.fromkeys(shops, MEMBERS["b"])
         running = RUNNING | dict.fromkeys(shops, RUNNING["b"])
-        return steps.taken(lambda: made(members=members, running=running))
+        return steps.taken(lambda: plan_links(members=members, running=running))
 
     assert work(100) < 2.1 * work(50)

@@ -28,132 +28,121 @@ def ledger_with(*envelopes: bytes) -> Ledger:
     return builders.ledger_of((*enrolled(*DEVICES), signed(WEB), *envelopes))
 
 
-def said(device: Device, term: int, slot: str = SLOT, **changes: object) -> Report:
-    """A report of a device that has a slot in a term."""
+def report_of(device: Device, term: int, slot: str = SLOT, **changes: object) -> Report:
+    """Return a report that lists a slot in a term."""
     status = builders.status(slot, term=term, **changes)
     return builders.report(device, replicas=(status,))
 
 
-def holding(node: str = "n1", term: int = 1) -> dict[Slot, SlotOwner]:
-    """What the hub knows."""
+def owners_of(node: str = "n1", term: int = 1) -> dict[Slot, SlotOwner]:
     return {SLOT: SlotOwner(node=NodeName(node), term=term)}
 
 
-def learn(
-    ledger: Ledger, holdings: dict[Slot, SlotOwner], reports: Iterable[Report]
+def find(
+    ledger: Ledger, owners: dict[Slot, SlotOwner], reports: Iterable[Report]
 ) -> TakenOverSlots:
-    """What the newest deployments let devices take over."""
-    ground = PlacementTargets(deployments=ledger.deployments)
-    return takeovers.find_takeovers(ledger, holdings, reports, ground)
+    targets = PlacementTargets(deployments=ledger.deployments)
+    return takeovers.find_takeovers(ledger, owners, reports, targets)
 
 
 def taken(ledger: Ledger, *reports: Report, term: int = 1) -> dict[Slot, str]:
-    """Who took over what, n1 holding the slot in a term."""
-    found = learn(ledger, holding(term=term), reports)
-    return {slot: node for slot, (node, _) in found.items()}
+    """Return slot → the device that took it over from n1."""
+    result = find(ledger, owners_of(term=term), reports)
+    return {slot: node for slot, (node, _) in result.items()}
 
 
-def test_the_higher_term_says_who_holds_a_slot() -> None:
-    """Version and term are the taker's."""
-    found = learn(ledger_with(), holding(), [said(N2, 2), said(N1, 1)])
-    assert found == {SLOT: ("n2", builders.place(SLOT, term=2))}
+def test_higher_term_takes_over_a_slot() -> None:
+    result = find(ledger_with(), owners_of(), [report_of(N2, 2), report_of(N1, 1)])
+    assert result == {SLOT: ("n2", builders.place(SLOT, term=2))}
 
 
 @pytest.mark.parametrize("term", [1, 2])
-def test_a_term_that_is_not_higher_changes_nothing(term: int) -> None:
-    """It is an old story, or one of two that are equal."""
-    assert taken(ledger_with(), said(N2, term), term=2) == {}
+def test_equal_or_lower_term_changes_nothing(term: int) -> None:
+    assert taken(ledger_with(), report_of(N2, term), term=2) == {}
 
 
-def test_a_holder_that_raised_its_own_term_keeps_the_slot() -> None:
-    """Of two that ran it, its copy is the one that stays."""
-    assert taken(ledger_with(), said(N1, 3), said(N2, 2)) == {SLOT: "n1"}
+def test_owner_that_raised_its_term_keeps_the_slot() -> None:
+    assert taken(ledger_with(), report_of(N1, 3), report_of(N2, 2)) == {SLOT: "n1"}
 
 
-def test_of_two_with_one_term_the_devices_choice_is_the_hubs() -> None:
-    """They settle it by the larger id, until one raises its term."""
+def test_larger_device_id_wins_in_equal_terms() -> None:
+    """The devices use the same rule."""
     larger = max((N2, N3), key=lambda each: each.id)
     for order in ((N2, N3), (N3, N2)):
-        reports = [said(each, 2) for each in order]
+        reports = [report_of(each, 2) for each in order]
         assert taken(ledger_with(), *reports) == {SLOT: larger.name}
 
 
 @pytest.mark.parametrize("state", ["stopping", "waiting"])
-def test_a_replica_that_stops_or_only_waits_is_held_by_nobody(state: str) -> None:
-    """Its device gave it up, or has no lease for it yet."""
-    assert taken(ledger_with(), said(N2, 2, state=state)) == {}
+def test_stopping_or_waiting_replica_is_no_takeover(state: str) -> None:
+    assert taken(ledger_with(), report_of(N2, 2, state=state)) == {}
 
 
-def test_a_term_far_ahead_is_not_believed() -> None:
-    """One device must not use up the numbers there are."""
-    assert taken(ledger_with(), said(N2, 2 + VERSION_JUMP_MAX)) == {}
-    assert taken(ledger_with(), said(N2, 1 + VERSION_JUMP_MAX)) == {SLOT: "n2"}
+def test_ignores_a_term_that_is_too_far_ahead() -> None:
+    """One device must not use up all terms."""
+    assert taken(ledger_with(), report_of(N2, 2 + VERSION_JUMP_MAX)) == {}
+    assert taken(ledger_with(), report_of(N2, 1 + VERSION_JUMP_MAX)) == {SLOT: "n2"}
 
 
 @pytest.mark.parametrize(
     "workload",
     [builders.workload(failover="none"), builders.workload(every="role=web", failover="available")],
 )
-def test_a_slot_that_does_not_move_cannot_be_taken(workload: object) -> None:
-    """The operator ties it to its device, or to the hub's word."""
+def test_fixed_slot_cannot_be_taken_over(workload: object) -> None:
     fixed = signed(builders.deployment(version=2, workloads=(workload,)))
     slots = (SLOT, "web/web@n2")
-    assert not any(taken(ledger_with(fixed), said(N2, 2, each)) for each in slots)
+    assert not any(taken(ledger_with(fixed), report_of(N2, 2, each)) for each in slots)
 
 
-def test_what_no_deployment_has_cannot_be_taken() -> None:
-    """Neither beyond the number of replicas, nor after the end, nor of nothing."""
-    assert taken(ledger_with(), said(N2, 2, "web/web.2")) == {}
-    assert taken(ledger_with(), said(N2, 2, "db/db.1")) == {}
-    assert taken(ledger_with(signed(builders.tombstone())), said(N2, 2)) == {}
+def test_slot_without_a_deployment_cannot_be_taken_over() -> None:
+    assert taken(ledger_with(), report_of(N2, 2, "web/web.2")) == {}
+    assert taken(ledger_with(), report_of(N2, 2, "db/db.1")) == {}
+    assert taken(ledger_with(signed(builders.tombstone())), report_of(N2, 2)) == {}
 
 
-def test_a_revoked_device_takes_nothing() -> None:
-    """Whatever it reported before."""
+def test_revoked_device_cannot_take_over() -> None:
     gone = signed(builders.revocation(devices=(N2.id,)))
-    assert taken(ledger_with(gone), said(N2, 2)) == {}
+    assert taken(ledger_with(gone), report_of(N2, 2)) == {}
 
 
-def test_a_device_that_waits_for_approval_takes_nothing() -> None:
-    """It runs nothing."""
+def test_unapproved_or_unknown_device_cannot_take_over() -> None:
     waiting = signed(builders.voucher("v2", approve=True))
     late = Device("n4")
     member = signed(builders.member(late, voucher="v2"))
-    assert taken(ledger_with(waiting, member), said(late, 2)) == {}
-    assert taken(ledger_with(), said(Device("n5"), 2)) == {}
+    assert taken(ledger_with(waiting, member), report_of(late, 2)) == {}
+    assert taken(ledger_with(), report_of(Device("n5"), 2)) == {}
 
 
-def test_a_device_of_another_site_takes_nothing() -> None:
-    """Only neighbours can know that the holder is gone."""
+def test_device_at_another_site_cannot_take_over() -> None:
     away = signed(builders.node(N2, site="away"))
-    assert taken(ledger_with(away), said(N2, 2)) == {}
+    assert taken(ledger_with(away), report_of(N2, 2)) == {}
 
 
-def test_a_site_that_has_the_slot_in_its_plan_may_take_it() -> None:
-    """Though its holder was moved to another site meanwhile."""
+def test_site_whose_plan_lists_the_slot_may_take_over() -> None:
     away = signed(builders.node(N1, site="away"))
-    assert taken(ledger_with(away), said(N2, 2)) == {}
+    assert taken(ledger_with(away), report_of(N2, 2)) == {}
     slots = (builders.plan_slot(SLOT, N1),)
     plan = signed(builders.plan(*DEVICES, slots=slots))
-    assert taken(ledger_with(plan, away), said(N2, 2)) == {SLOT: "n2"}
+    assert taken(ledger_with(plan, away), report_of(N2, 2)) == {SLOT: "n2"}
 
 
-def test_a_slot_nobody_is_known_to_hold_is_whose_device_says_so() -> None:
-    """A hub restored from an old backup learns it so."""
-    ledger, report = ledger_with(), said(N2, 5)
-    assert list(learn(ledger, {}, [report])) == [SLOT]
+def test_slot_without_a_known_owner_goes_to_the_reporting_device() -> None:
+    """That is how a hub restored from an old backup learns the owners."""
+    ledger, report = ledger_with(), report_of(N2, 5)
+    assert list(find(ledger, {}, [report])) == [SLOT]
     far = builders.workload(failover="available", sites=("away",))
     bound = ledger_with(signed(builders.deployment(version=2, workloads=(far,))))
-    assert learn(bound, {}, [report]) == {}
+    assert find(bound, {}, [report]) == {}
 
 
-def test_the_highest_term_is_the_highest_anybody_reports() -> None:
-    """Believed or not: the hub's next one is beyond it."""
-    assert takeovers.highest_terms([said(N1, 1), said(N2, 9), said(N3, 4)]) == {SLOT: 9}
+def test_highest_terms_include_all_reports() -> None:
+    assert takeovers.highest_terms([report_of(N1, 1), report_of(N2, 9), report_of(N3, 4)]) == {
+        SLOT: 9
+    }
 
 
 class Hub:
-    """A hub's memory, deciding and signing for itself."""
+    """A hub state that decides and signs on request."""
 
     def __init__(self) -> None:
         self.state = HubState(hub=HUB.public, ledger=empty_ledger())
@@ -174,10 +163,10 @@ class Hub:
         self.state.reports[device.id] = heard(device, seq=self.seq, replicas=status)
 
     def decide(self) -> decision.SchedulingDecision:
-        made = decision.decide(self.state, NOW)
-        signed_ones = [decision.sign_document(each, HUB) for each in made.documents]
-        decision.apply(self.state, made, signed_ones)
-        return made
+        decided = decision.decide(self.state, NOW)
+        signed_documents = [decision.sign_document(each, HUB) for each in decided.documents]
+        decision.apply(self.state, decided, signed_documents)
+        return decided
 
     @property
     def holders(self) -> dict[str, int]:
@@ -190,22 +179,20 @@ class Hub:
         }
 
 
-def test_the_taker_is_assigned_what_it_took_and_the_old_holder_loses_it() -> None:
-    """At the taker's term, and the plan says the same."""
+def test_takeover_updates_the_assignments_and_the_site_plan() -> None:
     hub = Hub()
     hub.decide()
     assert hub.holders == {"n1": 1}
     hub.add_report(N2, 2)
-    made = hub.decide()
-    assert places_of(made.plan.assignments) == {"n1": (), "n2": (builders.place(SLOT, term=2),)}
-    (plan,) = made.site_plans.plans
+    decided = hub.decide()
+    assert places_of(decided.plan.assignments) == {"n1": (), "n2": (builders.place(SLOT, term=2),)}
+    (plan,) = decided.site_plans.plans
     assert [(each.node, each.term) for each in plan.slots] == [("n2", 2)]
-    assert made.plan.taken_over == holding("n2", 2)
+    assert decided.plan.taken_over == owners_of("n2", 2)
     assert hub.decide().documents == ()
 
 
-def test_an_old_holder_that_comes_back_gets_nothing_back() -> None:
-    """It reports its old term while the taker reports the higher one."""
+def test_returning_owner_does_not_get_the_slot_back_in_its_old_term() -> None:
     hub = Hub()
     hub.decide()
     hub.add_report(N2, 2)
@@ -218,8 +205,7 @@ def test_an_old_holder_that_comes_back_gets_nothing_back() -> None:
     assert hub.holders == {"n1": 3}
 
 
-def test_a_slot_the_hub_moves_gets_a_term_beyond_all_that_were_reported() -> None:
-    """The taker was revoked: no device may outlast that by its term."""
+def test_moved_slot_gets_a_term_above_all_reported_ones() -> None:
     hub = Hub()
     hub.decide()
     hub.add_report(N2, 5)
@@ -241,8 +227,9 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_terms_never_fall_and_the_hub_comes_to_rest(steps: list[tuple[Device, int | None]]) -> None:
-    """Whatever is reported, in whichever order: one holder, of the highest term."""
+def test_terms_never_decrease_and_decisions_converge(
+    steps: list[tuple[Device, int | None]],
+) -> None:
     hub = Hub()
     hub.decide()
     for device, term in steps:
@@ -257,26 +244,24 @@ def test_terms_never_fall_and_the_hub_comes_to_rest(steps: list[tuple[Device, in
         assert hub.decide().plan == AssignmentPlan()
 
 
-def test_what_only_the_version_before_has_can_be_taken_over() -> None:
-    """While its rollout is on its way, it runs."""
+def test_slot_of_the_previous_revision_can_be_taken_over_during_a_rollout() -> None:
     ledger = ledger_with()
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     newest, before = {"web": other}, {"web": WEB}
-    ground = PlacementTargets(deployments=newest, previous=before)
-    found = takeovers.find_takeovers(ledger, holding(), [said(N2, 2)], ground)
-    assert list(found) == [SLOT]
+    targets = PlacementTargets(deployments=newest, previous=before)
+    result = takeovers.find_takeovers(ledger, owners_of(), [report_of(N2, 2)], targets)
+    assert list(result) == [SLOT]
     assert (
         takeovers.find_takeovers(
-            ledger, holding(), [said(N2, 2)], PlacementTargets(deployments=newest)
+            ledger, owners_of(), [report_of(N2, 2)], PlacementTargets(deployments=newest)
         )
         == {}
     )
 
 
-def test_what_belongs_to_another_site_cannot_be_taken() -> None:
-    """Also where the hub knows of no holder."""
+def test_per_site_slot_of_another_site_cannot_be_taken_over() -> None:
     web = builders.workload(every="site", failover="available")
     deployment = builders.deployment(version=2, workloads=(web,))
     ledger = ledger_with(signed(deployment))
-    reports = [said(N1, 2, "web/web~home"), said(N2, 2, "web/web~shop")]
-    assert list(learn(ledger, {}, reports)) == ["web/web~home"]
+    reports = [report_of(N1, 2, "web/web~home"), report_of(N2, 2, "web/web~shop")]
+    assert list(find(ledger, {}, reports)) == ["web/web~home"]
