@@ -1,4 +1,4 @@
-"""A blue-green rollout at the hub: everywhere beside, then the operator's word."""
+"""Blue-green rollouts: both revisions run until the operator promotes."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -19,94 +19,85 @@ NAMES = ("n1", "n2", "n3")
 LATER = 10 * BLUE_GREEN.progress_deadline
 
 
-def step(found: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0) -> RolloutStep:
-    """Step a blue-green rollout; its one wave holds everybody."""
-    units = tuple(replace(each, wave=0) for each in found.units)
-    return state_machine.step(BLUE_GREEN, memory, replace(found, units=units), now)
+def step(scope: RolloutScope, memory: RolloutMemory | None = None, now: float = 0.0) -> RolloutStep:
+    """Step a blue-green rollout, which has a single wave."""
+    units = tuple(replace(each, wave=0) for each in scope.units)
+    return state_machine.step(BLUE_GREEN, memory, replace(scope, units=units), now)
 
 
-def say(found: RolloutScope, action: str, version: int = 1) -> RolloutScope:
-    """Return the fleet after the operator's word on the new version."""
-    word = builders.control(version=version, target=NEW, action=action)
-    return replace(found, control=word, is_aborted=action == "abort")
+def with_control(scope: RolloutScope, action: str, version: int = 1) -> RolloutScope:
+    control = builders.control(version=version, target=NEW, action=action)
+    return replace(scope, control=control, is_aborted=action == "abort")
 
 
 def ready(memory: RolloutMemory | None = None) -> tuple[RolloutScope, RolloutStep]:
-    """A fleet in which everybody has proved it, and what comes of it."""
-    found = fleet(*(proved(name) for name in NAMES))
-    return found, step(found, memory)
+    """Return a scope in which all units passed their health checks, and its step."""
+    scope = fleet(*(proved(name) for name in NAMES))
+    return scope, step(scope, memory)
 
 
-def test_everybody_gets_the_new_version_at_once() -> None:
-    """The old set serves meanwhile: nobody goes missing."""
-    stage = step(fleet(*(unit(name) for name in NAMES)))
-    assert set(stage.versions.values()) == {NEW}
-    assert stage.memory.phase == "rolling"
+def test_all_units_get_the_new_revision_at_once() -> None:
+    result = step(fleet(*(unit(name) for name in NAMES)))
+    assert set(result.versions.values()) == {NEW}
+    assert result.memory.phase == "rolling"
 
 
-def test_a_new_set_that_is_up_waits_for_its_promote() -> None:
-    """However long: there is nothing to prove any more."""
-    found, stage = ready()
-    assert stage.memory.phase == "promotable"
-    assert stage.memory.reason == "revision 2 runs beside revision 1"
-    assert (stage.deadline, stage.memory.verdict) == (None, "")
-    later = step(found, stage.memory, LATER)
+def test_healthy_new_replicas_wait_for_promote_without_a_deadline() -> None:
+    scope, result = ready()
+    assert result.memory.phase == "promotable"
+    assert result.memory.reason == "revision 2 runs beside revision 1"
+    assert (result.deadline, result.memory.verdict) == (None, "")
+    later = step(scope, result.memory, LATER)
     assert later.memory.phase == "promotable"
     assert set(later.versions.values()) == {NEW}
 
 
-def test_whoever_is_away_is_named_and_gets_it_when_it_is_back() -> None:
-    """It holds nothing up, and the promote waits for it once it is there."""
+def test_offline_device_is_named_and_updated_when_it_returns() -> None:
     away = fleet(proved("n1"), proved("n2"), unit("n3", online=False))
-    stage = step(away)
-    assert stage.memory.phase == "promotable"
-    assert stage.memory.reason.endswith("; offline: n3")
+    result = step(away)
+    assert result.memory.phase == "promotable"
+    assert result.memory.reason.endswith("; offline: n3")
     back = fleet(proved("n1"), proved("n2"), unit("n3"))
-    again = step(back, stage.memory, LATER)
+    again = step(back, result.memory, LATER)
     assert (again.memory.phase, again.versions["web/web@n3"]) == ("rolling", NEW)
 
 
-def test_the_promote_makes_it_done() -> None:
-    """And nothing else does; a hub that forgot comes to the same."""
-    found, stage = ready()
-    assert step(say(found, "promote"), stage.memory).memory.phase == "done"
-    assert step(say(found, "promote")).memory.phase == "done"
-    assert step(say(found, "resume"), stage.memory).memory.phase == "promotable"
+def test_only_promote_completes_the_rollout() -> None:
+    scope, result = ready()
+    assert step(with_control(scope, "promote"), result.memory).memory.phase == "done"
+    assert step(with_control(scope, "promote")).memory.phase == "done"
+    assert step(with_control(scope, "resume"), result.memory).memory.phase == "promotable"
 
 
-def test_a_promote_ahead_waits_for_the_proofs() -> None:
-    """The switch is nobody's before the new set is up."""
-    found = say(fleet(proved("n1"), has("n2")), "promote")
-    stage = step(found)
-    assert stage.memory.phase == "rolling"
-    done = step(say(fleet(proved("n1"), proved("n2")), "promote"), stage.memory)
+def test_early_promote_waits_for_health_checks() -> None:
+    scope = with_control(fleet(proved("n1"), has("n2")), "promote")
+    result = step(scope)
+    assert result.memory.phase == "rolling"
+    done = step(with_control(fleet(proved("n1"), proved("n2")), "promote"), result.memory)
     assert done.memory.phase == "done"
 
 
-def test_a_failure_takes_the_new_set_back() -> None:
-    """All of it: the old one serves on."""
+def test_failure_rolls_back_all_units() -> None:
     before = step(fleet(*(unit(name) for name in NAMES)))
-    stage = step(fleet(proved("n1"), has("n2"), failed("n3")), before.memory)
-    assert (stage.memory.phase, stage.memory.verdict) == ("going-back", "failed")
-    assert set(stage.versions.values()) == {OLD}
+    result = step(fleet(proved("n1"), has("n2"), failed("n3")), before.memory)
+    assert (result.memory.phase, result.memory.verdict) == ("going-back", "failed")
+    assert set(result.versions.values()) == {OLD}
 
 
-def test_an_abort_takes_it_back_before_and_after_the_promote() -> None:
-    """While the old set is kept, that costs nobody anything."""
-    found, stage = ready()
-    assert step(say(found, "abort"), stage.memory).memory.verdict == "aborted"
-    done = step(say(found, "promote"), stage.memory)
-    taken = step(say(found, "abort", 2), done.memory)
+def test_abort_rolls_back_before_and_after_promote() -> None:
+    scope, result = ready()
+    assert step(with_control(scope, "abort"), result.memory).memory.verdict == "aborted"
+    done = step(with_control(scope, "promote"), result.memory)
+    taken = step(with_control(scope, "abort", 2), done.memory)
     assert taken.memory.verdict == "aborted"
     assert set(taken.versions.values()) == {OLD}
 
 
-def test_a_pause_and_a_resume_come_back_to_it() -> None:
-    """Nothing is lost by waiting."""
-    found, stage = ready()
-    paused = step(say(found, "pause"), stage.memory)
+def test_resume_returns_to_promotable() -> None:
+    scope, result = ready()
+    paused = step(with_control(scope, "pause"), result.memory)
     assert paused.memory.phase == "paused"
-    again = step(say(found, "resume", 2), paused.memory)
+    again = step(with_control(scope, "resume", 2), paused.memory)
     assert again.memory.phase == "promotable"
 
 
@@ -114,18 +105,17 @@ def test_a_pause_and_a_resume_come_back_to_it() -> None:
     kinds=st.lists(st.sampled_from(["open", "proved", "away"]), min_size=1, max_size=6),
     action=st.none() | st.sampled_from(("pause", "resume", "promote")),
 )
-def test_it_is_never_done_without_the_operator(kinds, action) -> None:
-    """Whoever is there, away or not ready yet."""
+def test_never_done_without_a_promote(kinds, action) -> None:
     units: list[RolloutUnit] = []
     for number, kind in enumerate(kinds, start=1):
         name = f"n{number}"
         makes = {"open": has(name), "proved": proved(name)}
         units.append(makes.get(kind, unit(name, online=False)))
-    found = fleet(*units)
-    word: Control | None = None
+    scope = fleet(*units)
+    control: Control | None = None
     if action:
-        word = builders.control(target=NEW, action=action)
-    stage = step(replace(found, control=word))
+        control = builders.control(target=NEW, action=action)
+    result = step(replace(scope, control=control))
     is_up = "proved" in kinds and "open" not in kinds
-    assert (stage.memory.phase == "done") == (action == "promote" and is_up)
-    assert (stage.memory.phase == "promotable") == (is_up and action not in {"promote", "pause"})
+    assert (result.memory.phase == "done") == (action == "promote" and is_up)
+    assert (result.memory.phase == "promotable") == (is_up and action not in {"promote", "pause"})

@@ -14,130 +14,118 @@ DEADLINE = LIMITS.progress_deadline
 
 
 def unit(name: str, **changes: Any) -> RolloutUnit:
-    """A healthy replica of the old version."""
-    made = RolloutUnit(slot=name, node=name, running=OLD, assigned=OLD, healthy=True)
-    return replace(made, **changes)
+    """Return a healthy replica of the old revision."""
+    base = RolloutUnit(slot=name, node=name, running=OLD, assigned=OLD, healthy=True)
+    return replace(base, **changes)
 
 
 def bad(name: str, **changes: Any) -> RolloutUnit:
-    """One where the new version failed; the old one is well again by default."""
+    """Return a unit on which the new revision failed, by default healthy on the old one again."""
     return unit(name, **{"assigned": NEW, "bad": True, **changes})
 
 
 def proved(name: str) -> RolloutUnit:
-    """One where the new version proved itself."""
+    """Return a unit on which the new revision passed its health checks."""
     return unit(name, running=NEW, assigned=NEW, proved=True)
 
 
-def fleet(*units: RolloutUnit) -> RolloutScope:
-    """These units, on their way to version 2."""
+def scope(*units: RolloutUnit) -> RolloutScope:
     return RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
 
 
-def judge(memory: RolloutMemory, *units: RolloutUnit, now: float = 0.0) -> FailureAnalysis:
-    """What the failures of these units mean."""
-    at = RolloutInput(rollout=LIMITS, scope=fleet(*units), memory=memory, now=now)
-    return failures.analyse_failures(at)
+def analyse(memory: RolloutMemory, *units: RolloutUnit, now: float = 0.0) -> FailureAnalysis:
+    inputs = RolloutInput(rollout=LIMITS, scope=scope(*units), memory=memory, now=now)
+    return failures.analyse_failures(inputs)
 
 
-def begin(*units: RolloutUnit) -> RolloutMemory:
-    """What is remembered of units at the first step."""
-    return failures.initial_memory(fleet(*units), 0.0)
+def first_memory(*units: RolloutUnit) -> RolloutMemory:
+    return failures.initial_memory(scope(*units), 0.0)
 
 
-def blamed(found: FailureAnalysis) -> list[str]:
-    """Whose failure counts."""
-    return [each.slot for each in found.blamed]
+def blamed(analysis: FailureAnalysis) -> list[str]:
+    """Return the slots whose failure counts."""
+    return [each.slot for each in analysis.blamed]
 
 
-ILL = unit("n1", healthy=False, is_failing=True)
+FAILING = unit("n1", healthy=False, is_failing=True)
 
 
-def test_it_is_remembered_who_failed_before() -> None:
-    """And who was not seen well; what is new belongs to neither."""
+def test_initial_memory_records_failing_and_unseen_slots() -> None:
     starting = unit("n2", healthy=False)
     away, new = (unit("n3", online=False), unit("n4", running=0, assigned=0, healthy=False))
-    memory = begin(ILL, starting, away, new, unit("n5"))
+    memory = first_memory(FAILING, starting, away, new, unit("n5"))
     assert (memory.failing, memory.unseen) == (("n1",), ("n2", "n3"))
 
 
-def test_a_failure_of_what_was_well_counts() -> None:
-    """That is what the new version is to blame for."""
-    assert blamed(judge(begin(unit("n1")), bad("n1", healthy=False))) == ["n1"]
+def test_failure_of_a_previously_healthy_unit_counts() -> None:
+    assert blamed(analyse(first_memory(unit("n1")), bad("n1", healthy=False))) == ["n1"]
 
 
-def test_a_failure_of_what_failed_before_does_not() -> None:
-    """Unless it was well in between."""
-    memory = begin(ILL)
-    assert blamed(judge(memory, bad("n1"))) == []
-    healed = judge(memory, unit("n1")).memory
-    assert blamed(judge(healed, bad("n1"))) == ["n1"]
+def test_failure_of_a_previously_failing_unit_does_not_count() -> None:
+    """Unless it was healthy in between."""
+    memory = first_memory(FAILING)
+    assert blamed(analyse(memory, bad("n1"))) == []
+    healed = analyse(memory, unit("n1")).memory
+    assert blamed(analyse(healed, bad("n1"))) == ["n1"]
 
 
-def test_one_that_comes_back_failing_failed_before() -> None:
-    """Nobody saw it well in the old version."""
-    memory = begin(unit("n1", online=False))
-    memory = judge(memory, ILL).memory
+def test_unit_that_returns_failing_counts_as_failing_before() -> None:
+    memory = first_memory(unit("n1", online=False))
+    memory = analyse(memory, FAILING).memory
     assert (memory.failing, memory.unseen) == (("n1",), ())
 
 
-def test_one_that_was_not_seen_before_is_judged_afterwards() -> None:
-    """Well again with the old version: then the new one is to blame."""
-    memory = begin(unit("n1", online=False))
-    first = judge(memory, bad("n1", healthy=False), now=5.0)
+def test_failure_of_an_unseen_unit_counts_once_it_is_healthy_after_rollback() -> None:
+    memory = first_memory(unit("n1", online=False))
+    first = analyse(memory, bad("n1", healthy=False), now=5.0)
     assert (blamed(first), first.memory.doubted) == ([], {"n1": 5.0})
-    assert blamed(judge(first.memory, bad("n1"), now=9.0)) == ["n1"]
+    assert blamed(analyse(first.memory, bad("n1"), now=9.0)) == ["n1"]
 
 
 @pytest.mark.parametrize(
     ("changes", "after"), [({"is_failing": True}, OLD_FAILURE_GRACE), ({}, DEADLINE)]
 )
-def test_one_that_fails_the_old_version_too_did_before(
+def test_unseen_unit_that_also_fails_the_old_revision_is_excused(
     changes: dict[str, Any], after: float
 ) -> None:
-    """It is told apart a moment after it failed again, or at the deadline."""
-    memory = begin(unit("n1", online=False))
-    ill = bad("n1", healthy=False, **changes)
-    memory = judge(memory, ill).memory
-    memory = judge(memory, ill, now=after - 1).memory
+    memory = first_memory(unit("n1", online=False))
+    unhealthy = bad("n1", healthy=False, **changes)
+    memory = analyse(memory, unhealthy).memory
+    memory = analyse(memory, unhealthy, now=after - 1).memory
     assert memory.failing == ()
-    memory = judge(memory, ill, now=after).memory
+    memory = analyse(memory, unhealthy, now=after).memory
     assert (memory.failing, memory.doubted) == (("n1",), {})
 
 
-def test_one_that_does_not_go_back_is_blamed_at_the_deadline() -> None:
-    """It keeps trying the new version, and says nothing of the old one."""
-    memory = begin(unit("n1", online=False))
+def test_unit_that_does_not_roll_back_is_blamed_at_the_deadline() -> None:
+    memory = first_memory(unit("n1", online=False))
     stuck = bad("n1", running=NEW, healthy=False)
-    memory = judge(memory, stuck).memory
-    assert blamed(judge(memory, stuck, now=DEADLINE)) == ["n1"]
+    memory = analyse(memory, stuck).memory
+    assert blamed(analyse(memory, stuck, now=DEADLINE)) == ["n1"]
 
 
-def test_once_it_is_done_nobody_is_blamed() -> None:
-    """The rest proved it."""
+def test_failure_after_the_rollout_is_done_does_not_count() -> None:
     memory = RolloutMemory(since=0.0, progress_at=0.0, verdict="done")
-    found = judge(memory, bad("n1"), proved("n2"))
-    assert (blamed(found), found.memory.harmless) == ([], ("n1",))
-    assert judge(found.memory, unit("n1")).memory.harmless == ()
+    analysis = analyse(memory, bad("n1"), proved("n2"))
+    assert (blamed(analysis), analysis.memory.harmless) == ([], ("n1",))
+    assert analyse(analysis.memory, unit("n1")).memory.harmless == ()
 
 
-def test_a_lost_memory_remembers_what_going_back_left() -> None:
-    """Nothing else assigns the old version where the new one was bad."""
+def test_rollback_is_detected_without_memory() -> None:
+    """Only a rollback assigns the old revision to a failed slot."""
     marked = bad("n1", assigned=OLD)
-    memory = begin(marked, proved("n2"))
-    assert blamed(judge(memory, marked, proved("n2"))) == ["n1"]
+    memory = first_memory(marked, proved("n2"))
+    assert blamed(analyse(memory, marked, proved("n2"))) == ["n1"]
 
 
-def test_a_lost_memory_knows_a_rollout_that_is_over() -> None:
-    """A bad one beside nothing but proved ones came late."""
+def test_finished_rollout_is_detected_without_memory() -> None:
     late = (bad("n1"), proved("n2"))
-    assert blamed(judge(begin(*late), *late)) == []
+    assert blamed(analyse(first_memory(*late), *late)) == []
     early = (bad("n1"), proved("n2"), unit("n3"))
-    assert blamed(judge(begin(*early), *early)) == ["n1"]
+    assert blamed(analyse(first_memory(*early), *early)) == ["n1"]
 
 
-def test_what_is_gone_is_forgotten() -> None:
-    """A slot that moved away, or is asked for no longer."""
+def test_forgets_slots_that_no_longer_exist() -> None:
     memory = RolloutMemory(
         since=0.0,
         progress_at=0.0,
@@ -147,5 +135,5 @@ def test_what_is_gone_is_forgotten() -> None:
         new=("n1", "n2"),
         doubted={"n1": 0.0},
     )
-    left = judge(memory, unit("n2")).memory
+    left = analyse(memory, unit("n2")).memory
     assert left == RolloutMemory(since=0.0, progress_at=0.0, new=("n2",))

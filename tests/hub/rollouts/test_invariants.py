@@ -1,4 +1,4 @@
-"""Laws of `state_machine.step` over whole fleets in virtual time, and over any input."""
+"""Invariants of `state_machine.step`, over simulated fleets and arbitrary input."""
 
 import math
 
@@ -23,7 +23,6 @@ SLOTS = st.lists(NODES, unique=True, max_size=6)
 
 
 def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutUnit, ...]]:
-    """Any units, sensible or not."""
     return st.tuples(
         *(
             st.builds(
@@ -46,8 +45,7 @@ def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutUnit, ...]]:
     )
 
 
-def fleets() -> st.SearchStrategy[RolloutScope]:
-    """Any fleet, with any word of the operator."""
+def scopes() -> st.SearchStrategy[RolloutScope]:
     return st.builds(
         RolloutScope,
         deployment=st.just("web"),
@@ -61,24 +59,19 @@ def fleets() -> st.SearchStrategy[RolloutScope]:
     )
 
 
-@given(values(Rollout), st.none() | values(RolloutMemory), fleets(), st.floats(0, 1e10))
-def test_a_step_never_fails(
+@given(values(Rollout), st.none() | values(RolloutMemory), scopes(), st.floats(0, 1e10))
+def test_step_never_raises(
     limits: Rollout, memory: RolloutMemory | None, fleet: RolloutScope, now: float
 ) -> None:
-    """Whatever was signed, remembered or reported: who raises decides nothing."""
-    stage = state_machine.step(limits, memory, fleet, now)
-    assert set(stage.versions) == {unit.slot for unit in fleet.units}
-    kept = msgspec.json.encode(stage.memory)
-    assert msgspec.json.decode(kept, type=RolloutMemory) == stage.memory
+    result = state_machine.step(limits, memory, fleet, now)
+    assert set(result.versions) == {unit.slot for unit in fleet.units}
+    kept = msgspec.json.encode(result.memory)
+    assert msgspec.json.decode(kept, type=RolloutMemory) == result.memory
 
 
 @given(SEEDS, st.sampled_from((0.0, 0.05)), st.sampled_from((0.0, 0.01)))
-def test_every_world_ends_within_its_limits(seed: int, forgets: float, leaves: float) -> None:
-    """Never too many at once, never out of turn, and always with a verdict.
-
-    Devices come and go, fail as they always did or because of the new version; the
-    hub forgets.
-    """
+def test_every_rollout_ends_within_its_limits(seed: int, forgets: float, leaves: float) -> None:
+    """Devices come, go and fail, and the hub loses its memory."""
     world = virtual_fleet.small(seed)
     world.forgets, world.leaves = forgets, leaves
     world.play()
@@ -86,8 +79,7 @@ def test_every_world_ends_within_its_limits(seed: int, forgets: float, leaves: f
 
 
 @given(SEEDS)
-def test_a_failure_that_the_version_is_to_blame_for_decides(seed: int) -> None:
-    """And nothing else does."""
+def test_only_failures_caused_by_the_new_revision_fail_the_rollout(seed: int) -> None:
     world = virtual_fleet.small(seed)
     phase = world.play().memory.phase
     guilty = [box for box in world.boxes if box.bad and not box.is_broken]
@@ -98,23 +90,18 @@ def test_a_failure_that_the_version_is_to_blame_for_decides(seed: int) -> None:
 
 @given(SEEDS)
 @example(11811)
-def test_losing_the_memory_changes_no_verdict(seed: int) -> None:
-    """In whichever phase: assignments and reports say the same once more.
-
-    Where failures pause and the last one of all failed, nobody is left to hold: then
-    it looks like one that failed long after, and all others have the version.
-    """
-    kept, lost = (staying(seed) for _ in range(2))
+def test_losing_the_memory_does_not_change_the_verdict(seed: int) -> None:
+    """Exception: if only the last unit failed, a pause looks like a late failure."""
+    kept, lost = (always_online(seed) for _ in range(2))
     lost.forgets, lost.losses = 0.1, 1
-    phase, found = kept.play().memory.phase, lost.play().memory.phase
+    phase, lost_phase = kept.play().memory.phase, lost.play().memory.phase
     others = [unit for unit in kept.fleet().units if unit.online and not unit.bad]
     is_last = phase == "paused" and all(unit.proved for unit in others)
-    assert found == ("done" if is_last and found == "done" else phase)
+    assert lost_phase == ("done" if is_last and lost_phase == "done" else phase)
     assert lost.problems == []
 
 
-def staying(seed: int) -> World:
-    """A world in which nobody is away: who comes back when would decide, too."""
+def always_online(seed: int) -> World:
     world = virtual_fleet.small(seed)
     for box in world.boxes:
         box.returns_at = 0.0
@@ -123,8 +110,7 @@ def staying(seed: int) -> World:
 
 @pytest.mark.slow
 @given(SEEDS, st.integers(min_value=0, max_value=60))
-def test_an_aborted_rollout_leaves_nothing_behind(seed: int, ticks: int) -> None:
-    """Whenever it comes, even after the end, and whoever comes back later."""
+def test_abort_returns_every_device_to_the_old_revision(seed: int, ticks: int) -> None:
     world = virtual_fleet.small(seed)
     world.step()
     for _ in range(ticks):
@@ -132,54 +118,51 @@ def test_an_aborted_rollout_leaves_nothing_behind(seed: int, ticks: int) -> None
         world.step()
     world.say("abort")
     world.say("resume")
-    stage = world.settle(600)
-    assert stage.memory.verdict in {"aborted", "failed"}
+    result = world.settle(600)
+    assert result.memory.verdict in {"aborted", "failed"}
     assert {box.runs for box in world.boxes} == {OLD}
     assert world.problems == []
 
 
 @given(SEEDS)
 @example(109)  # all that are here have proved it when one is back
-def test_a_pause_lets_nothing_begin(seed: int) -> None:
-    """Until it is resumed, then it goes on."""
+def test_pause_starts_no_further_update(seed: int) -> None:
     world = virtual_fleet.small(seed)
     world.step()
     world.tick()
     world.say("pause")
-    before = given_to(world)
-    stage = world.settle(20)
-    assert given_to(world) <= before
-    if stage.memory.phase == "paused":
+    before = nodes_on_new(world)
+    result = world.settle(20)
+    assert nodes_on_new(world) <= before
+    if result.memory.phase == "paused":
         world.say("resume")
         world.play()
     assert world.problems == []
 
 
-def given_to(world: World) -> set[str]:
-    """Who runs the new version, or is to."""
+def nodes_on_new(world: World) -> set[str]:
     return {box.node for box in world.boxes if NEW in {box.assigned, box.runs}}
 
 
 @given(SEEDS)
-def test_the_memory_of_another_version_is_none(seed: int) -> None:
-    """A newer one begins anew wherever the older one was, with what runs by then."""
+def test_newer_revision_starts_from_the_running_revisions(seed: int) -> None:
     world = virtual_fleet.small(seed)
     world.play(20)
     fleet = world.fleet()
     units_now = tuple(replace(u, proved=False, bad=False) for u in fleet.units)
     newer = RolloutScope(deployment="web", version=3, fallback=OLD, units=units_now)
-    stage = state_machine.step(world.rollout, None, newer, world.now)
+    result = state_machine.step(world.rollout, None, newer, world.now)
     runs = {unit.slot: {unit.running, unit.assigned, OLD} for unit in units_now}
     for unit in units_now:
-        version = stage.versions[unit.slot]
+        version = result.versions[unit.slot]
         assert version in runs[unit.slot] or (version == 3 and unit.wave == 0)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1])
-def test_a_thousand_devices_end_with_the_right_verdict(seed: int) -> None:
-    """Ten waves, 5 % away, 2 % broken before; seed 1 has some that it breaks."""
+def test_thousand_devices_end_with_the_right_verdict(seed: int) -> None:
+    """Ten waves, 5 % offline, 2 % already broken; with seed 1 the revision breaks some."""
     world = virtual_fleet.large(seed)
-    stage = world.play()
-    assert stage.memory.phase == virtual_fleet.right_verdict(world)
+    result = world.play()
+    assert result.memory.phase == virtual_fleet.right_verdict(world)
     assert world.problems == []

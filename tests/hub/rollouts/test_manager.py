@@ -12,8 +12,7 @@ from tests.support import builders, staged
 from tests.support.staged import N1, N2, N3, Hub, version
 
 
-def test_only_what_has_limits_and_a_way_back_is_staged() -> None:
-    """Everything else goes everywhere at once, as it always did."""
+def test_only_deployments_with_a_rollout_and_a_fallback_are_managed() -> None:
     hub = staged.rolling()
     assert list(hub.state.rollout_specs) == ["web"]
     plain = Hub()
@@ -22,8 +21,7 @@ def test_only_what_has_limits_and_a_way_back_is_staged() -> None:
     assert (plain.state.rollout_states, plain.versions()) == ({}, [2, 2, 2])
 
 
-def test_a_rollout_goes_wave_by_wave() -> None:
-    """From what is signed and reported to who is assigned what."""
+def test_rollout_proceeds_wave_by_wave() -> None:
     hub = staged.rolling()
     assert (hub.versions(), hub.phase) == ([2, 1, 1], "rolling")
     hub.prove(2, N1)
@@ -35,34 +33,32 @@ def test_a_rollout_goes_wave_by_wave() -> None:
     assert hub.decide().documents == ()
 
 
-def test_a_failure_is_what_places_follow() -> None:
-    """Everything is the version before again, and stays so."""
+def test_placement_follows_the_previous_revision_after_a_failure() -> None:
     hub = staged.failed()
     assert (hub.versions(), hub.phase) == ([1, 1, 1], "going-back")
     hub.run(1, N1, N2)
     hub.decide()
     assert hub.phase == "failed"
-    ground = hub.state.targets
-    assert (ground.deployments["web"].version, dict(ground.previous)) == (1, {})
+    targets = hub.state.targets
+    assert (targets.deployments["web"].version, dict(targets.previous)) == (1, {})
 
 
-def test_what_only_the_newer_version_has_waits_for_its_turn() -> None:
-    """And goes when the rollout goes back."""
+def test_new_workload_waits_for_its_wave_and_is_removed_on_rollback() -> None:
     hub = Hub()
     more = (staged.EVERYWHERE, builders.workload("extra", every="*"))
     hub.take(version(2, fallback=1, workloads=more))
-    made = hub.decide()
+    decided = hub.decide()
     assert hub.assigned()["n1"] == {"web@n1": 2, "extra@n1": 2}
     assert hub.assigned()["n2"] == {"web@n2": 1}
-    assert [each.slot for each in made.placement.waiting] == ["web/extra@n2", "web/extra@n3"]
-    assert made.placement.waiting[0].reasons == {"n2": "waits for its turn"}
+    assert [each.slot for each in decided.placement.waiting] == ["web/extra@n2", "web/extra@n3"]
+    assert decided.placement.waiting[0].reasons == {"n2": "waits for its turn"}
     hub.fail(2, N1)
     hub.decide()
     assert hub.assigned()["n1"] == {"web@n1": 1}
 
 
-def test_what_only_the_older_version_has_stays_until_it_is_done() -> None:
-    """It would be missed if the rollout went back."""
+def test_removed_workload_stays_until_the_rollout_is_done() -> None:
+    """A rollback would need it."""
     both = (staged.EVERYWHERE, builders.workload("old", every="*"))
     hub = Hub(version(1, workloads=both))
     hub.take(version(2, fallback=1))
@@ -75,8 +71,7 @@ def test_what_only_the_older_version_has_stays_until_it_is_done() -> None:
     assert hub.assigned()["n2"] == {"web@n2": 2}
 
 
-def test_a_slot_moves_when_its_new_place_is_in_an_open_wave() -> None:
-    """Until then it serves where it is, in the version it has."""
+def test_slot_moves_when_the_wave_of_its_new_device_starts() -> None:
     anywhere = builders.workload(replicas=1, prefer={"site": "home"})
     hub = Hub(version(1, workloads=(anywhere,)))
     (holder,) = [name for name, slots in hub.assigned().items() if slots]
@@ -92,8 +87,7 @@ def test_a_slot_moves_when_its_new_place_is_in_an_open_wave() -> None:
     assert hub.assigned() == {"n1": {}, "n3": {"web.1": 2}}
 
 
-def test_a_drained_device_is_emptied_in_the_middle_of_a_rollout() -> None:
-    """What it had runs elsewhere in the version that its wave allows."""
+def test_drain_works_during_a_rollout() -> None:
     two = builders.workload(replicas=2)
     hub = Hub(version(1, workloads=(two,)))
     hub.take(version(2, fallback=1, workloads=(two,)))
@@ -104,8 +98,7 @@ def test_a_drained_device_is_emptied_in_the_middle_of_a_rollout() -> None:
     assert hub.assigned() == {"n1": {"web.1": 2}, "n2": {}, "n3": {"web.2": 1}}
 
 
-def test_a_newer_version_begins_with_what_runs_by_then() -> None:
-    """The canary of the one before keeps it until its turn comes."""
+def test_newer_revision_starts_from_the_running_revisions() -> None:
     hub = staged.opened()
     hub.run(2, N2)
     hub.take(version(3, fallback=1))
@@ -113,8 +106,8 @@ def test_a_newer_version_begins_with_what_runs_by_then() -> None:
     assert hub.versions() == [3, 2, 1]
 
 
-def test_the_fallback_may_be_lost_on_the_hub() -> None:
-    """The devices have it; places follow the newest then."""
+def test_rollback_works_if_the_hub_lost_the_previous_revision() -> None:
+    """The devices still have it."""
     hub = staged.rolling()
     hub.state.cache.history.by_deployment["web"].pop(1)
     hub.fail(2, N1)
@@ -123,37 +116,34 @@ def test_the_fallback_may_be_lost_on_the_hub() -> None:
     assert hub.state.targets.deployments["web"].version == 2
 
 
-def test_a_report_is_news_when_it_says_something_else_of_a_rollout() -> None:
-    """Not for the time it was sent, nor for anything about other deployments."""
+def test_only_relevant_report_changes_affect_a_rollout() -> None:
     hub = staged.rolling()
     status = builders.status("web/web@n1", 2, healthy=False, state="starting")
     one = builders.report(N1, replicas=(status,))
     again = builders.report(N1, 2, replicas=(status,))
     up = builders.report(N1, 3, replicas=(builders.status("web/web@n1", 2),))
     other = builders.status("other/other@n1")
-    courses = hub.state.rollout_states
-    assert manager.affects_rollout(courses, None, one)
-    assert not manager.affects_rollout(courses, one, again)
-    assert manager.affects_rollout(courses, one, up)
+    rollouts = hub.state.rollout_states
+    assert manager.affects_rollout(rollouts, None, one)
+    assert not manager.affects_rollout(rollouts, one, again)
+    assert manager.affects_rollout(rollouts, one, up)
     gone_wrong = Failure(slot="web/web@n1", deployment="web", version=2)
     bad = builders.report(N1, 4, replicas=(status,), failures=(gone_wrong,))
-    assert manager.affects_rollout(courses, one, bad)
-    assert not manager.affects_rollout(courses, None, builders.report(N1, replicas=(other,)))
+    assert manager.affects_rollout(rollouts, one, bad)
+    assert not manager.affects_rollout(rollouts, None, builders.report(N1, replicas=(other,)))
 
 
-def test_once_it_is_over_no_report_is_news() -> None:
-    """Ten thousand devices report without anything being decided."""
+def test_reports_do_not_affect_a_finished_rollout() -> None:
     hub = staged.opened()
     hub.prove(2, N2, N3)
     hub.decide()
-    ill = builders.status("web/web@n1", 2, healthy=False)
+    unhealthy = builders.status("web/web@n1", 2, healthy=False)
     assert not manager.affects_rollout(
-        hub.state.rollout_states, None, builders.report(N1, replicas=(ill,))
+        hub.state.rollout_states, None, builders.report(N1, replicas=(unhealthy,))
     )
 
 
-def test_one_that_goes_away_in_its_turn_pauses_nobody() -> None:
-    """Its room is free at the deadline, and the next one takes it."""
+def test_unit_that_goes_offline_while_updating_does_not_pause_the_rollout() -> None:
     one = msgspec.structs.replace(staged.LIMITS, max_unavailable=Limit(count=1))
     first, second = sorted((N2, N3), key=lambda device: lot("web", device.name))
     hub = Hub()
@@ -170,8 +160,8 @@ def test_one_that_goes_away_in_its_turn_pauses_nobody() -> None:
 
 
 @pytest.mark.parametrize("number", [1, 2])
-def test_no_turn_begins_before_it_is_known_who_is_there(number: int) -> None:
-    """After a restart: one that is away would keep the room of the others."""
+def test_no_update_starts_until_presence_is_known(number: int) -> None:
+    """An offline device would use up the disruption budget."""
     one = msgspec.structs.replace(staged.LIMITS, max_unavailable=Limit(count=1))
     order = sorted((N2, N3), key=lambda device: lot("web", device.name))
     hub = Hub()
@@ -193,26 +183,25 @@ def test_no_turn_begins_before_it_is_known_who_is_there(number: int) -> None:
     assert hub.assigned()[order[number - 1].name].popitem()[1] == 2
 
 
-def test_who_is_behind_is_waited_for() -> None:
-    """It was away when the others changed."""
+def test_device_that_was_offline_is_updated_when_it_returns() -> None:
     hub = staged.rolling()
     hub.away(N3)
     hub.prove(2, N1)
     hub.decide()
     hub.prove(2, N2)
     hub.decide()
-    courses, last = hub.state.rollout_states, hub.state.assignments
+    rollouts, last = hub.state.rollout_states, hub.state.assignments
     assert (hub.phase, hub.versions()) == ("done", [2, 2, 1])
-    assert manager.is_behind(courses, last[N3.id])
-    assert not manager.is_behind(courses, last[N2.id])
-    assert not manager.is_behind(courses, None)
+    assert manager.is_behind(rollouts, last[N3.id])
+    assert not manager.is_behind(rollouts, last[N2.id])
+    assert not manager.is_behind(rollouts, None)
     hub.here(N3)
     hub.decide()
     assert hub.versions() == [2, 2, 2]
 
 
-def test_what_went_away_before_it_changed_is_withdrawn_after_a_while() -> None:
-    """Or all of them would change at once when their site is back."""
+def test_update_of_an_offline_device_is_withdrawn_at_the_deadline() -> None:
+    """Otherwise a whole site would update at once when it reconnects."""
     hub = staged.opened()
     hub.away(N3)
     hub.prove(2, N2)
@@ -223,26 +212,23 @@ def test_what_went_away_before_it_changed_is_withdrawn_after_a_while() -> None:
     assert hub.versions() == [2, 2, 1]
 
 
-def test_a_rollout_under_way_concerns_who_runs_it() -> None:
-    """Whoever goes away may be the last it waits for."""
+def test_rollout_involves_only_devices_with_its_replicas() -> None:
     hub = staged.rolling()
     assert manager.involves_device(hub.state.rollout_states, hub.state.assignments[N2.id])
     assert not manager.involves_device(hub.state.rollout_states, builders.assignment(N2))
     assert not manager.involves_device(hub.state.rollout_states, None)
 
 
-def test_who_lags_is_told_again_when_the_evidence_is_another() -> None:
-    """Those that do not run yet what they are to."""
+def test_lagging_nodes_are_those_not_yet_on_their_revision() -> None:
     hub = staged.opened()
     hub.run(2, N2)
     hub.decide()
     assert manager.lagging_nodes(hub.state.rollout_states.values()) == ["n3"]
 
 
-def test_the_next_look_is_the_earliest_that_any_rollout_asks_for() -> None:
-    """None asks for none."""
+def test_next_wake_time_is_the_earliest_of_all_rollouts() -> None:
     hub = staged.rolling()
-    stage = hub.course.step
-    assert manager.next_wake_time(hub.state.rollout_states.values()) == stage.wake_at
-    assert hub.state.next_decision_at == stage.wake_at
+    result = hub.course.step
+    assert manager.next_wake_time(hub.state.rollout_states.values()) == result.wake_at
+    assert hub.state.next_decision_at == result.wake_at
     assert manager.next_wake_time(()) is None
