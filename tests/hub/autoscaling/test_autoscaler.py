@@ -1,4 +1,4 @@
-"""The real hub and real devices in virtual time; only the figures are invented."""
+"""Autoscaling with the real hub and devices in virtual time, and made-up metrics."""
 
 from collections import Counter
 from dataclasses import replace
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 def shop(devices: int = 2, failover: str = "available", **more) -> Simulation:
-    """One replica, of up to three."""
+    """Simulate a workload with one replica that scales up to three."""
     more |= {"scale": Scale(max=3, cpu=70), "resources": Resources(cpus=0.5)}
     web = generators.fake_workload("web", failover, 1, **more)
     quiet = replace(
@@ -29,33 +29,32 @@ def shop(devices: int = 2, failover: str = "available", **more) -> Simulation:
 
 
 def running(world: Simulation) -> list[str]:
-    """The numbers of the slots, once for each container."""
+    """Return the slot number of each running container."""
     return sorted(each.slot[-1] for each in world.container_runs if each.is_running)
 
 
 def load(world: Simulation, cores: float, minutes: int) -> None:
-    """Let callers need so many cores; each device tells its part."""
+    """Spread a load of this many cores over the replicas, and report it as metrics."""
     for _ in range(minutes):
         nodes = Counter(each.node for each in world.container_runs if each.is_running)
         for name, count in nodes.items():
             daemon = world.nodes[name].daemon
             used = 100 * cores * count / nodes.total() / daemon.agent.facts.cpus
             topic = f"edge/v1/{fleet.FLEET_NAME}/nodes/{name}/telemetry/workload/shop/web"
-            said = b'{"cpu_percent":%f}' % used
-            world.broker.publish(daemon.uplink.session, topic, said, retain=False)
+            payload = b'{"cpu_percent":%f}' % used
+            world.broker.publish(daemon.uplink.session, topic, payload, retain=False)
         world.run(world.kernel.now + 60)
 
 
 def cut_off(world: Simulation):
-    """Take hub and broker away; return the wires."""
-    wires = network.links_of(network.BROKER, [*world.nodes, network.HUB])
-    world.network.cut(wires)
-    return wires
+    """Cut all links to the broker and return them."""
+    links = network.links_of(network.BROKER, [*world.nodes, network.HUB])
+    world.network.cut(links)
+    return links
 
 
 @pytest.mark.parametrize("failover", ["available", "none"])
-def test_replicas_follow_the_load(failover: str) -> None:
-    """Up to what was signed, down, and up again; devices refuse none of it."""
+def test_replica_count_follows_the_load(failover: str) -> None:
     world = shop(failover=failover)
     load(world, 5.0, 13)
     assert running(world) == ["1", "2", "3"]
@@ -67,17 +66,16 @@ def test_replicas_follow_the_load(failover: str) -> None:
 
 
 @pytest.mark.long
-def test_a_further_replica_is_taken_over_until_the_hub_ends_it() -> None:
-    """After that no loss of a device brings it back."""
+def test_extra_replica_fails_over_until_it_is_scaled_down() -> None:
     world = shop(3)
     load(world, 0.5, 5)
     for numbers in (["1", "2"], ["1"]):
         *_, holder = (e.node for e in world.container_runs if e.slot == "shop/web.2")
-        wires = cut_off(world)
+        links = cut_off(world)
         world.nodes[holder].kill()
         world.run(world.kernel.now + 30)
         assert running(world) == numbers
-        world.network.heal(wires)
+        world.network.heal(links)
         world.nodes[holder].boot()
         world.run(world.kernel.now + 60)
         world.hub.decide()
@@ -85,8 +83,7 @@ def test_a_further_replica_is_taken_over_until_the_hub_ends_it() -> None:
         assert running(world) == ["1"]
 
 
-def test_the_number_outlives_the_memory_of_the_hub_and_a_version() -> None:
-    """Neither is a reason to leave callers with one replica."""
+def test_replica_count_survives_a_hub_restart_and_a_new_revision() -> None:
     world = shop()
     load(world, 0.5, 5)
     world.hub.state.scales = {}
@@ -97,20 +94,18 @@ def test_the_number_outlives_the_memory_of_the_hub_and_a_version() -> None:
     assert running(world) == ["1", "2"]
 
 
-def test_one_more_without_a_device_is_told_and_no_failure() -> None:
-    """Two devices have the port twice."""
+def test_extra_replica_that_fits_nowhere_is_reported_but_no_failure() -> None:
     world = shop(ports=(Port(host=80, container=80),))
     load(world, 5.0, 10)
     state, now = world.hub.state, world.hub.now
     assert not state.placement.unplaced
-    told = state.view(now).scales["shop/web"]
-    assert told.startswith("2 of 1\N{EN DASH}3, 100 %; cannot place shop/web.3: ")
+    summary = state.view(now).scales["shop/web"]
+    assert summary.startswith("2 of 1\N{EN DASH}3, 100 %; cannot place shop/web.3: ")
     assert len([*autoscaler.scaling_events({}, state.scales, now)]) == 1
     assert not [*autoscaler.scaling_events(state.scales, state.scales, now)]
 
 
-def test_a_narrower_range_holds_once_its_version_has_proved_itself() -> None:
-    """Until then the version before serves with all its replicas."""
+def test_narrower_range_applies_once_its_rollout_is_done() -> None:
     world = shop()
     load(world, 0.5, 5)
     (web,) = world.scenario.deployments["shop"]
