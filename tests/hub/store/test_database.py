@@ -18,7 +18,7 @@ from hub.fleet.document_cache import CachedDocument
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import SlotOwner
 from hub.rollouts.health_reports import HealthProof, RolloutEvidence
-from hub.rollouts.manager import RolloutRecord as Remembered
+from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutMemory
 from hub.settings import Settings
 from hub.store import connect, database, tables
@@ -26,28 +26,27 @@ from hub.store.database import EVENTS_MAX, SCHEMA_REVISION, Database
 from hub.store.records import DocumentRow, ReportRow, WriteBatch
 from tests.support import builders as a
 
-Opens = Callable[[], Database]
+OpenDatabase = Callable[[], Database]
 
 
 @pytest.fixture(scope="module")
 def new(tmp_path_factory: pytest.TempPathFactory) -> bytes:
-    """A database as the store makes it; the migrations take 0.1 s."""
-    made = tmp_path_factory.mktemp("new") / "hub.db"
-    Database(made).close()
-    return made.read_bytes()
+    """The bytes of an empty, migrated database; the migrations take 0.1 s."""
+    file = tmp_path_factory.mktemp("new") / "hub.db"
+    Database(file).close()
+    return file.read_bytes()
 
 
 @pytest.fixture
 def path(tmp_path: Path, new: bytes) -> Path:
-    """Where a new database is."""
-    made = tmp_path / "hub.db"
-    made.write_bytes(new)
-    return made
+    file = tmp_path / "hub.db"
+    file.write_bytes(new)
+    return file
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])
-def store(request: pytest.FixtureRequest, path: Path) -> Iterator[Opens]:
-    """Opens one new database, again and again."""
+def store(request: pytest.FixtureRequest, path: Path) -> Iterator[OpenDatabase]:
+    """A function that opens the same new database on each call."""
     is_file = request.param == "sqlite"
     url = "" if is_file else request.getfixturevalue("postgresql").fresh()
     chosen = Settings(state=path.parent, database=url)
@@ -67,18 +66,17 @@ def document(kind: str = "node", *counter: int, stream: str = "") -> DocumentRow
     )
 
 
-def kept(store: Opens, *documents: DocumentRow) -> list[tuple[int, ...]]:
-    """Counters of what is left when documents were written one after the other."""
+def remaining(store: OpenDatabase, *documents: DocumentRow) -> list[tuple[int, ...]]:
+    """Write the documents one by one, and return the counters of those that remain."""
     opened = store()
     for each in documents:
         opened.commit(WriteBatch(documents=(each,)))
-    found = [each.counter for each in opened.documents()]
+    result = [each.counter for each in opened.documents()]
     opened.close()
-    return found
+    return result
 
 
-def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
-    """All of a batch, value for value."""
+def test_batch_is_read_back_after_reopening(store: OpenDatabase) -> None:
     batch = WriteBatch(
         documents=(document(),),
         slot_owners={"web/web.1": SlotOwner(node="n1", term=3)},
@@ -101,36 +99,31 @@ def test_what_was_written_is_read_back_after_a_restart(store: Opens) -> None:
     assert again.meta() == batch.meta
 
 
-def test_what_is_written_again_replaces_what_was_there(store: Opens) -> None:
-    """One row for each slot, device and key."""
+def test_rows_with_the_same_key_are_replaced(store: OpenDatabase) -> None:
     opened = store()
     for term in (1, 2):
-        holding = SlotOwner(node="n1", term=term)
-        opened.commit(WriteBatch(slot_owners={"web/web.1": holding}, meta={"a": str(term)}))
+        owner = SlotOwner(node="n1", term=term)
+        opened.commit(WriteBatch(slot_owners={"web/web.1": owner}, meta={"a": str(term)}))
     assert opened.slot_owners()["web/web.1"].term == 2
     assert opened.meta() == {"a": "2"}
 
 
-def test_the_trust_chain_is_kept_whole(store: Opens) -> None:
-    """Everything else is judged by it, from its beginning."""
-    assert kept(store, *(document("trust", n) for n in (1, 2, 3))) == [(1,), (2,), (3,)]
+def test_keeps_all_trust_documents(store: OpenDatabase) -> None:
+    assert remaining(store, *(document("trust", n) for n in (1, 2, 3))) == [(1,), (2,), (3,)]
 
 
-def test_a_few_revisions_of_a_deployment_are_kept(store: Opens) -> None:
-    """Enough to look back."""
-    found = kept(store, *(document("deployment", n) for n in range(1, 14)))
-    assert found == [(n,) for n in range(4, 14)]
+def test_keeps_the_last_ten_revisions_of_a_deployment(store: OpenDatabase) -> None:
+    result = remaining(store, *(document("deployment", n) for n in range(1, 14)))
+    assert result == [(n,) for n in range(4, 14)]
 
 
-def test_of_most_kinds_the_newest_is_kept(store: Opens) -> None:
-    """Of the hub's own documents too, whose first number stays the same."""
-    assert kept(store, document("node", 1), document("node", 2)) == [(2,)]
+def test_keeps_only_the_newest_document_of_other_kinds(store: OpenDatabase) -> None:
+    assert remaining(store, document("node", 1), document("node", 2)) == [(2,)]
     beacons = [document("beacon", 1, 1, n) for n in (1, 2, 3)]
-    assert kept(store, *beacons) == [(2,), (1, 1, 3)]
+    assert remaining(store, *beacons) == [(2,), (1, 1, 3)]
 
 
-def test_documents_are_read_in_the_order_they_were_accepted(store: Opens) -> None:
-    """What is judged by something comes after it."""
+def test_documents_are_read_in_order_of_acceptance(store: OpenDatabase) -> None:
     streams = ("trust", "voucher/b", "member/a", "node/a")
     rows = [document(s.partition("/")[0], 1, stream=s) for s in streams]
     opened = store()
@@ -138,8 +131,7 @@ def test_documents_are_read_in_the_order_they_were_accepted(store: Opens) -> Non
     assert [each.stream for each in opened.documents()] == list(streams)
 
 
-def test_a_batch_that_fails_leaves_nothing(store: Opens) -> None:
-    """Half a decision would be worse than none."""
+def test_failed_batch_writes_nothing(store: OpenDatabase) -> None:
     opened = store()
     broken = WriteBatch(documents=(document(),), meta={"key": None})
     with pytest.raises(StoreError, match="cannot write"):
@@ -147,8 +139,7 @@ def test_a_batch_that_fails_leaves_nothing(store: Opens) -> None:
     assert opened.documents() == ()
 
 
-def test_events_are_bounded_and_numbered(store: Opens) -> None:
-    """The newest stay; whoever follows goes on from a number."""
+def test_events_are_bounded_and_numbered(store: OpenDatabase) -> None:
     opened = store()
     many = tuple(
         Event(at=float(n), kind="k", subject="s", text=str(n)) for n in range(EVENTS_MAX + 5)
@@ -162,8 +153,8 @@ def test_events_are_bounded_and_numbered(store: Opens) -> None:
     assert [each.text for each in opened.events(0, 1)] == [many[5].text]
 
 
-def test_numbers_that_were_used_up_cost_no_events(store: Opens) -> None:
-    """A full PostgreSQL uses some at each try, and the hub tries every second."""
+def test_gaps_in_event_ids_do_not_delete_events(store: OpenDatabase) -> None:
+    """PostgreSQL uses up ids on each failed write, and the hub retries every second."""
     opened, event = store(), Event(at=1.0, kind="k", subject="", text="")
     opened.commit(WriteBatch(events=(event, event)))
     with opened.engine.transaction("write") as raw:
@@ -174,8 +165,7 @@ def test_numbers_that_were_used_up_cost_no_events(store: Opens) -> None:
     assert len(opened.events(0, 9)) == 3
 
 
-def test_an_event_keeps_all_its_parts(store: Opens) -> None:
-    """Whatever `Event` has, the table has a column for."""
+def test_stores_every_field_of_an_event(store: OpenDatabase) -> None:
     opened = store()
     event = Event(
         at=2.0,
@@ -201,7 +191,7 @@ def test_an_event_keeps_all_its_parts(store: Opens) -> None:
 
 
 @pytest.mark.parametrize(
-    "sought",
+    "event_filter",
     [
         EventFilter(),
         EventFilter(site="shop"),
@@ -212,8 +202,9 @@ def test_an_event_keeps_all_its_parts(store: Opens) -> None:
         EventFilter(since=3.5, node="n1"),
     ],
 )
-def test_the_database_finds_what_edgectl_would(store: Opens, sought: EventFilter) -> None:
-    """One meaning, told twice."""
+def test_sql_filter_matches_the_python_filter(
+    store: OpenDatabase, event_filter: EventFilter
+) -> None:
     parts = ({"site": "shop"}, {"node": "n1"}, {"peer": "n1"}, {"deployment": "web"})
     many = tuple(
         Event(
@@ -229,12 +220,11 @@ def test_the_database_finds_what_edgectl_would(store: Opens, sought: EventFilter
     )
     opened = store()
     opened.commit(WriteBatch(events=many))
-    expected = tuple(each for each in many if sought.matches(each))
-    assert opened.events(None, 100, sought) == opened.events(0, 100, sought) == expected
+    expected = tuple(each for each in many if event_filter.matches(each))
+    assert opened.events(None, 100, event_filter) == opened.events(0, 100, event_filter) == expected
 
 
-def test_events_of_the_release_before_are_read(path: Path) -> None:
-    """They have no parts, and are told all the same."""
+def test_reads_events_from_an_older_schema(path: Path) -> None:
     path.unlink()
     config = Config()
     config.set_main_option("script_location", str(database.MIGRATIONS))
@@ -244,12 +234,11 @@ def test_events_of_the_release_before_are_read(path: Path) -> None:
         row = "INSERT INTO events (at, kind, subject, text) VALUES (1.5, 'k', 's', 't')"
         connection.execute(sa.text(row))
         connection.commit()
-    (found,) = Database(path).events(0, 10)
-    assert found == Event(id=1, at=1.5, kind="k", subject="s", text="t")
+    (result,) = Database(path).events(0, 10)
+    assert result == Event(id=1, at=1.5, kind="k", subject="s", text="t")
 
 
-def test_certificates_that_ended_can_be_forgotten(store: Opens) -> None:
-    """The list of a fleet does not grow for ever."""
+def test_deletes_expired_certificates(store: OpenDatabase) -> None:
     opened = store()
     rows = tuple(
         IssuedCertificate(serial=n, subject="n1", key="k", issued_at=0.0, not_after=n, pem=b"")
@@ -260,20 +249,18 @@ def test_certificates_that_ended_can_be_forgotten(store: Opens) -> None:
     assert [each.serial for each in opened.certificates()] == [3]
 
 
-def test_commits_survive_a_power_cut(path: Path) -> None:
-    """The write-ahead log is synced before `commit` returns."""
+def test_sqlite_uses_wal_with_full_sync(path: Path) -> None:
     opened = Database(path)
     with opened.engine.transaction("read") as connection:
-        said = [
+        pragmas = [
             connection.exec_driver_sql(f"PRAGMA {name}").scalar()
             for name in ("journal_mode", "synchronous")
         ]
-    assert said == ["wal", 2]
+    assert pragmas == ["wal", 2]
 
 
 @pytest.mark.parametrize("damage", ["no database", "torn page"])
-def test_a_damaged_database_says_what_to_do(path: Path, damage: str) -> None:
-    """It is found at the start, not in the middle of a deploy."""
+def test_damaged_database_is_detected_on_open(path: Path, damage: str) -> None:
     opened = Database(path)
     opened.commit(WriteBatch(documents=tuple(document("trust", n) for n in range(1, 400))))
     opened.close()
@@ -287,8 +274,7 @@ def test_a_damaged_database_says_what_to_do(path: Path, damage: str) -> None:
         Database(path)
 
 
-def test_a_newer_hubs_database_is_left_alone(path: Path) -> None:
-    """Going back to an older program must not guess."""
+def test_database_of_a_newer_release_is_refused_unchanged(path: Path) -> None:
     Database(path).close()
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '9999'")
@@ -298,8 +284,7 @@ def test_a_newer_hubs_database_is_left_alone(path: Path) -> None:
     assert [each.read_bytes() for each in path.parent.iterdir()] == [before]
 
 
-def test_migrations_that_a_power_cut_ended_begin_again(path: Path) -> None:
-    """Their table was there, and no number in it."""
+def test_interrupted_migration_is_repeated(path: Path) -> None:
     path.unlink()
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("CREATE TABLE alembic_version (version_num VARCHAR(32))")
@@ -308,86 +293,79 @@ def test_migrations_that_a_power_cut_ended_begin_again(path: Path) -> None:
     opened.close()
 
 
-def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path) -> None:
-    """The sentence says which."""
+def test_open_error_names_the_path(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"cannot open .*nowhere"):
         Database(tmp_path / "nowhere" / "hub.db")
 
 
-def test_the_schema_is_where_the_migrations_lead() -> None:
-    """`SCHEMA_REVISION` spares a start Alembic's import of every revision; it must not lie."""
+def test_schema_revision_is_the_latest_migration() -> None:
+    """`SCHEMA_REVISION` avoids importing Alembic at start-up, so it must be current."""
     config = Config()
     config.set_main_option("script_location", str(database.MIGRATIONS))
     assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_REVISION
 
 
-def test_migrated_tables_are_those_the_store_knows(store: Opens) -> None:
-    """Names and columns, in both directions."""
+def test_migrated_columns_match_the_table_definitions(store: OpenDatabase) -> None:
     with store().engine.transaction("read") as raw:
         for table in tables.METADATA.sorted_tables:
             rows = sa.inspect(raw).get_columns(table.name)
             assert {row["name"] for row in rows} == set(table.columns.keys())
 
 
-def test_no_text_of_a_stranger_holds_up_the_events(store: Opens) -> None:
-    """What is not written is tried again, for ever."""
+def test_nul_in_event_text_is_replaced(store: OpenDatabase) -> None:
+    """A failed write would be retried for ever."""
     opened = store()
     opened.commit(WriteBatch(events=(Event(at=1.0, kind="k", subject="%s'", text="ü\0"),)))
-    (found,) = opened.events(0, 9)
-    assert (found.subject, found.text) == ("%s'", "ü\N{REPLACEMENT CHARACTER}")
+    (result,) = opened.events(0, 9)
+    assert (result.subject, result.text) == ("%s'", "ü\N{REPLACEMENT CHARACTER}")
 
 
-def test_the_version_to_go_back_to_stays(store: Opens) -> None:
-    """However old it is: devices that come late need it."""
+def test_keeps_the_pinned_rollback_revision(store: OpenDatabase) -> None:
     rows = [document("deployment", n) for n in range(1, 14)]
-    spared = [replace(each, pinned_version=1) for each in rows]
-    assert kept(store, *spared) == [(1,), *((n,) for n in range(4, 14))]
+    pinned = [replace(each, pinned_version=1) for each in rows]
+    assert remaining(store, *pinned) == [(1,), *((n,) for n in range(4, 14))]
 
 
-def test_what_is_remembered_of_rollouts_survives(store: Opens) -> None:
-    """One memory a deployment: that of its newest version."""
+def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) -> None:
     opened = store()
     for version in (2, 3):
         memory = RolloutMemory(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
-        opened.commit(WriteBatch(rollouts={"web": Remembered(version=version, memory=memory)}))
-    (found,) = opened.rollouts().values()
-    assert (found.version, found.memory) == (3, memory)
+        opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=version, memory=memory)}))
+    (result,) = opened.rollouts().values()
+    assert (result.version, result.memory) == (3, memory)
 
 
-def test_a_memory_that_cannot_be_read_is_lost(store: Opens) -> None:
-    """The rollout is looked at anew; the hub starts all the same."""
+def test_skips_a_damaged_rollout_record(store: OpenDatabase) -> None:
     opened = store()
     memory = RolloutMemory(since=1.0, progress_at=2.0)
-    opened.commit(WriteBatch(rollouts={"web": Remembered(version=2, memory=memory)}))
+    opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=2, memory=memory)}))
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.ROLLOUTS).values(memory=b"?"))
     assert store().rollouts() == {}
 
 
-def sent_on(envelope: bytes) -> RolloutEvidence:
-    """One report that opened wave 1."""
+def evidence_of(envelope: bytes) -> RolloutEvidence:
     digest = a.digest(a.report(a.Device("n1")))
-    kept = CachedDocument(stream="report/x", counter=(1, 2), digest=digest, envelope=envelope)
-    proof = HealthProof(device="x", node="n1", member="digest", report=kept)
+    remaining = CachedDocument(stream="report/x", counter=(1, 2), digest=digest, envelope=envelope)
+    proof = HealthProof(device="x", node="n1", member="digest", report=remaining)
     return RolloutEvidence(version=2, waves={1: (proof,)}, bad=(proof,))
 
 
-def test_reports_that_rollouts_send_on_survive(store: Opens) -> None:
-    """Byte for byte; one that is damaged is no evidence."""
+def test_stores_rollout_evidence_and_skips_damaged_entries(store: OpenDatabase) -> None:
     opened = store()
-    whole = sent_on(a.signed(a.report(a.Device("n1"))))
-    opened.commit(WriteBatch(evidence={"web": whole, "other": sent_on(b"{}")}))
+    whole = evidence_of(a.signed(a.report(a.Device("n1"))))
+    opened.commit(WriteBatch(evidence={"web": whole, "other": evidence_of(b"{}")}))
     assert opened.evidence() == {"web": whole}
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.EVIDENCE).values(proofs=b"?"))
     assert store().evidence() == {}
 
 
-def test_odd_words_of_one_device_keep_no_report_from_the_disk(store: Opens) -> None:
-    """A device names its own starts, and PostgreSQL refuses text with a NUL."""
+def test_nul_in_one_report_does_not_block_the_batch(store: OpenDatabase) -> None:
+    """A device chooses its instance names, and PostgreSQL rejects NUL in text."""
     rows = tuple(
-        ReportRow(device=device, envelope=b"{}", facts=b"", instances=(word,), at=1.0)
-        for device, word in (("d-a", "a\0b"), ("d-b", "plain"))
+        ReportRow(device=device, envelope=b"{}", facts=b"", instances=(instance,), at=1.0)
+        for device, instance in (("d-a", "a\0b"), ("d-b", "plain"))
     )
     store().commit(WriteBatch(reports=rows))
     assert [each.device for each in store().reports()] == ["d-a", "d-b"]

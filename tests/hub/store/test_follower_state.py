@@ -11,27 +11,30 @@ from tests.support.builders import Device, signed
 
 
 @pytest.mark.parametrize("every", [1, 3])
-async def test_who_read_along_knows_what_a_new_start_would(
+async def test_follower_state_equals_a_freshly_loaded_one(
     tmp_path: Path, postgresql, every
 ) -> None:
-    """From before the adoption on, also where the leader's clock goes back."""
+    """Even if it synced before the adoption, or the leader's clock goes backwards."""
     key, clock, n1 = desks.make(tmp_path).key.public, desks.Clock(), Device("n1")
     url = postgresql.fresh()
     move_database.move_data(Settings(state=tmp_path), url, key)
     with closing(connect.open_database(Settings(state=tmp_path, database=url))) as store:
-        along = FollowerState(store, key)
-        along.sync()
-        async with desks.open_desk(tmp_path, clock) as desk:
-            await desks.founded(desk, n1)
+        follower = FollowerState(store, key)
+        follower.sync()
+        async with desks.open_desk(tmp_path, clock) as writer:
+            await desks.founded(writer, n1)
             for number in range(1, 8):
                 if number % every == 0:
-                    along.sync()
+                    follower.sync()
                 clock.now -= 1
-                desk.state.term = number
-                desks.report(desk, n1, number)
-                await desks.post(desk, signed(builders.deployment(version=number)))
-                await desk.flush()
-        warm, cold = (along.load_all(), state.load_state(key, database_thread.read_snapshot(store)))
+                writer.state.term = number
+                desks.report(writer, n1, number)
+                await desks.post(writer, signed(builders.deployment(version=number)))
+                await writer.flush()
+        warm, cold = (
+            follower.load_all(),
+            state.load_state(key, database_thread.read_snapshot(store)),
+        )
     assert (warm.term, warm.reports[n1.id].report.seq, warm.damaged) == (7, 7, [])
     assert warm.ledger.heads == cold.ledger.heads
     for name in ("reports", "assignments", "slot_owners", "issued", "placed", "instances"):

@@ -1,4 +1,4 @@
-"""A fleet goes to PostgreSQL and back, by the commands that an operator types."""
+"""Moving a fleet to PostgreSQL and back with `edge-hub` commands."""
 
 import os
 from contextlib import closing
@@ -18,14 +18,14 @@ NOTE = "# the hub of our shops\r\nannounce = false"
 
 @pytest.fixture
 def edge_hub(capsys):
-    """Runs a command, and returns what it told; the exit code has to be ``code``."""
+    """Runs a command and returns its stderr; the exit code must be ``code``."""
 
-    def run(state: Path, *words: object, code: int = 0) -> str:
-        with pytest.raises(SystemExit) as ended:
-            cli.main([*map(str, words), "--state", str(state)])
-        said = capsys.readouterr().err
-        assert ended.value.code == code, said
-        return said
+    def run(state: Path, *arguments: object, code: int = 0) -> str:
+        with pytest.raises(SystemExit) as exited:
+            cli.main([*map(str, arguments), "--state", str(state)])
+        stderr = capsys.readouterr().err
+        assert exited.value.code == code, stderr
+        return stderr
 
     mask = os.umask(0o022)
     yield run
@@ -39,11 +39,11 @@ async def hub(tmp_path: Path) -> Path:
     folder.mkdir()
     desks.make(folder)
     (folder / "hub.toml").write_text(NOTE)
-    async with desks.open_desk(folder) as desk:
-        await desks.founded(desk, device)
-        desks.report(desk, device)
-        await desks.post(desk, builders.signed(builders.deployment()))
-        await desk.flush()
+    async with desks.open_desk(folder) as writer:
+        await desks.founded(writer, device)
+        desks.report(writer, device)
+        await desks.post(writer, builders.signed(builders.deployment()))
+        await writer.flush()
     return folder
 
 
@@ -53,15 +53,14 @@ def opened(state: Path):
 
 
 def content(state: Path) -> list[str]:
-    """Every row, but for the marks of a move."""
+    """Return every row except the markers that a move writes."""
     with opened(state) as store:
-        rows = [row for _, found in store.rows() for row in found]
+        rows = [row for _, batch in store.dump_rows() for row in batch]
     marks = {connect.OWNER_KEY, connect.USAGE_KEY}
     return sorted(repr(row) for row in rows if row.get("key") not in marks)
 
 
-def test_a_fleet_moves_there_and_back_whole(hub, edge_hub, postgresql) -> None:
-    """Row for row; numbers go on, and a second run changes nothing."""
+def test_move_to_postgres_and_back_keeps_every_row(hub, edge_hub, postgresql) -> None:
     url = postgresql.fresh()
     for target in (url, url, "sqlite", url, postgresql.fresh()):
         before = content(hub)
@@ -75,8 +74,7 @@ def test_a_fleet_moves_there_and_back_whole(hub, edge_hub, postgresql) -> None:
         assert "was moved" in edge_hub(hub, "run", "--database", left, code=1)
 
 
-def test_a_move_that_lost_its_power_is_done_again(hub, edge_hub, postgresql) -> None:
-    """The copy was there, and hub.toml did not name it yet."""
+def test_interrupted_move_can_be_repeated(hub, edge_hub, postgresql) -> None:
     url, before = postgresql.fresh(), content(hub)
     edge_hub(hub, "move-database", url)
     (hub / "hub.toml").write_text(NOTE)
@@ -86,8 +84,7 @@ def test_a_move_that_lost_its_power_is_done_again(hub, edge_hub, postgresql) -> 
     assert content(hub) == before
 
 
-def test_a_database_that_was_left_overwrites_nothing(hub, edge_hub, postgresql) -> None:
-    """An old hub.toml came back."""
+def test_abandoned_database_cannot_overwrite_the_current_one(hub, edge_hub, postgresql) -> None:
     url = postgresql.fresh()
     edge_hub(hub, "move-database", url)
     edge_hub(hub, "move-database", "sqlite")
@@ -95,8 +92,7 @@ def test_a_database_that_was_left_overwrites_nothing(hub, edge_hub, postgresql) 
     assert "holds a hub already" in edge_hub(hub, "move-database", "sqlite", code=1)
 
 
-def test_a_read_only_database_is_backed_up(hub, edge_hub, postgresql) -> None:
-    """That is when people want a backup."""
+def test_backs_up_a_read_only_database(hub, edge_hub, postgresql) -> None:
     url = postgresql.fresh()
     edge_hub(hub, "move-database", url)
     name = url.rpartition("/")[2]
@@ -105,24 +101,22 @@ def test_a_read_only_database_is_backed_up(hub, edge_hub, postgresql) -> None:
     edge_hub(hub, "status")
 
 
-def test_hubs_with_other_keys_share_no_database(hub, edge_hub, postgresql) -> None:
-    """Whichever command brings them together."""
+def test_hubs_with_different_keys_cannot_share_a_database(hub, edge_hub, postgresql) -> None:
     url, other, file = postgresql.fresh(), hub.with_name("other"), hub / "backup"
     there = ("--database", url, "--url", "https://127.0.0.1:1")
     assert "it is empty" in edge_hub(hub, "run", *there, code=1)
     edge_hub(other, "init", *there)
     before = content(other)
     edge_hub(hub, "backup", file)
-    for words in (("run",), ("status",), ("test-alert",), ("broker", hub / "rules")):
-        assert "other keys" in edge_hub(hub, *words, *there, code=1)
+    for arguments in (("run",), ("status",), ("test-alert",), ("broker", hub / "rules")):
+        assert "other keys" in edge_hub(hub, *arguments, *there, code=1)
     assert "other keys" in edge_hub(hub / "b", "restore", file, *there, code=1)
     assert "holds a hub" in edge_hub(hub, "move-database", url, code=1)
     assert "holds a hub" in edge_hub(hub / "c", "init", *there, code=1)
     assert content(other) == before
 
 
-def test_a_backup_fills_only_an_empty_database(hub, edge_hub, postgresql) -> None:
-    """Where the fleet lives on, it makes a second hub and sets nothing back."""
+def test_restore_fills_only_an_empty_database(hub, edge_hub, postgresql) -> None:
     edge_hub(hub, "move-database", postgresql.fresh())
     file, before = hub / "backup", content(hub)
     edge_hub(hub, "backup", file)
@@ -139,8 +133,8 @@ async def test_only_a_restore_that_fills_the_database_revokes_tokens(
     hub, edge_hub, postgresql
 ) -> None:
     """Adding a second hub must not cut off the fleet's monitoring."""
-    async with desks.open_desk(hub) as desk:
-        await desks.post(desk, builders.signed(builders.integration()))
+    async with desks.open_desk(hub) as writer:
+        await desks.post(writer, builders.signed(builders.integration()))
     edge_hub(hub, "move-database", postgresql.fresh())
     file, token = hub / "backup", builders.integration().token
     edge_hub(hub, "backup", file)
@@ -151,8 +145,9 @@ async def test_only_a_restore_that_fills_the_database_revokes_tokens(
         assert is_revoked == ("prometheus" in output) == bool(target)
 
 
-def test_wrong_words_about_a_server_get_a_sentence(hub, edge_hub, postgresql) -> None:
-    """TLS is switched on in hub.toml, and other hubs need an address to come to."""
+def test_reports_a_move_to_the_same_database_and_a_bad_listen_address(
+    hub, edge_hub, postgresql
+) -> None:
     url = postgresql.fresh()
     edge_hub(hub, "move-database", url)
     assert "edit" in edge_hub(hub, "move-database", f"{url}?sslmode=prefer", code=1)

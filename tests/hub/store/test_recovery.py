@@ -23,122 +23,117 @@ N1, N2 = DEVICES[:2]
 WEB = signed(builders.deployment(version=3))
 
 
-def lists(stream: str = "deployment/web", version: int = 4, digest: str = "") -> Held:
-    """What a report says is held."""
+def held_entry(stream: str = "deployment/web", version: int = 4, digest: str = "") -> Held:
     return Held(stream=stream, version=version, digest=digest or builders.INDEX)
 
 
-def asking(*held: Held, by: Device = N1, shelf: DocumentCache | None = None) -> RecoveryTracker:
-    """A hub that heard one report."""
-    made = RecoveryTracker()
-    made.check_report(shelf or DocumentCache(), builders.report(by, held=held), NOW)
-    return made
+def tracker_after(
+    *held: Held, by: Device = N1, cache: DocumentCache | None = None
+) -> RecoveryTracker:
+    """Return a tracker that has checked one report."""
+    tracker = RecoveryTracker()
+    tracker.check_report(cache or DocumentCache(), builders.report(by, held=held), NOW)
+    return tracker
 
 
-def test_what_a_device_has_and_the_hub_has_not_was_lost() -> None:
-    """The hub commits before it publishes: there is no other way."""
-    made = asking(lists(), lists("trust", 2))
-    assert made.is_active
-    assert made.requested_streams(N1.id) == ("trust", "deployment/web")
-    assert made.requested_streams(N2.id) == ()
+def test_requests_documents_that_only_the_device_has() -> None:
+    tracker = tracker_after(held_entry(), held_entry("trust", 2))
+    assert tracker.is_active
+    assert tracker.requested_streams(N1.id) == ("trust", "deployment/web")
+    assert tracker.requested_streams(N2.id) == ()
 
 
-def test_what_the_hub_has_as_new_is_not_asked_for() -> None:
-    """Older copies are the device's affair, another content ends with the next."""
+def test_requests_only_newer_versions() -> None:
     for version in (1, 3):
-        assert not asking(lists(version=version), shelf=shelf_of(WEB)).is_active
-    assert asking(lists(version=4), shelf=shelf_of(WEB)).is_active
+        assert not tracker_after(held_entry(version=version), cache=shelf_of(WEB)).is_active
+    assert tracker_after(held_entry(version=4), cache=shelf_of(WEB)).is_active
 
 
-def test_numbers_of_the_hub_itself_are_compared_by_their_last() -> None:
-    """A number that was used once must not be used again."""
-    shelf = shelf_of(signed(builders.beacon(7)))
-    assert not asking(lists("beacon", 7), shelf=shelf).is_active
-    assert asking(lists("beacon", 8), shelf=shelf).is_active
+def test_hub_documents_are_compared_by_sequence_number() -> None:
+    cache = shelf_of(signed(builders.beacon(7)))
+    assert not tracker_after(held_entry("beacon", 7), cache=cache).is_active
+    assert tracker_after(held_entry("beacon", 8), cache=cache).is_active
 
 
-def test_kinds_that_nobody_hands_in_are_not_asked_for() -> None:
-    """A device may list what it likes."""
-    assert not asking(lists("report/d-1"), lists("nonsense")).is_active
+def test_ignores_kinds_that_are_not_stored() -> None:
+    assert not tracker_after(held_entry("report/d-1"), held_entry("nonsense")).is_active
 
 
-def test_three_are_asked_for_what_everybody_has() -> None:
-    """Ten thousand devices hold the trust document."""
-    made = RecoveryTracker()
+def test_asks_at_most_three_devices_per_stream() -> None:
+    tracker = RecoveryTracker()
     for each in DEVICES:
-        made.check_report(DocumentCache(), builders.report(each, held=(lists(),)), NOW)
-    assert sum(bool(made.requested_streams(each.id)) for each in DEVICES) == DEVICES_PER_STREAM
+        tracker.check_report(DocumentCache(), builders.report(each, held=(held_entry(),)), NOW)
+    assert sum(bool(tracker.requested_streams(each.id)) for each in DEVICES) == DEVICES_PER_STREAM
 
 
-def test_the_newest_is_asked_of_who_has_it() -> None:
-    """The older one would not help."""
-    made = asking(lists(version=4))
-    made.check_report(DocumentCache(), builders.report(N2, held=(lists(version=5),)), NOW)
-    made.check_report(DocumentCache(), builders.report(N1, 2, held=(lists(version=4),)), NOW)
-    assert (made.requested_streams(N1.id), made.requested_streams(N2.id)) == (
+def test_asks_the_device_with_the_newest_version() -> None:
+    tracker = tracker_after(held_entry(version=4))
+    tracker.check_report(DocumentCache(), builders.report(N2, held=(held_entry(version=5),)), NOW)
+    tracker.check_report(
+        DocumentCache(), builders.report(N1, 2, held=(held_entry(version=4),)), NOW
+    )
+    assert (tracker.requested_streams(N1.id), tracker.requested_streams(N2.id)) == (
         (),
         ("deployment/web",),
     )
 
 
-def test_the_pause_ends_a_moment_after_it_came() -> None:
+def test_pause_ends_after_the_quiet_period() -> None:
     """By whatever way; the next device may hold what this one did not."""
-    made = asking(lists(version=3))
-    made.expire(shelf_of(WEB), (N1.id,), NOW)
-    assert made.requests == {}
-    assert (made.is_active, made.summary) == (True, "documents that more devices may hold")
-    made.expire(shelf_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
-    assert (made.is_active, made.summary) == (False, "")
-    assert made.distrusted == {}
+    tracker = tracker_after(held_entry(version=3))
+    tracker.expire(shelf_of(WEB), (N1.id,), NOW)
+    assert tracker.requests == {}
+    assert (tracker.is_active, tracker.summary) == (True, "documents that more devices may hold")
+    tracker.expire(shelf_of(WEB), (N1.id,), NOW + QUIET_PERIOD)
+    assert (tracker.is_active, tracker.summary) == (False, "")
+    assert tracker.distrusted == {}
 
 
-def test_what_was_handed_in_and_refused_is_not_asked_for_again() -> None:
-    """An operator's key that has expired since, another generation of hubs."""
-    made = asking(lists(version=4))
-    made.record_returned(DocumentCache(), N1.id, {"deployment/web": 3})
-    assert made.requests  # an older revision came first
-    made.record_returned(DocumentCache(), N1.id, {"deployment/web": 4})
-    assert made.requests == {}
-    assert not made.check_report(DocumentCache(), builders.report(N1, 2, held=(lists(),)), NOW)
-    assert made.check_report(DocumentCache(), builders.report(N1, 3, held=(lists(version=5),)), NOW)
-
-
-def test_who_lists_what_it_does_not_hand_in_is_doubted_for_a_while() -> None:
-    """It paused the hub for a minute, and cannot again for an hour."""
-    made = asking(lists())
-    ended = made.expire(DocumentCache(), (N1.id, N2.id), NOW + REQUEST_TIMEOUT)
-    assert (ended.streams, ended.distrusted) == (("deployment/web",), (N1.id,))
-    report = builders.report(N1, 2, held=(lists(version=9),))
-    assert not made.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT)
-    assert made.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT + DISTRUST_PERIOD)
-
-
-def test_who_is_away_is_not_doubted() -> None:
-    """Its report was the broker's copy; it asks anew when it is back."""
-    made = asking(lists())
-    assert made.expire(DocumentCache(), (), NOW + REQUEST_TIMEOUT).distrusted == ()
-    assert made.check_report(
-        DocumentCache(), builders.report(N1, 2, held=(lists(),)), NOW + REQUEST_TIMEOUT
+def test_refused_document_is_not_requested_again() -> None:
+    tracker = tracker_after(held_entry(version=4))
+    tracker.record_returned(DocumentCache(), N1.id, {"deployment/web": 3})
+    assert tracker.requests  # an older revision came first
+    tracker.record_returned(DocumentCache(), N1.id, {"deployment/web": 4})
+    assert tracker.requests == {}
+    assert not tracker.check_report(
+        DocumentCache(), builders.report(N1, 2, held=(held_entry(),)), NOW
+    )
+    assert tracker.check_report(
+        DocumentCache(), builders.report(N1, 3, held=(held_entry(version=5),)), NOW
     )
 
 
-def test_who_hands_in_has_time_for_the_rest() -> None:
-    """Two hundred secrets over a slow uplink."""
-    made = asking(lists(), lists("trust", 2))
-    made.extend_deadline(N1.id, NOW + 50)
-    assert made.expire(DocumentCache(), (N1.id,), NOW + REQUEST_TIMEOUT).streams == ()
-    assert made.is_active
+def test_device_that_returns_nothing_is_distrusted_for_a_while() -> None:
+    tracker = tracker_after(held_entry())
+    ended = tracker.expire(DocumentCache(), (N1.id, N2.id), NOW + REQUEST_TIMEOUT)
+    assert (ended.streams, ended.distrusted) == (("deployment/web",), (N1.id,))
+    report = builders.report(N1, 2, held=(held_entry(version=9),))
+    assert not tracker.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT)
+    assert tracker.check_report(DocumentCache(), report, NOW + REQUEST_TIMEOUT + DISTRUST_PERIOD)
 
 
-def test_the_question_is_a_list_of_streams() -> None:
-    """Empty when nothing is asked: the topic is cleared."""
+def test_offline_device_is_not_distrusted() -> None:
+    tracker = tracker_after(held_entry())
+    assert tracker.expire(DocumentCache(), (), NOW + REQUEST_TIMEOUT).distrusted == ()
+    assert tracker.check_report(
+        DocumentCache(), builders.report(N1, 2, held=(held_entry(),)), NOW + REQUEST_TIMEOUT
+    )
+
+
+def test_returning_documents_extends_the_deadline() -> None:
+    tracker = tracker_after(held_entry(), held_entry("trust", 2))
+    tracker.extend_deadline(N1.id, NOW + 50)
+    assert tracker.expire(DocumentCache(), (N1.id,), NOW + REQUEST_TIMEOUT).streams == ()
+    assert tracker.is_active
+
+
+def test_encodes_a_request() -> None:
     assert recovery.encode_request(("trust", "beacon")) == b'{"streams":["trust","beacon"]}'
     assert recovery.encode_request(()) == b""
     assert recovery.encode_request((), 12) == b'{"streams":[],"behind":12}'
 
 
-def test_assignments_that_came_back_say_who_has_what() -> None:
-    """The highest term wins; a slot that names its device never moves."""
+def test_recovered_assignments_give_the_slot_owners() -> None:
     slots = (place("web/web.1", term=4), place("web/web@n1"), place("web/web.2"))
     first = builders.assignment(N1, replicas=slots)
     second = builders.assignment(N2, replicas=(place("web/web.1", term=5),))
@@ -150,47 +145,46 @@ def test_assignments_that_came_back_say_who_has_what() -> None:
 
 KINDS = st.sampled_from([*kinds.STORED_KINDS, "report", "x"])
 HELD = st.builds(
-    lists, st.builds("{}/{}".format, KINDS, st.integers(1, 3)) | KINDS, st.integers(1, 4)
+    held_entry, st.builds("{}/{}".format, KINDS, st.integers(1, 3)) | KINDS, st.integers(1, 4)
 )
 REPORTS = st.tuples(st.sampled_from(DEVICES), st.lists(HELD, max_size=6))
 
 
 @given(st.lists(REPORTS, max_size=12))
-def test_questions_are_in_order_bounded_and_end_in_time(
+def test_requests_are_ordered_bounded_and_expire(
     reports: list[tuple[Device, list[Held]]],
 ) -> None:
-    """Whatever devices list: no pause without an end, nothing asked of everybody."""
-    made = RecoveryTracker()
+    tracker = RecoveryTracker()
     for device, held in reports:
-        made.check_report(DocumentCache(), builders.report(device, held=tuple(held)), NOW)
+        tracker.check_report(DocumentCache(), builders.report(device, held=tuple(held)), NOW)
     for device in DEVICES:
-        asked = made.requested_streams(device.id)
+        asked = tracker.requested_streams(device.id)
         assert list(asked) == kinds.in_verification_order(asked)
-    assert all(1 <= len(each.devices) <= DEVICES_PER_STREAM for each in made.requests.values())
-    made.expire(DocumentCache(), [each.id for each in DEVICES], NOW + REQUEST_TIMEOUT)
-    assert not made.is_active
+    assert all(1 <= len(each.devices) <= DEVICES_PER_STREAM for each in tracker.requests.values())
+    tracker.expire(DocumentCache(), [each.id for each in DEVICES], NOW + REQUEST_TIMEOUT)
+    assert not tracker.is_active
 
 
 @given(st.lists(REPORTS, min_size=1, max_size=12))
-def test_a_lying_site_pauses_the_hub_once_an_hour(reports: list[tuple[Device, list[Held]]]) -> None:
-    """They hand in nothing, and list ever newer numbers."""
-    made = RecoveryTracker()
+def test_lying_devices_pause_the_hub_at_most_once_an_hour_each(
+    reports: list[tuple[Device, list[Held]]],
+) -> None:
+    tracker = RecoveryTracker()
     ids = [each.id for each in DEVICES]
     paused = 0.0
     for step in range(int(DISTRUST_PERIOD / REQUEST_TIMEOUT)):
         now = NOW + step * REQUEST_TIMEOUT
         for device, held in reports:
-            newer = tuple(lists(each.stream, each.version + step) for each in held)
-            made.check_report(DocumentCache(), builders.report(device, held=newer), now)
-        paused += REQUEST_TIMEOUT * made.is_active
-        made.expire(DocumentCache(), ids, now + REQUEST_TIMEOUT)
+            newer = tuple(held_entry(each.stream, each.version + step) for each in held)
+            tracker.check_report(DocumentCache(), builders.report(device, held=newer), now)
+        paused += REQUEST_TIMEOUT * tracker.is_active
+        tracker.expire(DocumentCache(), ids, now + REQUEST_TIMEOUT)
     # Of five liars each is asked, and doubted, in a minute of its own at worst.
     assert paused <= REQUEST_TIMEOUT * len(DEVICES)
 
 
-def test_a_device_that_took_the_word_of_a_new_leader_is_not_doubted() -> None:
-    """It listed the lost one a moment before, and has it no more."""
-    shelf = shelf_of(signed(builders.beacon(2, term=3)))
-    made = asking(lists("beacon", 8), shelf=shelf)
-    made.record_returned(shelf, N1.id, {"beacon": 2})
-    assert made.expire(shelf, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()
+def test_device_whose_document_a_new_leader_replaced_is_not_distrusted() -> None:
+    cache = shelf_of(signed(builders.beacon(2, term=3)))
+    tracker = tracker_after(held_entry("beacon", 8), cache=cache)
+    tracker.record_returned(cache, N1.id, {"beacon": 2})
+    assert tracker.expire(cache, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()

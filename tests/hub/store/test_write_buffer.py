@@ -8,51 +8,46 @@ def row(device: str, at: float) -> ReportRow:
     return ReportRow(device=device, envelope=b"", facts=b"", instances=(), at=at)
 
 
-def test_what_waits_is_taken_once() -> None:
-    """The next flush has what came since."""
-    backlog = WriteBuffer()
-    backlog.add_event("k", "s", "one", 1.0)
-    assert [each.text for each in backlog.take_batch().events] == ["one"]
-    assert not backlog.take_batch()
+def test_events_are_taken_once() -> None:
+    buffer = WriteBuffer()
+    buffer.add_event("k", "s", "one", 1.0)
+    assert [each.text for each in buffer.take_batch().events] == ["one"]
+    assert not buffer.take_batch()
 
 
-def test_a_report_stays_until_it_is_written() -> None:
-    """A newer one that came meanwhile stays longer."""
-    backlog = WriteBuffer()
-    backlog.reports = {"a": row("a", 1.0), "b": row("b", 1.0)}
-    batch = backlog.take_batch()
-    backlog.reports["b"] = row("b", 2.0)
-    backlog.mark_written(batch.reports)
-    assert backlog.reports == {"b": row("b", 2.0)}
+def test_report_stays_buffered_until_it_is_written() -> None:
+    buffer = WriteBuffer()
+    buffer.reports = {"a": row("a", 1.0), "b": row("b", 1.0)}
+    batch = buffer.take_batch()
+    buffer.reports["b"] = row("b", 2.0)
+    buffer.mark_written(batch.reports)
+    assert buffer.reports == {"b": row("b", 2.0)}
 
 
-def test_events_that_could_not_be_written_are_kept_in_order() -> None:
-    """The disk was full for a moment."""
-    backlog = WriteBuffer()
-    backlog.add_event("k", "s", "one", 1.0)
-    batch = backlog.take_batch()
-    backlog.add_event("k", "s", "two", 2.0)
-    backlog.requeue(batch.events)
-    assert [each.text for each in backlog.take_batch().events] == ["one", "two"]
+def test_requeued_events_keep_their_order() -> None:
+    buffer = WriteBuffer()
+    buffer.add_event("k", "s", "one", 1.0)
+    batch = buffer.take_batch()
+    buffer.add_event("k", "s", "two", 2.0)
+    buffer.requeue(batch.events)
+    assert [each.text for each in buffer.take_batch().events] == ["one", "two"]
 
 
-def test_a_disk_that_stays_full_does_not_fill_memory() -> None:
-    """The oldest events go."""
-    backlog = WriteBuffer()
+def test_full_buffer_drops_the_oldest_events() -> None:
+    buffer = WriteBuffer()
     for number in range(EVENTS_MAX + 1):
-        backlog.add_event("k", "s", str(number), 1.0)
-    events = backlog.take_batch().events
+        buffer.add_event("k", "s", str(number), 1.0)
+    events = buffer.take_batch().events
     assert (len(events), events[0].text) == (EVENTS_MAX, "1")
 
 
-def test_every_refusal_is_counted_and_some_are_written_down() -> None:
-    """A flood shows as a number."""
-    backlog = WriteBuffer()
+def test_all_refusals_are_counted_but_their_events_are_rate_limited() -> None:
+    buffer = WriteBuffer()
     many = int(REFUSAL_EVENT_RATE.burst) + 10
     for _ in range(many):
-        backlog.record_refusal(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
-    backlog.record_refusal(Refused(reason="expired", problem="late"), 1.0)
-    assert backlog.counters == {"node: unsigned": many, "message: expired": 1}
-    events = backlog.take_batch().events
+        buffer.record_refusal(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
+    buffer.record_refusal(Refused(reason="expired", problem="late"), 1.0)
+    assert buffer.counters == {"node: unsigned": many, "message: expired": 1}
+    events = buffer.take_batch().events
     assert len(events) == int(REFUSAL_EVENT_RATE.burst) + 1
     assert (events[-1].subject, events[-1].text) == ("message", "expired: late")

@@ -1,4 +1,4 @@
-"""What only a server can do to a hub, on a real one."""
+"""The PostgreSQL engine, against a real server."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -19,26 +19,25 @@ from tests.support.hubs import free_port
 from tests.support.labs import wait
 
 NONE = Path("/nonexistent")
-OTHERS_END = """SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+TERMINATE_OTHERS = """SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
     WHERE datname = current_database() AND pid != pg_backend_pid()"""
 
 
-def test_who_lost_the_lock_never_writes_again(postgresql) -> None:
-    """SQLAlchemy would connect anew at the second try."""
+def test_hub_that_lost_the_lock_cannot_write_again(postgresql) -> None:
+    """By default SQLAlchemy would reconnect on the second attempt."""
     url = postgresql.fresh()
     with closing(Database(first := PostgresEngine(url, NONE))) as store:
         assert first.try_lock()
         with closing(PostgresEngine(url, NONE)) as second:
             assert not second.try_lock()
-        postgres.ask(url, OTHERS_END)
+        postgres.ask(url, TERMINATE_OTHERS)
         for _ in range(3):
             with pytest.raises(StoreAway, match="cannot write"):
                 store.commit(WriteBatch(meta={"late": "yes"}))
     assert postgres.ask(url, "SELECT * FROM meta") == []
 
 
-def test_tables_do_not_change_under_a_leader(postgresql) -> None:
-    """A newer hub waits until the older one is stopped."""
+def test_migration_is_refused_while_another_hub_leads(postgresql) -> None:
     url = postgresql.fresh()
     with closing(PostgresEngine(url, NONE)) as older:
         assert older.try_lock()
@@ -46,20 +45,18 @@ def test_tables_do_not_change_under_a_leader(postgresql) -> None:
             Database(PostgresEngine(url, NONE))
 
 
-def test_commits_wait_for_the_disk_whatever_the_server_prefers(postgresql) -> None:
-    """What was accepted is never lost."""
+def test_forces_synchronous_commit(postgresql) -> None:
     url = f"{postgresql.fresh()}?options=-csynchronous_commit%3Doff"
     with closing(PostgresEngine(url, NONE)) as ours, ours.transaction("read") as raw:
         assert raw.exec_driver_sql("SHOW synchronous_commit").scalar() == "on"
 
 
-def test_a_database_that_cannot_keep_every_text_is_refused(postgresql) -> None:
-    """Now, and not at the first event with an arrow in it."""
+def test_rejects_a_database_that_is_not_utf8(postgresql) -> None:
     with pytest.raises(StoreError, match="LATIN1; recreate it"):
         PostgresEngine(postgresql.fresh("ENCODING LATIN1 TEMPLATE template0"), NONE)
 
 
-def test_the_password_may_be_in_a_file(postgresql, tmp_path: Path) -> None:
+def test_reads_the_password_from_pgpass(postgresql, tmp_path: Path) -> None:
     """Under systemd the hub has no home for a .pgpass."""
     url, file = settings.without_password(postgresql.url()), tmp_path / "pgpass"
     with pytest.raises(StoreAway, match="in `pgpass`"):
@@ -81,8 +78,7 @@ def test_the_password_may_be_in_a_file(postgresql, tmp_path: Path) -> None:
         "host=HERE password=s3cret",
     ],
 )
-def test_no_error_repeats_a_password(postgresql, url: str) -> None:
-    """Errors go to logs, and to whoever asks the API."""
+def test_errors_never_contain_the_password(postgresql, url: str) -> None:
     url = url.replace("HERE", f"127.0.0.1:{postgresql.port}")
     with pytest.raises(ConfigError, match="cannot") as caught:
         PostgresEngine(settings.parse_database_url(url, "hub.toml"), NONE)
@@ -90,8 +86,8 @@ def test_no_error_repeats_a_password(postgresql, url: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["transaction", "session"])
-def test_a_pooler_is_refused(postgresql, tmp_path: Path, mode: str) -> None:
-    """It would keep the lock of a dead hub, or lend it to a second one."""
+def test_rejects_a_connection_pooler(postgresql, tmp_path: Path, mode: str) -> None:
+    """It would keep the lock of a dead hub, or share it with a second hub."""
     port, password = free_port(), (postgresql.folder / PASSWORD_FILE).read_text()
     behind = f"host=127.0.0.1 port={postgresql.port} user=tutti password={password}"
     (tmp_path / "ini").write_text(
@@ -100,17 +96,17 @@ def test_a_pooler_is_refused(postgresql, tmp_path: Path, mode: str) -> None:
         "auth_type = any\nunix_socket_dir =\n"
     )
     nobody = UNSHARE_PREFIX if os.geteuid() == 0 else ()
-    words = (*nobody, programs.find_program("pgbouncer"), str(tmp_path / "ini"))
+    argv = (*nobody, programs.find_program("pgbouncer"), str(tmp_path / "ini"))
     url = f"postgresql://tutti@127.0.0.1:{port}/postgres"
     with (
-        postgres.running(words, tmp_path / "log", url),
+        postgres.running(argv, tmp_path / "log", url),
         pytest.raises(StoreError, match="pooler is in between"),
     ):
         PostgresEngine(url, NONE)
 
 
-def test_who_waits_for_the_server_is_not_silent(postgresql) -> None:
-    """A follower would end a leader for a slow disk; it gives up by itself."""
+def test_hub_waiting_for_the_server_counts_as_active(postgresql) -> None:
+    """Otherwise a follower would terminate the leader because of a slow disk."""
     url = postgresql.fresh()
     with (
         closing(PostgresEngine(url, NONE)) as slow,
