@@ -1,4 +1,4 @@
-"""A claim survives the wire, and nothing else becomes one."""
+"""Encoding and announcing claims."""
 
 import msgspec
 import pytest
@@ -14,26 +14,23 @@ from node.failover.claims import WITHDRAWN, Claim, ClaimAnnouncer
 CLAIM = Claim(slot=Slot("web/web.1"), device="d-a", term=3, version=2, state="running")
 
 
-def test_claim_comes_back_from_the_wire() -> None:
-    """What a neighbour reads is what was said."""
+def test_claim_round_trips() -> None:
     body = claims.encode(CLAIM)
     assert claims.decode("d-a", "web/web.1", body) == CLAIM
     assert len(body) <= claims.MAX_CLAIM_BYTES
 
 
-def test_claim_to_a_service_is_what_the_first_release_reads() -> None:
-    """It refuses a sixth item, and takes over from a holder that seems silent."""
+def test_service_claim_has_the_format_of_the_first_release() -> None:
+    """That release rejects a sixth item, and would take the slot over."""
     assert msgspec.msgpack.decode(claims.encode(CLAIM)) == [3, 2, 2, False, 0.0]
 
 
-def test_what_a_newer_neighbour_adds_is_passed_over() -> None:
-    """Its claim counts all the same."""
+def test_ignores_extra_fields_from_a_newer_release() -> None:
     body = msgspec.msgpack.encode([3, 2, 2, False, 0.0, 0, {"new": True}])
     assert claims.decode("d-a", "web/web.1", body) == CLAIM
 
 
-def test_a_job_says_what_is_over() -> None:
-    """A claim without that is read as ever."""
+def test_job_claim_carries_its_finished_runs() -> None:
     ended = replace(CLAIM, ended=1_797_941_580)
     body = claims.encode(ended)
     assert claims.decode("d-a", "web/web.1", body) == ended
@@ -43,20 +40,17 @@ def test_a_job_says_what_is_over() -> None:
 
 
 @pytest.mark.parametrize("slot", ["web", "sensor/reader@", "web/web.0", "../x.1"])
-def test_claim_to_no_slot_is_none(slot: str) -> None:
-    """Keys come from peers as well."""
+def test_rejects_an_invalid_slot_name(slot: str) -> None:
     assert claims.decode("d-a", slot, claims.encode(CLAIM)) is None
 
 
 @given(st.binary(max_size=80))
-def test_random_bytes_are_no_claim_or_a_small_one(body: bytes) -> None:
-    """No bytes raise; withdrawn claims are empty."""
-    found = claims.decode("d-a", "web/web.1", body)
-    assert found is None or found.device == "d-a"
+def test_decoding_random_bytes_never_raises(body: bytes) -> None:
+    decoded = claims.decode("d-a", "web/web.1", body)
+    assert decoded is None or decoded.device == "d-a"
 
 
-def test_prepared_claim_does_not_hold() -> None:
-    """Whoever waits for a lease runs nothing."""
+def test_prepared_claim_is_not_holding() -> None:
     waiting = Claim(slot=CLAIM.slot, device="d-a", term=1, version=1, state="prepared")
     assert not waiting.is_holding
     assert CLAIM.is_holding
@@ -73,36 +67,32 @@ def claim(**fields: object) -> dict[Slot, Claim]:
 
 
 def with_peer(state: str) -> MeshView:
-    """Return what is seen when there is one other device."""
+    """Return a view with one peer in this state."""
     peer = Peer(device="d-2", name="n2", state=state)
     return MeshView(at=0.0, peers={"d-2": peer})
 
 
-def test_what_did_not_change_is_said_once() -> None:
-    """Of how long a copy runs, the word at the beginning is enough."""
-    announced, held = ClaimAnnouncer(), claim(running_for=1.5)
-    assert announced.updates(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
-    assert announced.updates(ALONE, claim(running_for=9.0)) == {}
+def test_unchanged_claim_is_announced_once() -> None:
+    announcer, held = ClaimAnnouncer(), claim(running_for=1.5)
+    assert announcer.updates(ALONE, held) == {SLOT: claims.encode(held[SLOT])}
+    assert announcer.updates(ALONE, claim(running_for=9.0)) == {}
 
 
-def test_a_change_is_said_as_it_is_now() -> None:
-    """With all of it, how long it runs as well."""
-    announced, healthy = ClaimAnnouncer(), claim(is_healthy=True, running_for=9.0)
-    announced.updates(ALONE, claim())
-    assert announced.updates(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
+def test_changed_claim_is_announced_with_its_current_running_time() -> None:
+    announcer, healthy = ClaimAnnouncer(), claim(is_healthy=True, running_for=9.0)
+    announcer.updates(ALONE, claim())
+    assert announcer.updates(ALONE, healthy) == {SLOT: claims.encode(healthy[SLOT])}
 
 
-def test_whoever_comes_back_hears_it_anew() -> None:
-    """It may have been away when it was said; who only goes hears nothing."""
-    announced = ClaimAnnouncer()
-    announced.updates(with_peer("dead"), claim())
-    assert announced.updates(with_peer("alive"), claim()).keys() == {SLOT}
-    assert announced.updates(with_peer("dead"), claim()) == {}
+def test_claims_are_announced_again_when_a_peer_returns() -> None:
+    announcer = ClaimAnnouncer()
+    announcer.updates(with_peer("dead"), claim())
+    assert announcer.updates(with_peer("alive"), claim()).keys() == {SLOT}
+    assert announcer.updates(with_peer("dead"), claim()) == {}
 
 
-def test_what_is_held_no_more_is_withdrawn_once() -> None:
-    """Or the others would wait for us."""
-    announced = ClaimAnnouncer()
-    announced.updates(ALONE, claim())
-    assert announced.updates(ALONE, {}) == {SLOT: WITHDRAWN}
-    assert announced.updates(ALONE, {}) == {}
+def test_dropped_claim_is_withdrawn_once() -> None:
+    announcer = ClaimAnnouncer()
+    announcer.updates(ALONE, claim())
+    assert announcer.updates(ALONE, {}) == {SLOT: WITHDRAWN}
+    assert announcer.updates(ALONE, {}) == {}

@@ -1,4 +1,4 @@
-"""Slots that share a device: a neighbour takes over all of them, or none."""
+"""Co-located slots are taken over together or not at all."""
 
 from typing import Any
 
@@ -22,8 +22,8 @@ DB, WEB = SLOTS = Slot("shop/db.1"), Slot("shop/web.1")
 RUNS = LocalReplicaState(is_running=True, is_healthy=True, running_for=50.0, is_prepared=True)
 
 
-def scene(state: PeerState, *, memory: int = 1024, **changes: Any) -> FailoverInput:
-    """Return a site of two, in which n2 has both slots by the hub's plan."""
+def site_input(state: PeerState, *, memory: int = 1024, **changes: Any) -> FailoverInput:
+    """Return a site of two devices, in which the plan gives both slots to n2."""
     works = [
         a.workload(name, failover="available", resources=Resources(memory=400 * MIB))
         for name in ("db", "web")
@@ -59,7 +59,7 @@ def scene(state: PeerState, *, memory: int = 1024, **changes: Any) -> FailoverIn
 
 
 def stepped(failover: FailoverMachine, seen: FailoverInput, *times: float) -> FailoverOutcome:
-    """Return what the last of several steps comes to."""
+    """Step at each of these times, and return the last outcome."""
     outcomes = [colocation.step(failover, seen, now) for now in times]
     return outcomes[-1]
 
@@ -69,61 +69,57 @@ def machine() -> FailoverMachine:
     return FailoverMachine(me=ME, started_at=0.0, voter=Voter(me=ME))
 
 
-def test_both_are_taken_over_in_one_term() -> None:
-    """Above the highest that was known of either."""
-    found = stepped(machine(), scene("dead"), 100.0, 103.0)
-    assert found.owned == {DB: 4, WEB: 4}
-    assert set(found.claims) == set(SLOTS)
+def test_group_is_taken_over_in_one_term() -> None:
+    outcome = stepped(machine(), site_input("dead"), 100.0, 103.0)
+    assert outcome.owned == {DB: 4, WEB: 4}
+    assert set(outcome.claims) == set(SLOTS)
 
 
-def test_without_room_for_both_none_is_taken_over() -> None:
-    """One of them alone would fit."""
-    found = stepped(machine(), scene("dead", memory=600), 100.0, 103.0)
-    assert found.owned == {}
-    assert set(found.unschedulable) == set(SLOTS)
-    assert "web: needs 400 MiB" in found.unschedulable[DB]
+def test_group_is_not_taken_over_unless_all_of_it_fits() -> None:
+    outcome = stepped(machine(), site_input("dead", memory=600), 100.0, 103.0)
+    assert outcome.owned == {}
+    assert set(outcome.unschedulable) == set(SLOTS)
+    assert "web: needs 400 MiB" in outcome.unschedulable[DB]
 
 
-@pytest.mark.parametrize("said", SLOTS)
-def test_who_claims_one_has_them_all(said: Slot) -> None:
-    """A neighbour may know another version, in which another one comes first."""
-    claim = Claim(slot=said, device=HOLDER, term=3, version=1, state="running")
+@pytest.mark.parametrize("claimed", SLOTS)
+def test_claim_to_one_slot_claims_the_whole_group(claimed: Slot) -> None:
+    """A neighbour may have another revision, in which another slot comes first."""
+    claim = Claim(slot=claimed, device=HOLDER, term=3, version=1, state="running")
     peer = Peer(device=HOLDER, name="n2", state="alive", since=0.0)
-    rumours = {HOLDER: {said: claims.encode(claim)}}
-    heard = MeshView(at=100.0, peers={HOLDER: peer}, gossip=rumours)
+    gossip = {HOLDER: {claimed: claims.encode(claim)}}
+    view = MeshView(at=100.0, peers={HOLDER: peer}, gossip=gossip)
     failover = machine()
-    found = stepped(failover, scene("alive", view=heard), 100.0, 130.0)
-    assert found.owned == {}
+    outcome = stepped(failover, site_input("alive", view=view), 100.0, 130.0)
+    assert outcome.owned == {}
     assert {failover.ownership.holder(slot) for slot in SLOTS} == {HOLDER}
 
 
-def test_a_version_with_another_first_one_changes_no_holder() -> None:
-    """What was ours is ours, under its new name."""
+def test_owner_is_kept_when_a_revision_changes_the_first_slot() -> None:
     failover = machine()
     failover.ownership.owners[WEB] = SlotOwner(device=ME, term=5)
     own = {WEB: RUNS, DB: LocalReplicaState()}
-    seen = scene("alive", planned={}, local=own)
+    seen = site_input("alive", planned={}, local=own)
     assert stepped(failover, seen, 100.0).owned == {DB: 5, WEB: 5}
 
 
-def test_what_an_operator_takes_from_one_it_takes_from_all() -> None:
-    """Else the others would stay without it."""
+def test_giving_up_one_slot_gives_up_the_group() -> None:
     failover = machine()
     failover.ownership.owners.update(dict.fromkeys(SLOTS, SlotOwner(device=ME, term=5)))
     failover.give_up(WEB)
-    assert stepped(failover, scene("alive", planned={}), 100.0).owned == {}
+    assert stepped(failover, site_input("alive", planned={}), 100.0).owned == {}
 
 
-def test_what_each_of_them_ran_is_remembered() -> None:
-    """A job that is over is not started again by who takes over."""
-    said = {
+def test_revision_and_finished_runs_are_recorded_per_slot() -> None:
+    """A finished job must not run again after a takeover."""
+    claimed = {
         slot: Claim(slot=slot, device=HOLDER, term=3, version=version, ended=ended)
         for slot, version, ended in ((DB, 2, 0), (WEB, 1, 7))
     }
     peer = Peer(device=HOLDER, name="n2", state="alive", since=0.0)
-    rumours = {HOLDER: {slot: claims.encode(each) for slot, each in said.items()}}
-    heard = MeshView(at=100.0, peers={HOLDER: peer}, gossip=rumours)
+    gossip = {HOLDER: {slot: claims.encode(each) for slot, each in claimed.items()}}
+    view = MeshView(at=100.0, peers={HOLDER: peer}, gossip=gossip)
     failover = machine()
-    stepped(failover, scene("alive", view=heard), 100.0)
-    found = stepped(failover, scene("dead"), 101.0, 104.0)
-    assert (found.versions, found.ended) == ({DB: 2, WEB: 1}, {WEB: 7})
+    stepped(failover, site_input("alive", view=view), 100.0)
+    outcome = stepped(failover, site_input("dead"), 101.0, 104.0)
+    assert (outcome.versions, outcome.ended) == ({DB: 2, WEB: 1}, {WEB: 7})

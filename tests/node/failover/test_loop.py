@@ -1,4 +1,4 @@
-"""Failover's hands: written before acted on, the same after a restart."""
+"""The failover loop: state is saved before it is acted on, and survives restarts."""
 
 import asyncio
 from collections.abc import Callable
@@ -32,34 +32,28 @@ MOVABLE = a.workload(failover="available")
 
 
 class FakeMesh:
-    """Remembers what was said, and shows what the test wants."""
+    """Records what is sent, and shows the view that the test sets."""
 
     def __init__(self) -> None:
-        """Begin alone."""
         self.view = MeshView(at=0.0)
         self.roster = Roster()
         self.announced: dict[str, bytes] = {}
-        self.told: list[tuple[str, bytes]] = []
+        self.sent: list[tuple[str, bytes]] = []
         self.has_left = False
 
     def set_roster(self, roster: Roster) -> None:
-        """Take the roster."""
         self.roster = roster
 
     def announce(self, key: str, body: bytes) -> None:
-        """Remember a rumour."""
         self.announced[key] = body
 
     def withdraw(self, key: str) -> None:
-        """Forget a rumour."""
         self.announced.pop(key, None)
 
     def send_message(self, device: str, body: bytes) -> None:
-        """Remember a message."""
-        self.told.append((device, body))
+        self.sent.append((device, body))
 
     def leave(self) -> None:
-        """Remember the goodbye."""
         self.has_left = True
 
 
@@ -68,7 +62,7 @@ Start = Callable[[], FailoverLoop]
 
 @pytest.fixture
 def start(folder: Path, tmp_path: Path) -> Start:
-    """Start the daemon's part again and again on one disk."""
+    """A function that starts a new failover loop on the same disk."""
     run = tmp_path / "run"
     run.mkdir()
 
@@ -80,18 +74,18 @@ def start(folder: Path, tmp_path: Path) -> Start:
             leases=LeaseGuard(run),
             store=FailoverStore(device.device.store.folder, run),
             port=8445,
-            clock=lambda: made_at[0],
+            clock=lambda: clock[0],
             on_desired_change=lambda: None,
             request_report=lambda: None,
             on_owner_change=lambda: None,
             wakeup=asyncio.Event(),
         )
 
-    made_at[0] = 100.0
+    clock[0] = 100.0
     return site
 
 
-made_at = [100.0]
+clock = [100.0]
 
 
 def give(site: FailoverLoop, **workload: Any) -> None:
@@ -101,19 +95,19 @@ def give(site: FailoverLoop, **workload: Any) -> None:
     assert site.agent.receive(envelope.bundle([document, assigned(site.agent, a.place(SLOT))]))
 
 
-def test_idle_turns_write_no_file(start: Start, folder: Path, tmp_path: Path) -> None:
-    """Flash wears by what is written: an hour in which nothing happens costs none."""
+def test_idle_steps_write_no_file(start: Start, folder: Path, tmp_path: Path) -> None:
+    """Writes wear out flash storage."""
     site = start()
     give(site)
 
     def pass_time(seconds: float) -> None:
-        end = made_at[0] + seconds
-        while made_at[0] < end:
-            made_at[0] = max(site.step(), made_at[0] + 0.01)
+        end = clock[0] + seconds
+        while clock[0] < end:
+            clock[0] = max(site.step(), clock[0] + 0.01)
 
     def written() -> dict[Path, tuple[int, int]]:
-        found = (*folder.rglob("*"), *tmp_path.rglob("*"))
-        return {path: (path.stat().st_ino, path.stat().st_mtime_ns) for path in found}
+        paths = (*folder.rglob("*"), *tmp_path.rglob("*"))
+        return {path: (path.stat().st_ino, path.stat().st_mtime_ns) for path in paths}
 
     pass_time(60.0)
     assert site.agent.site_decision.ownership.ours == {SLOT: 1}
@@ -122,45 +116,43 @@ def test_idle_turns_write_no_file(start: Start, folder: Path, tmp_path: Path) ->
     assert written() == before
 
 
-def test_device_alone_starts_what_it_was_given_after_it_listened(start: Start) -> None:
-    """It may have been taken over while this device was away."""
+def test_lone_device_starts_its_assigned_slot(start: Start) -> None:
     site = start()
     give(site)
     site.step()
-    assert "hearing" not in "".join(each.waits_for for each in site.agent.replicas())
+    assert "checking with the neighbours" not in "".join(
+        each.waits_for for each in site.agent.replicas()
+    )
     assert site.agent.site_decision.ownership.ours == {SLOT: 1}
 
 
-def test_claim_is_announced_and_withdrawn(start: Start) -> None:
-    """Neighbours hear of it once, not with every turn."""
+def test_claim_is_announced_once(start: Start) -> None:
     site = start()
     give(site)
     site.step()
     mesh = site.mesh
     assert isinstance(mesh, FakeMesh)
-    said = claims.decode("d-x", SLOT, mesh.announced[SLOT])
-    assert said is not None
-    assert (said.term, said.state) == (1, "starting")
+    announced = claims.decode("d-x", SLOT, mesh.announced[SLOT])
+    assert announced is not None
+    assert (announced.term, announced.state) == (1, "starting")
     mesh.announced.clear()
     site.step()
     assert not mesh.announced
 
 
-def test_a_podman_that_does_not_work_is_told_to_the_neighbours(start: Start) -> None:
-    """They choose somebody else for what a lost device ran, until it works."""
+def test_podman_fault_is_gossiped_until_it_is_fixed(start: Start) -> None:
     site = start()
-    well = site.agent.facts
-    said = {}
+    healthy = site.agent.facts
+    announced = {}
     for each in ("no podman", ""):
-        site.agent.facts = msgspec.structs.replace(well, trouble=each)
+        site.agent.facts = msgspec.structs.replace(healthy, trouble=each)
         site.step()
         assert isinstance(site.mesh, FakeMesh)
-        said[each] = site.mesh.announced.get(podman_faults.GOSSIP_KEY)
-    assert said == {"no podman": b"no podman", "": None}
+        announced[each] = site.mesh.announced.get(podman_faults.GOSSIP_KEY)
+    assert announced == {"no podman": b"no podman", "": None}
 
 
-def test_takeover_is_on_disk_before_it_is_acted_on(start: Start) -> None:
-    """And survives a restart: the term never goes back."""
+def test_owners_are_saved_and_survive_a_restart(start: Start) -> None:
     site = start()
     give(site)
     site.failover.ownership.update_owner(SLOT, N2.id, 4)
@@ -174,8 +166,7 @@ def test_takeover_is_on_disk_before_it_is_acted_on(start: Start) -> None:
     assert again.failover.ownership.term(SLOT) == 4
 
 
-def test_slot_of_another_is_not_refused_as_taken_away(start: Start) -> None:
-    """The hub may know less, or more, than the site has settled."""
+def test_assignment_may_remove_a_slot_that_another_device_owns(start: Start) -> None:
     site = start()
     give(site)
     site.step()
@@ -187,25 +178,23 @@ def test_slot_of_another_is_not_refused_as_taken_away(start: Start) -> None:
     assert not site.agent.intake.refusals["assignment: takes-away"]
 
 
-def test_people_see_who_holds_a_slot_although_nothing_changes_here(start: Start) -> None:
-    """What neighbours settle among themselves is no news for the hub, and shown."""
+def test_owner_change_refreshes_the_status_but_sends_no_report(start: Start) -> None:
     site = start()
     give(site)
     site.failover.ownership.update_owner(SLOT, N2.id, 4)
     site.step()
-    heard: list[str] = []
+    calls: list[str] = []
     site.on_owner_change, site.request_report = (
-        lambda: heard.append("people"),
-        lambda: heard.append("hub"),
+        lambda: calls.append("status"),
+        lambda: calls.append("hub"),
     )
     site.failover.ownership.update_owner(SLOT, N2.id, 5)
     site.step()
     site.step()
-    assert heard == ["people"]
+    assert calls == ["status"]
 
 
-def test_damaged_memory_is_told_and_begun_anew(start: Start) -> None:
-    """Terms come back with the plan and the claims."""
+def test_damaged_state_file_emits_an_event_and_is_reset(start: Start) -> None:
     site = start()
     give(site)
     site.step()
@@ -216,17 +205,17 @@ def test_damaged_memory_is_told_and_begun_anew(start: Start) -> None:
     assert any(each.kind == "damaged" for each in again.agent.journal.events)
 
 
-def test_promise_outlives_the_daemon_and_not_the_reboot(start: Start, tmp_path: Path) -> None:
+def test_promise_survives_a_restart_but_not_a_reboot(start: Start, tmp_path: Path) -> None:
     """After a restart the voter still knows; after a reboot it abstains."""
     site = start()
     me = site.failover.me
     site.failover.voter.set_voters(1, [me, N2.id, "d-3"], 0.0)
-    made_at[0] = 120.0  # a first start knows no more than a reboot: it abstained
+    clock[0] = 120.0  # past the abstention that follows a first start
     site.receive([(N2.id, protocol.encode(LeaseRequest(SLOT, 1, 8.0, 1, 1)))])
-    assert not site.wakeup.is_set()  # the answer needed no turn
+    assert not site.wakeup.is_set()  # the reply needed no full step
     mesh = site.mesh
     assert isinstance(mesh, FakeMesh)
-    assert protocol.decode(mesh.told[0][1]) == LeaseGranted(SLOT, 1, 1)
+    assert protocol.decode(mesh.sent[0][1]) == LeaseGranted(SLOT, 1, 1)
     again = start()
     assert again.failover.voter.promises[SLOT].device == N2.id
     (tmp_path / "run" / "promises.json").unlink()
@@ -237,11 +226,11 @@ def test_promise_outlives_the_daemon_and_not_the_reboot(start: Start, tmp_path: 
     assert booted.failover.voter.terms[SLOT] == (1, N2.id)
 
 
-def test_promise_to_ourselves_outlives_the_daemon(start: Start) -> None:
-    """Or it would be given to another while our container runs on."""
+def test_promise_to_itself_survives_a_restart(start: Start) -> None:
+    """Otherwise it could be given to another device while the container still runs."""
     site = start()
     me = site.failover.me
-    made_at[0] = 120.0
+    clock[0] = 120.0
     site.step()
     site.failover.voter.set_voters(1, [me], 0.0)
     site.failover.voter.receive(LeaseRequest(SLOT, 1, 8.0, 1, 1), me, 120.0)
@@ -250,22 +239,21 @@ def test_promise_to_ourselves_outlives_the_daemon(start: Start) -> None:
     assert again.failover.voter.promises[SLOT].device == me
 
 
-def test_daemon_that_promised_nothing_abstains_at_each_start(start: Start) -> None:
-    """It died while it abstained after a reboot: what it promised before is unknown."""
+def test_voter_without_a_promises_file_abstains_at_each_start(start: Start) -> None:
     site = start()
     site.step()
-    made_at[0] = 101.0
+    clock[0] = 101.0
     again = start()
     assert again.failover.voter.abstains_since == 101.0
 
 
 def strict(start: Start, monkeypatch: pytest.MonkeyPatch) -> FailoverLoop:
-    """A device that alone votes, with the lease of its ``strict`` slot, and a guard."""
+    """Return the loop of a sole voter that holds the lease of its ``strict`` slot."""
     site = start()
-    shape = a.workload(failover="strict", lease=8.0)
-    document = a.signed(a.deployment(workloads=(shape,)))
+    workload = a.workload(failover="strict", lease=8.0)
+    document = a.signed(a.deployment(workloads=(workload,)))
     assert site.agent.receive(envelope.bundle([document, assigned(site.agent, a.place(SLOT))]))
-    made_at[0] = 120.0
+    clock[0] = 120.0
     site.failover.voter.set_voters(1, [site.failover.me], 0.0)
     site.step()
     monkeypatch.setattr(site.leases, "ensure_running", lambda _: None)
@@ -275,28 +263,26 @@ def strict(start: Start, monkeypatch: pytest.MonkeyPatch) -> FailoverLoop:
 
 
 async def inspect(container: str) -> tuple[str, Path]:
-    """What Podman says of a container."""
+    """Stand in for Podman: return a container's ID and PID file."""
     return container, Path("/run/pid")
 
 
-def test_strict_replica_starts_under_a_lease_that_the_guard_knows(
+def test_lease_file_is_written_before_a_strict_replica_starts(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Written before it starts."""
     site = strict(start, monkeypatch)
     site.leases.folder.mkdir()
     asyncio.run(site.admit(SLOT, "c1", inspect))
     assert site.leases.read_all()[SLOT].deadline == 126.5
 
 
-def test_strict_replica_does_not_start_when_its_lease_ends_meanwhile(
+def test_strict_replica_is_refused_if_the_lease_expires_during_inspect(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Podman or the guard took their time."""
     site = strict(start, monkeypatch)
 
     async def slow(container: str) -> tuple[str, Path]:
-        made_at[0] = 127.0
+        clock[0] = 127.0
         return await inspect(container)
 
     with pytest.raises(RuntimeFailure, match="its lease has expired"):
@@ -304,14 +290,13 @@ def test_strict_replica_does_not_start_when_its_lease_ends_meanwhile(
     assert not site.leases.read_all()
 
 
-def test_strict_replica_does_not_start_when_the_guard_is_late(
+def test_strict_replica_is_refused_if_the_lease_expires_waiting_for_the_guard(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its lease may be another one's by then."""
     site = strict(start, monkeypatch)
 
     def late(_: float) -> bool:
-        made_at[0] = 127.0
+        clock[0] = 127.0
         return True
 
     monkeypatch.setattr(site.leases, "has_seen", late)
@@ -320,32 +305,32 @@ def test_strict_replica_does_not_start_when_the_guard_is_late(
         asyncio.run(site.admit(SLOT, "c1", inspect))
 
 
-async def test_who_was_answered_sleeps_on(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A request that is not answered is sent again after half a second."""
+async def test_granted_lease_postpones_the_next_wakeup(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
     site = strict(start, monkeypatch)
     site.failover.voter.set_voters(2, [site.failover.me, N2.id, "d-3"], 120.0)
-    made_at[0] = 123.0
+    clock[0] = 123.0
     working = asyncio.create_task(site.run())
     await asyncio.sleep(0)
     assert isinstance(site.mesh, FakeMesh)
-    asked = protocol.decode(site.mesh.told[-1][1])
-    assert isinstance(asked, LeaseRequest)
+    request = protocol.decode(site.mesh.sent[-1][1])
+    assert isinstance(request, LeaseRequest)
     assert wakes_within(site) <= protocol.RESEND_INTERVAL
-    site.receive([(N2.id, protocol.encode(LeaseGranted(SLOT, asked.term, asked.round)))])
+    site.receive([(N2.id, protocol.encode(LeaseGranted(SLOT, request.term, request.round)))])
     assert wakes_within(site) > 2.0
     working.cancel()
 
 
 def wakes_within(site: FailoverLoop) -> float:
-    """In how many seconds the site looks after its leases again."""
+    """Return the seconds until the loop next checks its leases."""
     alarm = site._sleep  # noqa: SLF001 - nobody else knows
     at = alarm.when() if alarm else None
     assert at is not None
     return at - asyncio.get_running_loop().time()
 
 
-def test_deaths_are_told_and_passing_suspicions_are_not(start: Start) -> None:
-    """Every death is a suspicion first."""
+def test_deaths_emit_events_but_suspicions_do_not(start: Start) -> None:
     site = start()
     for state in ("alive", "suspect", "alive", "suspect", "dead"):
         peer = Peer(device=N2.id, name="n2", state=state)
@@ -355,8 +340,7 @@ def test_deaths_are_told_and_passing_suspicions_are_not(start: Start) -> None:
     assert kinds == ["alive", "dead"]
 
 
-def test_leaving_device_says_so(start: Start) -> None:
-    """Its neighbours begin at once."""
+def test_leave_is_announced_to_the_mesh(start: Start) -> None:
     site = start()
     site.leave()
     site.step()
@@ -365,8 +349,7 @@ def test_leaving_device_says_so(start: Start) -> None:
     assert site.has_handed_over
 
 
-def test_leaving_device_waits_until_its_own_copy_has_stopped(start: Start) -> None:
-    """A shutdown that went on at once would cut it off."""
+def test_handover_is_complete_only_after_the_local_replica_stopped(start: Start) -> None:
     site = start()
     site.leave()
     site.step()
@@ -377,27 +360,23 @@ def test_leaving_device_waits_until_its_own_copy_has_stopped(start: Start) -> No
     assert site.has_handed_over
 
 
-def test_no_promise_leaves_that_could_not_be_kept(start: Start, tmp_path: Path) -> None:
-    """The folder in memory is full: the voter says nothing, and the daemon lives."""
+def test_promise_is_not_sent_if_it_cannot_be_saved(start: Start, tmp_path: Path) -> None:
     site = start()
     site.failover.voter.set_voters(1, [site.failover.me, N2.id, "d-3"], 0.0)
-    made_at[0] = 120.0
+    clock[0] = 120.0
     (tmp_path / "run").rename(tmp_path / "away")
     site.receive([(N2.id, protocol.encode(LeaseRequest(SLOT, 1, 8.0, 1, 1)))])
     site.step()
     mesh = site.mesh
     assert isinstance(mesh, FakeMesh)
-    assert mesh.told == []
+    assert mesh.sent == []
     assert any(each.kind == "failed" for each in site.agent.journal.events)
 
 
-def test_what_could_not_be_written_was_never_decided(
+def test_decision_is_discarded_if_it_cannot_be_saved(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Minutes later, with room again, it would take a slot from whoever has it by then.
-
-    Seed 500034 of the simulator.
-    """
+    """It would later take the slot from its new owner (simulator seed 500034)."""
     site = start()
     give(site)
 

@@ -11,8 +11,7 @@ PROMISE = LeasePromise(device="d-2", term=3, until=90.0, round=7)
 SAVED = SavedState(owners={"web/web.1": SlotOwner(device="d-1", term=2)}, longest=8.0)
 
 
-def test_what_is_written_is_read_by_the_next_start(tmp_path: Path) -> None:
-    """Terms from the disk, promises from the folder that a reboot clears."""
+def test_state_and_promises_are_read_back(tmp_path: Path) -> None:
     before = FailoverStore(tmp_path, tmp_path)
     before.write(SAVED)
     before.write_promises({"web/web.1": PROMISE})
@@ -21,36 +20,35 @@ def test_what_is_written_is_read_by_the_next_start(tmp_path: Path) -> None:
     assert after.read_promises() == {"web/web.1": PROMISE}
 
 
-def test_nothing_is_written_before_there_is_something(tmp_path: Path) -> None:
-    """A start that finds no promises abstains; an empty file would say it need not."""
-    memory = FailoverStore(tmp_path, tmp_path)
-    memory.write_promises({})
-    assert memory.read_promises() is None
-    assert memory.read() == SavedState()
+def test_no_promises_file_is_written_without_a_promise(tmp_path: Path) -> None:
+    """A start that finds no file abstains; an empty file would prevent that."""
+    store = FailoverStore(tmp_path, tmp_path)
+    store.write_promises({})
+    assert store.read_promises() is None
+    assert store.read() == SavedState()
 
 
-def test_what_did_not_change_is_not_written_again(tmp_path: Path) -> None:
+def test_unchanged_state_is_not_written_again(tmp_path: Path) -> None:
     """Flash wears out."""
-    memory = FailoverStore(tmp_path, tmp_path)
-    memory.write(SAVED)
-    memory.write_promises({"web/web.1": PROMISE})
+    store = FailoverStore(tmp_path, tmp_path)
+    store.write(SAVED)
+    store.write_promises({"web/web.1": PROMISE})
     for name in (STATE_FILE, PROMISES_FILE):
         (tmp_path / name).unlink()
-    memory.write(SAVED)
-    memory.write_promises({"web/web.1": PROMISE})
+    store.write(SAVED)
+    store.write_promises({"web/web.1": PROMISE})
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_folder_that_refuses_is_an_error_of_ours(tmp_path: Path) -> None:
-    """And it is tried again: nothing counts as kept that is not."""
-    memory = FailoverStore(tmp_path, tmp_path / "gone")
+def test_failed_write_raises_store_error_and_is_retried(tmp_path: Path) -> None:
+    store = FailoverStore(tmp_path, tmp_path / "gone")
     for _ in range(2):
         with pytest.raises(StoreError, match="cannot save the lease promises"):
-            memory.write_promises({"web/web.1": PROMISE})
+            store.write_promises({"web/web.1": PROMISE})
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\xff"])
-def test_damaged_promises_are_unknown_promises(tmp_path: Path, content: bytes) -> None:
+def test_damaged_promises_are_unknown(tmp_path: Path, content: bytes) -> None:
     """The voter abstains, as after a reboot."""
     (tmp_path / PROMISES_FILE).write_bytes(content)
     assert FailoverStore(tmp_path, tmp_path).read_promises() is None

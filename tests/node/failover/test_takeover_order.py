@@ -1,4 +1,4 @@
-"""Who is next in line, and who had better take nothing."""
+"""The takeover order and the isolation guard."""
 
 import pytest
 
@@ -31,13 +31,13 @@ def view(*states):
 
 
 def order(candidates, owners=None, **node):
-    """Who may take the slot, the first first."""
+    """Rank these candidates for the slot."""
     nodes = {each: NodeView(name=NodeName(each), site=SiteName("home"), **node) for each in IDS}
     return takeover_order.rank_candidates(MOVABLE, candidates, nodes, {}, owners or {})
 
 
 @pytest.mark.parametrize(
-    ("states", "brake"),
+    ("states", "isolation"),
     [
         ((), "free"),
         (("dead",), "half"),
@@ -48,40 +48,36 @@ def order(candidates, owners=None, **node):
         (("dead", "unknown", "alive", "alive"), "free"),
     ],
 )
-def test_whoever_reaches_few_is_held_back(states, brake):
-    """More likely alone than all others are dead."""
-    assert takeover_order.isolation_state(view(*states)) == brake
+def test_isolation_state_depends_on_the_reachable_share(states, isolation):
+    assert takeover_order.isolation_state(view(*states)) == isolation
 
 
-def test_whoever_said_goodbye_does_not_count():
-    """Two of four went home: the two that are left are the whole site."""
+def test_leaving_peers_do_not_count_towards_the_site_size():
     assert takeover_order.isolation_state(view("leaving", "leaving", "alive")) == "free"
 
 
-def test_every_device_draws_the_same_lot():
-    """Whatever the order in which it knows them."""
+def test_order_does_not_depend_on_the_input_order():
     assert order(IDS).order == order(reversed(IDS)).order
 
 
-def test_whoever_has_fewer_of_a_workload_is_first():
+def test_device_with_fewer_replicas_of_the_workload_ranks_first():
     """Two copies on one device are lost together."""
     first = order(IDS).order[0]
     owners = {Slot("web/web.2"): first}
     assert order(IDS, owners).order[-1] == first
 
 
-def test_a_device_that_is_out_of_the_question_says_why():
-    """For whoever looks for the reason at night."""
-    found = order(IDS, scheduling="drained")
-    assert found.order == ()
-    assert set(found.reasons.values()) == {"is drained"}
+def test_ineligible_device_has_a_reason():
+    ranking = order(IDS, scheduling="drained")
+    assert ranking.order == ()
+    assert set(ranking.reasons.values()) == {"is drained"}
 
 
 def outcome(*states, holder="d-2", can_take=True):
-    """What d-1 decides, after every rank had its turn."""
+    """Return the outcome on d-1 after every rank has had its turn."""
     seen = view(*states)
     nodes = {each: NodeView(name=NodeName(each), site=SiteName("home")) for each in IDS[:3]}
-    scene = FailoverInput(
+    inputs = FailoverInput(
         view=seen,
         movable={SLOT: MOVABLE},
         nodes=nodes,
@@ -89,25 +85,23 @@ def outcome(*states, holder="d-2", can_take=True):
         can_take_over=can_take,
     )
     machine = FailoverMachine(me="d-1", started_at=0.0, voter=Voter(me="d-1"))
-    machine.step(scene, 100.0)
-    return machine.step(scene, 100.0 + 3 * takeover_order.RANK_DELAY)
+    machine.step(inputs, 100.0)
+    return machine.step(inputs, 100.0 + 3 * takeover_order.RANK_DELAY)
 
 
-def test_the_next_in_line_fetch_images_ahead():
-    """A pull in the middle of the night is what a takeover cannot wait for."""
+def test_next_devices_in_order_are_standbys():
     assert outcome("alive", "alive").standby == (SLOT,)
     assert outcome("alive", "alive", holder="d-1").standby == ()
 
 
-def test_a_cordoned_device_takes_nothing_and_fetches_nothing():
-    """An operator said so; the next one takes it."""
+def test_cordoned_device_neither_takes_over_nor_is_a_standby():
     assert outcome("dead", "alive").owned == {SLOT: 2}
     assert outcome("dead", "alive", can_take=False).owned == {}
     assert outcome("alive", "alive", can_take=False).standby == ()
 
 
-def test_a_takeover_is_near_while_its_holder_is_suspected():
-    """Podman is woken then: a verdict takes longer than its start."""
+def test_detects_a_suspected_owner():
+    """Podman is woken then, so that it is ready by the takeover."""
     peers = {
         name: Peer(device=name, name=name, state=state)
         for name, state in (("d-1", "alive"), ("d-2", "suspect"))
@@ -117,11 +111,11 @@ def test_a_takeover_is_near_while_its_holder_is_suspected():
     assert not takeover_order.is_any_suspect(["d-1", "", "d-3"], view)
 
 
-@pytest.mark.parametrize(("holder", "takers"), [("d-3", ("d-3",)), ("d-lost", ())])
-def test_a_job_is_only_taken_over_beside_its_service(holder, takers):
+@pytest.mark.parametrize(("holder", "expected"), [("d-3", ("d-3",)), ("d-lost", ())])
+def test_job_is_taken_over_only_beside_its_service(holder, expected):
     notes = a.deployment("notes", workloads=(backup(), database()))
     ledger = a.ledger_of([*a.enrolled(a.Device("n1")), a.signed(notes)])
     (job,) = site_config.movable_slots(ledger, ["notes/backup.1"]).values()
     nodes = {e: NodeView(name=NodeName(e), site=SiteName("home")) for e in IDS}
     ranking = takeover_order.rank_candidates(job, IDS, nodes, {}, {Slot("notes/db.1"): holder})
-    assert ranking.order == takers
+    assert ranking.order == expected

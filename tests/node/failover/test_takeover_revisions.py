@@ -1,4 +1,4 @@
-"""In which version of a deployment a slot is taken over."""
+"""The revision at which a slot is taken over."""
 
 from typing import Any
 
@@ -10,13 +10,12 @@ from tests.node.failover import test_state_machine as t
 
 
 def claimed(version: int, **fields: Any) -> FailoverInput:
-    """Return a site in which n2 says that it runs the slot in a version."""
-    said = {t.HOLDER: replace(t.claim(t.HOLDER, 1), version=version, **fields)}
-    return t.scene(t.view("alive", "alive", said=said), versions={t.SLOT: 1})
+    """Return an input in which n2 claims the slot at a revision."""
+    gossiped = {t.HOLDER: replace(t.claim(t.HOLDER, 1), version=version, **fields)}
+    return t.scene(t.view("alive", "alive", said=gossiped), versions={t.SLOT: 1})
 
 
-def test_a_taker_knows_the_version_its_neighbour_said_it_runs() -> None:
-    """Also when it is gone; the plan's was an older one."""
+def test_takeover_uses_the_revision_that_the_owner_claimed() -> None:
     machine = t.failover()
     machine.step(claimed(2), 100.0)
     dead = t.scene(t.view("dead", "alive"), versions={t.SLOT: 1})
@@ -25,40 +24,36 @@ def test_a_taker_knows_the_version_its_neighbour_said_it_runs() -> None:
     assert outcome.versions == {t.SLOT: 2}
 
 
-def test_a_taker_that_heard_nothing_asks_the_plan() -> None:
-    """The whole site has just booted."""
+def test_takeover_uses_the_planned_revision_without_a_claim() -> None:
     dead = t.scene(t.view("dead", "alive"), versions={t.SLOT: 1})
     assert t.after(t.failover(), dead, 100.0, 110.0).versions == {t.SLOT: 1}
     silent = t.scene(t.view("dead", "alive"))
     assert t.after(t.failover(), silent, 100.0, 110.0).versions == {}
 
 
-def test_whoever_is_next_in_line_knows_the_version_too() -> None:
-    """Its image is fetched ahead."""
+def test_standby_knows_the_claimed_revision() -> None:
+    """It pulls that image in advance."""
     outcome = t.after(t.failover(), claimed(2), 100.0)
     assert outcome.standby == (t.SLOT,)
     assert outcome.versions == {t.SLOT: 2}
 
 
-def test_one_who_only_waits_for_a_lease_says_nothing_of_what_runs() -> None:
-    """And one that does not hold the slot neither."""
+def test_prepared_claim_does_not_set_the_revision() -> None:
     outcome = t.after(t.failover(), claimed(2, state="prepared"), 100.0)
     assert outcome.versions == {t.SLOT: 1}
 
 
-def test_a_claim_says_what_runs_and_not_what_is_newest() -> None:
-    """A device that went back tells the version it went back to."""
+def test_claim_has_the_running_revision() -> None:
     mine = t.scene(t.view("alive"), assigned={t.SLOT: 1}, planned={})
-    for version, said in ((7, 7), (0, 1)):
+    for version, gossiped in ((7, 7), (0, 1)):
         own = {t.SLOT: replace(t.RUNS, version=version)}
         outcome = t.after(t.failover(), replace(mine, local=own), 100.0)
-        assert outcome.claims[t.SLOT].version == said
+        assert outcome.claims[t.SLOT].version == gossiped
     assert LocalReplicaState().version == 0
 
 
-def test_what_no_deployment_has_any_more_is_forgotten() -> None:
-    """With its version."""
-    held = OwnershipTable(versions={t.SLOT: 2})
-    held.update_owner(t.SLOT, "d-a", 1)
-    held.keep_only(())
-    assert held.versions == {}
+def test_revision_of_a_removed_slot_is_forgotten() -> None:
+    table = OwnershipTable(versions={t.SLOT: 2})
+    table.update_owner(t.SLOT, "d-a", 1)
+    table.keep_only(())
+    assert table.versions == {}

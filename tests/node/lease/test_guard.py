@@ -1,7 +1,4 @@
-"""The guard is started, replaced when it hangs, and told what to guard.
-
-That it kills, and whom it does not kill: tests/integration/test_guard.py.
-"""
+"""Starting and replacing the guard; tests/integration/test_guard.py tests its kills."""
 
 import os
 import signal
@@ -25,110 +22,97 @@ HOUR = 3600.0
 
 
 def now() -> float:
-    """The clock of leases."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def until(fact: Callable[[], bool], within: float = 30.0) -> None:
-    """Wait for a fact."""
+def until(condition: Callable[[], bool], within: float = 30.0) -> None:
     end = time.monotonic() + within
-    while not fact():
+    while not condition():
         assert time.monotonic() < end, "it took too long"
         time.sleep(0.005)
 
 
 def guards_of(leases: LeaseGuard) -> list[int]:
-    """The guards at work in this folder, by their command lines.
-
-    What a guard is about to start has its line for a moment, and is its child.
-    """
+    """Return the PIDs of this folder's guards, without their briefly identical children."""
     pattern = ["pgrep", "-f", f"guard.sh {leases.folder}$"]
-    found = subprocess.run(pattern, capture_output=True, check=False).stdout.split()
-    return [int(pid) for pid in found if parent_of(pid) not in found]
+    pids = subprocess.run(pattern, capture_output=True, check=False).stdout.split()
+    return [int(pid) for pid in pids if parent_of(pid) not in pids]
 
 
 def parent_of(pid: bytes) -> bytes:
-    """A process's parent, nothing once it has ended."""
-    words = ["ps", "-o", "ppid=", "-p", pid]
-    return subprocess.run(words, capture_output=True, check=False).stdout.strip()
+    """Return a process's parent PID, or b"" if it has exited."""
+    argv = ["ps", "-o", "ppid=", "-p", pid]
+    return subprocess.run(argv, capture_output=True, check=False).stdout.strip()
 
 
 @pytest.fixture
 def leases(tmp_path: Path) -> Iterator[LeaseGuard]:
     """A folder of leases, without a guard."""
-    made = LeaseGuard(tmp_path)
-    yield made
-    for pid in guards_of(made):
+    lease_guard = LeaseGuard(tmp_path)
+    yield lease_guard
+    for pid in guards_of(lease_guard):
         os.kill(pid, signal.SIGKILL)
 
 
 @pytest.fixture
 def guarded(leases: LeaseGuard) -> LeaseGuard:
-    """One with its guard."""
+    """A lease folder with a running guard."""
     leases.ensure_running(now())
     until(lambda: leases.is_guarded(now()))
     return leases
 
 
-def test_a_daemon_that_starts_again_reads_what_it_wrote(leases):
-    """It must not forget what the guard will end."""
+def test_lease_file_is_read_back(leases):
     leases.write(SLOT, 12.345, Path("/run/x/pidfile"), CONTAINER)
     lease = GuardedLease(deadline=12.35, pidfile=Path("/run/x/pidfile"), container=CONTAINER)
     assert leases.read_all() == {SLOT: lease}
 
 
-def test_a_renewal_replaces_the_lease_before(leases):
-    """One slot, one lease."""
+def test_renewal_replaces_the_lease_file(leases):
     leases.write(SLOT, 10, Path("/a"), CONTAINER)
     leases.write(SLOT, 20, Path("/a"), CONTAINER)
     assert [each.deadline for each in leases.read_all().values()] == [20]
 
 
-def test_a_slot_is_guarded_no_more(leases):
-    """Removing twice is as good as once."""
+def test_removing_a_lease_is_idempotent(leases):
     leases.write(SLOT, 10, Path("/a"), CONTAINER)
     leases.remove(SLOT)
     leases.remove(SLOT)
     assert leases.read_all() == {}
 
 
-def test_a_lease_that_cannot_be_read_is_left_out(leases):
-    """The guard takes it for over; the daemon writes a new one."""
+def test_unreadable_lease_is_skipped(leases):
     leases.write(SLOT, 10, Path("/a"), CONTAINER)
     (leases.folder / "shop:till.2.lease").write_text("garbage")
     assert list(leases.read_all()) == [SLOT]
 
 
-def test_nothing_is_guarded_before_the_guard_runs(leases):
-    """A `strict` container must not start then."""
+def test_not_guarded_before_the_guard_starts(leases):
     assert not leases.is_guarded(now())
 
 
-def test_the_guard_runs_beside_the_daemon_and_not_below_it(guarded):
-    """It has a session of its own and no parent that could take it along."""
+def test_guard_is_detached_from_the_daemon(guarded):
     (pid,) = guards_of(guarded)
     stat = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     assert int(stat[1]) != os.getpid()
     assert os.getsid(pid) != os.getsid(0)
 
 
-def test_a_guard_at_work_is_left_alone(guarded):
-    """A daemon that starts again finds the one from before."""
+def test_running_guard_is_not_restarted(guarded):
     before = guards_of(guarded)
     guarded.ensure_running(now())
     assert guards_of(guarded) == before
 
 
-def test_a_guard_that_sleeps_looks_when_it_is_called(guarded):
-    """A container under a new lease starts only after that."""
+def test_has_seen_wakes_a_sleeping_guard(guarded):
     for _ in range(3):
         written_at = now()
         assert not guarded.has_seen(written_at)
         until(lambda written_at=written_at: guarded.has_seen(written_at))
 
 
-def test_a_guard_that_is_called_often_leaves_no_processes_behind(guarded):
-    """Its unit may have eight, and a guard that cannot start one more ends."""
+def test_frequent_wakeups_leave_no_child_processes(guarded):
+    """Its unit allows eight processes, and the guard exits if it cannot fork."""
     (pid,) = guards_of(guarded)
     for _ in range(20):
         written_at = now()
@@ -137,8 +121,7 @@ def test_a_guard_that_is_called_often_leaves_no_processes_behind(guarded):
     until(lambda: len(children.read_text().split()) <= 2, within=60.0)
 
 
-def test_a_guard_that_hangs_is_replaced(guarded):
-    """Its heartbeat tells: stopped is as bad as gone."""
+def test_hung_guard_is_replaced(guarded):
     (pid,) = guards_of(guarded)
     os.kill(pid, signal.SIGSTOP)
     until(lambda: not guarded.is_guarded(now()))
@@ -147,15 +130,13 @@ def test_a_guard_that_hangs_is_replaced(guarded):
     assert pid not in guards_of(guarded)
 
 
-def test_of_two_guards_one_leaves(guarded):
-    """Two daemons at once would start two."""
+def test_second_guard_exits(guarded):
     second = subprocess.Popen(guard.guard_command(guarded.folder.parent))
     assert second.wait(timeout=5) == 0
     assert guarded.is_guarded(now())
 
 
-def test_a_guard_goes_with_its_folder(guarded):
-    """Nothing is left of a device that was wiped."""
+def test_guard_exits_when_its_folder_is_removed(guarded):
     for path in guarded.folder.iterdir():
         path.unlink()
     guarded.folder.rmdir()
@@ -163,24 +144,21 @@ def test_a_guard_goes_with_its_folder(guarded):
     assert guards_of(guarded) == []
 
 
-def test_a_heartbeat_of_another_boot_counts_for_nothing(guarded):
-    """Where /proc/uptime is not the clock the daemon reads, nothing is guarded."""
+def test_heartbeat_from_another_clock_does_not_count(guarded):
     assert not guarded.is_guarded(now() - HOUR)
     assert not guarded.is_guarded(now() + HOUR)
 
 
-def test_where_the_guard_is_a_unit_the_daemon_starts_none(tmp_path):
-    """It is systemd's business: a child of the daemon's unit would end with it."""
+def test_daemon_starts_no_guard_if_it_is_a_systemd_unit(tmp_path):
     leases = LeaseGuard(tmp_path, is_unit=True)
     leases.ensure_running(now())
     assert guards_of(leases) == []
 
 
-def test_the_unit_s_command_becomes_the_guard(leases):
-    """No Python stays behind; the folder is the unit's to make."""
+def test_guard_command_execs_the_guard(leases):
     leases.folder.mkdir()
-    words = (sys.executable, "-m", "node.cli", "guard", "--run")
-    unit = subprocess.Popen((*words, str(leases.folder.parent)), cwd=ROOT)
+    argv = (sys.executable, "-m", "node.cli", "guard", "--run")
+    unit = subprocess.Popen((*argv, str(leases.folder.parent)), cwd=ROOT)
     until(lambda: leases.is_guarded(now()))
     assert guards_of(leases) == [unit.pid]
     unit.kill()
@@ -203,8 +181,8 @@ LINES = (
 )
 
 
-def test_no_line_makes_it_kill_a_process_outside_the_container(guarded, tmp_path):
-    """A pid file may name anybody by now; the control group says who it is."""
+def test_no_lease_file_makes_the_guard_kill_an_unrelated_process(guarded, tmp_path):
+    """A PID may have been reused; the control group identifies the container."""
     bystander = subprocess.Popen(["sleep", "60"])
     pidfile = tmp_path / "pidfile"
     pidfile.write_text(str(bystander.pid))
@@ -212,12 +190,11 @@ def test_no_line_makes_it_kill_a_process_outside_the_container(guarded, tmp_path
         text = line.format(pidfile=pidfile, container=CONTAINER)
         (guarded.folder / f"shop:till.{number}.lease").write_text(text)
     seen = now()
-    until(lambda: beat(guarded) > seen + 1)
+    until(lambda: heartbeat_time(guarded) > seen + 1)
     assert bystander.poll() is None
     bystander.kill()
     bystander.wait()
 
 
-def beat(leases: LeaseGuard) -> float:
-    """When the guard last looked."""
+def heartbeat_time(leases: LeaseGuard) -> float:
     return float((leases.folder / "guard").read_text().split()[0])
