@@ -11,47 +11,46 @@ from hub.broker import export, mosquitto_config
 from hub.broker.products.grants import ExternalBroker
 from tests.support import desks
 
-AT = ExternalBroker(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
+BROKER = ExternalBroker(fleet=FleetName("shop"), folder="/etc/b", port=8899, viewers=("tv",))
 
 
 @pytest.mark.parametrize("product", export.RENDERERS)
-def test_every_product_is_told_what_the_hubs_own_broker_is(product):
-    """A new topic is forgotten for none of them."""
-    told = "".join(export.render_config(product, AT).values()).replace("${username}", "%u")
-    own = mosquitto_config.render_acl(AT.fleet, AT.viewers).splitlines()
+def test_every_product_gets_the_same_topics_as_the_builtin_broker(product):
+    rendered = "".join(export.render_config(product, BROKER).values()).replace("${username}", "%u")
+    own = mosquitto_config.render_acl(BROKER.fleet, BROKER.viewers).splitlines()
     words = [line.split()[-1].lower() for line in own if line]
-    assert [e for e in (*words, "8899", "/etc/b/") if e not in told.lower()] == []
+    assert [e for e in (*words, "8899", "/etc/b/") if e not in rendered.lower()] == []
 
 
 @pytest.mark.parametrize("product", export.RENDERERS)
 @pytest.mark.parametrize("hosts", [[], ["a", "b"]])
-def test_the_command_takes_every_product_with_hosts_or_without(product, hosts):
-    """Also behind a flag."""
+def test_broker_command_accepts_every_product_with_or_without_hosts(product, hosts):
+    """Hosts may also follow a flag."""
     options = cli.parser().parse_args(["broker", "f", "--for", product, *hosts])
     assert (options.kind, options.host or []) == (product, hosts)
 
 
-def test_a_folder_that_would_need_quoting_is_refused():
-    """Unless no file names it."""
-    odd = replace(AT, folder='/a "b')
+def test_rejects_a_folder_that_needs_quoting():
+    """Unless no generated file contains the path."""
+    odd = replace(BROKER, folder='/a "b')
     assert set(export.render_config("", odd)) == {"acl"}
     with pytest.raises(ConfigError, match="choose one of letters"):
         export.render_config("emqx", odd)
 
 
-def test_settings_that_are_there_stay_and_rules_do_not(tmp_path):
-    """Somebody may have added to them."""
+def test_export_keeps_existing_settings_but_overwrites_rules(tmp_path):
+    """An administrator may have edited the settings."""
     for content in (b"first", b"second"):
-        said = export.write_files(tmp_path, {"mosquitto.conf": content, "acl": content})
+        summary = export.write_files(tmp_path, {"mosquitto.conf": content, "acl": content})
     assert (tmp_path / "mosquitto.conf").read_bytes() == b"first"
     assert (tmp_path / "acl").read_bytes() == b"second"
-    assert "left mosquitto.conf" in said
+    assert "left mosquitto.conf" in summary
 
 
 @pytest.mark.parametrize(
     ("product", "warns"), [("hivemq", True), ("emqx", True), ("mosquitto", False)]
 )
-def test_the_command_warns_about_untested_brokers(product, warns, tmp_path, capsys):
+def test_warns_about_untested_brokers(product, warns, tmp_path, capsys):
     """The warning goes to stderr, and the files are still written."""
 
     async def adopt():

@@ -11,45 +11,44 @@ from tests.support import receivers
 LISTEN = ("--listen", "127.0.0.1:18499")
 
 
-def run(*words: str) -> int:
-    """The exit code of edge-hub, which changes the umask of its process: ours."""
+def run(*arguments: str) -> int:
+    """Run edge-hub and return its exit code, restoring the umask that it changes."""
     before = os.umask(0o077)
     try:
-        with pytest.raises(SystemExit) as ended:
-            cli.main(words)
+        with pytest.raises(SystemExit) as exited:
+            cli.main(arguments)
     finally:
         os.umask(before)
-    return int(ended.value.code or 0)
+    return int(exited.value.code or 0)
 
 
-def test_init_makes_a_hub_and_says_how_to_adopt_it(
+def test_init_prints_fingerprint_adoption_code_and_urls(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Fingerprint and one-time code in one word."""
     assert run("init", "--state", str(tmp_path), *LISTEN, "-o", "json") == 0
     printed = capsys.readouterr()
-    word = json.loads(printed.out)
-    digits, _, code = word["fingerprint"].partition(":")
+    info = json.loads(printed.out)
+    digits, _, code = info["fingerprint"].partition(":")
     assert len(digits) == 64
     assert len(code) >= 20
-    assert word["url"] == "https://127.0.0.1:18499"
-    assert word["broker"] == "mqtts://127.0.0.1:8883"
+    assert info["url"] == "https://127.0.0.1:18499"
+    assert info["broker"] == "mqtts://127.0.0.1:8883"
 
 
-def test_status_says_the_same_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Who lost what `init` printed."""
-    run("init", "--state", str(tmp_path), *LISTEN, "-o", "json")
-    made = json.loads(capsys.readouterr().out)
-    assert run("status", "--state", str(tmp_path), "-o", "json") == 0
-    word = json.loads(capsys.readouterr().out)
-    assert word | made == word
-    assert (word["fleet"], word["running"]) == ("", False)
-
-
-def test_a_running_hub_is_told_from_one_that_is_not(
+def test_status_repeats_what_init_printed(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """By the lock it holds."""
+    run("init", "--state", str(tmp_path), *LISTEN, "-o", "json")
+    created = json.loads(capsys.readouterr().out)
+    assert run("status", "--state", str(tmp_path), "-o", "json") == 0
+    info = json.loads(capsys.readouterr().out)
+    assert info | created == info
+    assert (info["fleet"], info["running"]) == ("", False)
+
+
+def test_status_detects_a_running_hub_by_its_lock(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     run("init", "--state", str(tmp_path), *LISTEN)
     with daemon.lock_state_folder(tmp_path):
         capsys.readouterr()
@@ -57,15 +56,17 @@ def test_a_running_hub_is_told_from_one_that_is_not(
     assert json.loads(capsys.readouterr().out)["running"]
 
 
-def test_a_known_root_needs_no_code(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """It was compared beforehand."""
+def test_init_with_a_root_fingerprint_creates_no_adoption_code(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     root = "sha256:" + "a" * 64
     run("init", "--state", str(tmp_path), *LISTEN, "--root", root, "-o", "json")
     assert ":" not in json.loads(capsys.readouterr().out)["fingerprint"]
 
 
-def test_a_second_init_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """And leaves the first alone."""
+def test_second_init_fails_and_keeps_the_existing_key(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     run("init", "--state", str(tmp_path), *LISTEN)
     key = (tmp_path / "hub.key").read_text()
     assert run("init", "--state", str(tmp_path), *LISTEN) == cli.EXIT_FAILURE
@@ -74,43 +75,38 @@ def test_a_second_init_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[
 
 
 @pytest.mark.parametrize("verb", ["run", "status"])
-def test_where_there_is_no_hub_it_says_so(
+def test_missing_hub_error_suggests_init(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], verb: str
 ) -> None:
-    """With the next command, for the folder that was typed."""
     assert run(verb, "--state", str(tmp_path)) == cli.EXIT_NOT_FOUND
     assert f"run `edge-hub init --state {tmp_path}`" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    "words", [("--root", "sha256:x"), ("--url", "http://hub"), ("--broker", "hub")]
+    "arguments", [("--root", "sha256:x"), ("--url", "http://hub"), ("--broker", "hub")]
 )
-def test_a_bad_word_makes_no_hub(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], words: tuple[str, ...]
+def test_init_with_an_invalid_option_creates_no_files(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...]
 ) -> None:
-    """Nothing half-done."""
-    assert run("init", "--state", str(tmp_path), *words) == cli.EXIT_FAILURE
+    assert run("init", "--state", str(tmp_path), *arguments) == cli.EXIT_FAILURE
     assert "cannot" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
 
-def test_usage_is_told(capsys: pytest.CaptureFixture[str]) -> None:
-    """Exit code 2, as everywhere."""
+def test_unknown_command_exits_with_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     assert run("dance") == 2
     assert "usage" in capsys.readouterr().err
 
 
-def test_what_it_made_is_its_owners(tmp_path: Path) -> None:
-    """Keys and database."""
+def test_init_creates_files_readable_only_by_their_owner(tmp_path: Path) -> None:
     state = tmp_path / "hub"
     run("init", "--state", str(state), *LISTEN)
     assert {path.stat().st_mode & 0o077 for path in (state, *state.iterdir())} == {0}
 
 
-def test_a_misspelt_variable_is_an_error_for_a_person(
+def test_misspelt_environment_variable_is_an_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """And nothing is made with settings that nobody chose."""
     monkeypatch.setenv("EDGE_HUB_LISTENS", ":9443")
     for command in ("init", "status"):
         assert run(command, "--state", str(tmp_path)) == cli.EXIT_FAILURE
@@ -118,10 +114,10 @@ def test_a_misspelt_variable_is_an_error_for_a_person(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_stray_variable_keeps_no_hub_down(
+def test_run_only_warns_about_an_unknown_environment_variable(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What an older release ignored is named, and `run` comes as far as before."""
+    """A variable that an older release ignored must not keep the hub down."""
     monkeypatch.setenv("EDGE_HUB_NOPE", "1")
     assert run("run", "--state", str(tmp_path)) == cli.EXIT_NOT_FOUND
     stray, end = capsys.readouterr().err.splitlines()
@@ -129,16 +125,14 @@ def test_a_stray_variable_keeps_no_hub_down(
     assert "cannot find a hub" in end
 
 
-def test_it_tells_its_version(capsys: pytest.CaptureFixture[str]) -> None:
-    """The same word as of edgectl and edge-node."""
+def test_prints_its_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert run("--version") == 0
     assert capsys.readouterr().out == f"{__version__}\n"
 
 
-def test_a_trial_tells_who_would_hear_of_an_alert(
+def test_alert_test_reports_the_result_for_each_receiver(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Before the day on which it matters."""
     run("init", "--state", str(tmp_path), *LISTEN)
     capsys.readouterr()
     assert run("test-alert", "--state", str(tmp_path)) == 0
@@ -148,6 +142,6 @@ def test_a_trial_tells_who_would_hear_of_an_alert(
         (tmp_path / "alerts.toml").write_text("".join(tables))
         assert run("test-alert", "--state", str(tmp_path), "-o", "json") == 1
         assert len(good.posted) == len(bad.posted) == 1
-    said = json.loads(capsys.readouterr().out)
-    assert said["webhook.a"] == ""
-    assert "it returned HTTP 410" in said["webhook.b"]
+    problems = json.loads(capsys.readouterr().out)
+    assert problems["webhook.a"] == ""
+    assert "it returned HTTP 410" in problems["webhook.b"]

@@ -10,24 +10,23 @@ from tests.support.builders import DAY, HUB, NOW, empty_ledger
 
 
 def state(floor: float) -> HubState:
-    """A hub whose fleet reached that time."""
+    """Return the state of a hub whose fleet has seen the time ``floor``."""
     return HubState(hub=HUB.public, ledger=empty_ledger(floor=floor))
 
 
-def test_a_hub_does_not_start_in_the_past() -> None:
+def test_refuses_to_start_with_a_clock_in_the_past() -> None:
     """Its broker would refuse every device."""
     with pytest.raises(ConfigError, match=r"1970-01-01, but .* seen 2027-01-14"):
         daemon.check_clock(state(NOW), 0.0)
 
 
-def test_an_operators_clock_may_be_a_little_ahead() -> None:
-    """And a hub without a fleet may boot at any time."""
+def test_tolerates_a_slightly_slow_clock_or_a_hub_without_a_fleet() -> None:
     daemon.check_clock(state(NOW), NOW - DAY / 2)
     daemon.check_clock(state(0.0), 0.0)
 
 
-def test_one_folder_has_one_hub(tmp_path: Path) -> None:
-    """Two would sign different things with the same numbers."""
+def test_only_one_hub_can_lock_a_state_folder(tmp_path: Path) -> None:
+    """Two hubs would sign different documents with the same sequence numbers."""
     with (
         daemon.lock_state_folder(tmp_path),
         pytest.raises(ConfigError, match="running already"),
@@ -38,8 +37,7 @@ def test_one_folder_has_one_hub(tmp_path: Path) -> None:
         pass
 
 
-def test_a_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
-    """With the next command."""
+def test_locking_a_missing_folder_suggests_init(tmp_path: Path) -> None:
     with (
         pytest.raises(ConfigError, match="edge-hub init"),
         daemon.lock_state_folder(tmp_path / "nowhere"),
@@ -48,8 +46,8 @@ def test_a_folder_that_is_not_there_is_named(tmp_path: Path) -> None:
 
 
 @dataclass
-class Waiting:
-    """What the loop asks of a desk."""
+class FakeWriter:
+    """The part of `StateWriter` that the decision loop uses."""
 
     state: HubState
     now: float = NOW
@@ -62,10 +60,9 @@ class Waiting:
     ("decides_at", "seconds"),
     [(None, 60.0), (NOW + 5.0, 5.0), (NOW - 5.0, 0.1), (NOW + 999.0, 60.0)],
 )
-def test_a_rollout_says_when_it_is_looked_at_again(
+def test_next_decision_delay_follows_the_rollout_within_bounds(
     decides_at: float | None, seconds: float
 ) -> None:
-    """Never in a hurry, and never later than everything else."""
-    made = state(NOW)
-    made.next_decision_at = decides_at
-    assert daemon.next_decision_delay(Waiting(made)) == seconds
+    hub_state = state(NOW)
+    hub_state.next_decision_at = decides_at
+    assert daemon.next_decision_delay(FakeWriter(hub_state)) == seconds

@@ -1,4 +1,4 @@
-"""When the answer of a name server is this machine's name."""
+"""Choosing this machine's DNS name from the output of getent."""
 
 import pytest
 
@@ -8,8 +8,7 @@ OWN = ("192.168.1.5", "fd00::5")
 ANSWER = "192.168.1.5     STREAM hub.lan\n192.168.1.5     DGRAM\n"
 
 
-def test_a_name_that_leads_here_is_ours() -> None:
-    """As a home router gives one to whoever asked it for an address."""
+def test_accepts_a_name_that_resolves_to_this_machine() -> None:
     assert hostname.parse_getent(ANSWER, OWN) == "hub.lan"
 
 
@@ -25,6 +24,5 @@ def test_a_name_that_leads_here_is_ours() -> None:
         "192.168.1.5     STREAM\n",
     ],
 )
-def test_a_name_that_leads_elsewhere_or_only_here_is_none(printed: str) -> None:
-    """Another machine's, an old one's, one that is known on this machine alone."""
+def test_rejects_local_names_and_names_of_other_machines(printed: str) -> None:
     assert hostname.parse_getent(printed, OWN) == ""
