@@ -1,7 +1,7 @@
-"""A fleet of the first release goes over to today's programs, and back.
+"""Upgrades a fleet from each release to the current code, and rolls it back.
 
-The first release is checked out and set up as its own users did it. Its `edgectl lab`
-founds the fleet; then each machine gets today's program on the state that it has.
+The release is checked out and set up as its users would. Its `edgectl lab` creates the
+fleet; then each machine starts the current program on its existing state.
 """
 
 import json
@@ -30,6 +30,7 @@ from tests.support.labs import ROOT, Lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
+RELEASES = (FIRST_RELEASE, "ce474095")
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (HUB, "n1", "n2", "n3"), ("n1", "n2", "n3", HUB)
 TAKEN_WITHIN = UNCLAIMED_TIMEOUT + HALF_SITE_DELAY + 5.0
@@ -77,10 +78,10 @@ class Mixed:
 
     lab: Lab
     old: Path
-    """The checkout of the first release."""
+    """The checkout of the release."""
 
     def before(self, *words: str, given: str = "") -> str:
-        """Run the first release's edgectl."""
+        """Run the release's edgectl."""
         done = subprocess.run(
             [str(self.old / "dev"), "edgectl", *words],
             cwd=self.lab.folder,
@@ -114,7 +115,7 @@ class Mixed:
         self.fleet.start(machine)
 
     def downgrade(self, machine: str) -> None:
-        """End a machine's program, and start the first release's on what it left."""
+        """End a machine's program, and start the release's on what it left."""
         self.stop_process(machine)
         self.before("lab", "start", machine, "--name", self.lab.name)
 
@@ -142,7 +143,7 @@ class Mixed:
         found = (each for each in map(json.loads, lines) if each["kind"] == kind)
         return {(*e["subject"].partition(" ")[::2], e["text"]) for e in found}
 
-    def set_loss(self, node: str) -> None:
+    def power_off(self, node: str) -> None:
         """Take a device's power, and wait until its part of web runs elsewhere."""
         self.lab.lab("kill", node)
 
@@ -158,13 +159,13 @@ class Mixed:
         return self.lab.run(node, f"podman exec {container} cat /run/secrets/token")
 
 
-@pytest.fixture(scope="module")
-def first_release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """A checkout of it, with the environment that its own lock names."""
-    folder = tmp_path_factory.mktemp("first") / "tutti"
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A checkout of a release, named after its commit, with its own locked dependencies."""
+    folder = tmp_path_factory.mktemp("release") / request.param
     git = ("git", "-c", "safe.directory=*", "-C", str(ROOT), "worktree")
     subprocess.run([*git, "prune"], check=True)  # what a killed run left
-    subprocess.run([*git, "add", "--detach", folder, FIRST_RELEASE], check=True)
+    subprocess.run([*git, "add", "--detach", folder, request.param], check=True)
     try:
         subprocess.run([folder / "dev", "python", "-V"], check=True)
         yield folder
@@ -173,11 +174,11 @@ def first_release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 @pytest.fixture
-def mixed(first_release: Path, tmp_path: Path) -> Iterator[Mixed]:
-    """Three devices and their hub of the first release, with work of every kind."""
+def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:
+    """Three devices and their hub of the release, with work of every kind."""
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
-        made = Mixed(lab=lab, old=first_release)
+        made = Mixed(lab=lab, old=release)
         network = f"10.{octet}.0.0/24"
         try:
             made.before("lab", "up", "--name", lab.name, "--subnet", network)
@@ -201,8 +202,9 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     for version, machine in enumerate(order, 2):
         if machine == order[-1]:  # n1 is new by now; the hub, if it goes last, is not
             wait(lambda: heard in mixed.told("accepted"), "an event of a new device")
-            said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
-            assert f"--host: {'the hub' if machine == HUB else machine} would" in said
+            if mixed.old.name == FIRST_RELEASE:  # later releases support --host
+                said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
+                assert f"--host: {'the hub' if machine == HUB else machine} would" in said
         mixed.upgrade(machine)
         assert mixed.healthy() == before
         assert mixed.containers() == running
@@ -234,7 +236,7 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
 
     # A neighbour that was never heard is not called dead.
     wait(lambda: time.monotonic() > since + UNKNOWN_PEER_TIMEOUT, "n1 to hear its neighbours")
-    mixed.set_loss("n2")
+    mixed.power_off("n2")
     wait(
         lambda: ("n1", "n2") in {each[:2] for each in mixed.told("dead")},
         "the old hub to hear an event of n1 that has parts",
@@ -245,7 +247,7 @@ def test_a_mixed_site_takes_over_from_the_lost_and_from_nobody_else(mixed: Mixed
     assert not takers()
     assert running <= set(lab.containers("n1", "web"))
 
-    mixed.set_loss("n1")
+    mixed.power_off("n1")
     assert wait(takers, "an old device to say that it took over") <= {"n2", "n3"}
 
 
