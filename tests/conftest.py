@@ -9,9 +9,10 @@ from pathlib import Path
 import hypothesis
 import pytest
 
-# A background job of a script ignores SIGINT, and the programs that tests interrupt
-# would inherit that.
+# A background job of a script ignores SIGINT and SIGQUIT, and the programs that tests
+# stop with these signals would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
 pytest_plugins = ["tests.timing"]
 

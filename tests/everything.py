@@ -19,7 +19,8 @@ from tempfile import NamedTemporaryFile
 
 from tests import night
 
-UNIT = "unit --hypothesis-profile=repeatable"
+UNIT = "unit --hypothesis-profile=repeatable --timeout=180"
+"""The timeout is raised because the labs can keep this step waiting for the CPU."""
 FOREGROUND = ("integration",)
 BACKGROUND = ("_format", "lint", "arch", "types", UNIT, "_sim")
 """These run at low priority, on the CPU time that the labs leave while they wait."""

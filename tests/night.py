@@ -32,11 +32,12 @@ PARTS = {
     "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
     "adversary": Part(10, "100,000 forged messages", ("adversary",)),
     "sim-general": Part(10, "simulated faults and packet loss", ("sim", "sim-quiet")),
-    "sim-sites": Part(20, "simulated sites", ("sim-sites 1000",)),
-    "sim-strict-1": Part(20, "simulated strict leases", ("sim-strict 1500",)),
-    "sim-strict-2": Part(20, "the same with other seeds", ("sim-strict 1500",)),
+    "sim-sites": Part(15, "simulated sites", ("sim-sites 1000",)),
+    "sim-strict-1": Part(20, "simulated strict leases", ("sim-strict 1000",)),
+    "sim-strict-2": Part(20, "the same with other seeds", ("sim-strict 1000",)),
+    "sim-strict-3": Part(20, "the same with other seeds", ("sim-strict 1000",)),
     "sim-jobs": Part(20, "simulated jobs", ("sim-jobs 1000",)),
-    "sim-rollouts": Part(15, "simulated rollouts", ("sim-rollouts 300",)),
+    "sim-rollouts": Part(5, "simulated rollouts", ("sim-rollouts 300",)),
     "rollouts": Part(
         10,
         "canary and blue-green rollouts under faults",
@@ -62,7 +63,9 @@ PARTS = {
     "faults": Part(
         15,
         "damaged devices, outages, and the lab itself",
-        integration("bad_days bad_devices unattended lab_faults lab_substrate lab_guests"),
+        integration(
+            "bad_days bad_devices crash_repair unattended lab_faults lab_substrate lab_guests"
+        ),
     ),
     "hub": Part(
         15,

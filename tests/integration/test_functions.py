@@ -127,6 +127,8 @@ def test_each_message_is_a_run_hub_or_no_hub(lab: Lab) -> None:
     lab.edgectl("deploy", lab.manifest("labels", LABELS))
     home = lab.rows("ps", "labels")[0]["node"]
     broker = lab.rows("ps", "site")[0]["node"]
+    log = "podman logs tutti-site_broker.1_r1 2>&1"
+    wait(lambda: "labels/print" in lab.run(broker, log), "the function to subscribe")
     lab.lab("kill", "hub")
 
     def publish(number: int) -> None:

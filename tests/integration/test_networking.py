@@ -137,7 +137,9 @@ def test_nobody_else_does(fleet):
     for node in (fleet.near, fleet.far):
         caller = f"reports/weekly@{node}"
         assert fleet.inside(node, caller, "getent hosts db || echo none") == "none"
-        for place in (address.split()[0], outside, *own):
+        # Every device uses the same subnet, so db's address may be the caller's too.
+        itself = fleet.inside(node, caller, "hostname -I").split()
+        for place in {address.split()[0], outside, *own} - set(itself):
             shown = f"[{place}]" if ":" in place else place
             assert fleet.asked(node, "reports/weekly", f"http://{shown}/") == REFUSED
 

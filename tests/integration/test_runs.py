@@ -41,8 +41,8 @@ def test_a_migration_runs_once_for_each_version(lab: Lab) -> None:
     lab.lab("kill", row["node"])
     lab.lab("boot", row["node"])
     lab.edgectl("deploy", job(lab, "migrate", f"{program}; echo new"))
-    said = lab.edgectl("logs", "migrate").stdout
-    assert "migrate/migrate@r2 1" in said
+    # After a slow boot the job has moved, and `logs` also asks its previous device.
+    assert "migrate/migrate@r2 1" in lab.edgectl("logs", "migrate", code=None).stdout
     lab.edgectl("delete", "migrate")
 
 

@@ -69,6 +69,7 @@ def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
     assert not kinds & {"dead", "takeover", "yielded", "moved"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ended", [0, 1])
 def test_liar_has_no_run_started_too_often(ended: int) -> None:
     """Whether it says that nothing is over or something, also around a power cut."""

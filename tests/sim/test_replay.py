@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from edge.sim import __main__ as sim
 
 
@@ -19,6 +21,7 @@ def test_same_seed_gives_the_same_trace_and_another_another() -> None:
     assert digest(8, "general") != first
 
 
+@pytest.mark.long
 def test_order_of_sets_changes_nothing() -> None:
     """Python orders strings in sets by a seed of each process."""
     one, other = (digest_with(hash_seed) for hash_seed in ("1", "2"))

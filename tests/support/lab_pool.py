@@ -14,8 +14,8 @@ from tests.support import labs, sites
 from tests.support.labs import Lab, wait
 
 GROUPS = (
-    ("test_networking", "test_functions", "test_passage"),
-    ("test_data", "test_apply"),
+    ("test_functions", "test_networking", "test_passage"),
+    ("test_apply", "test_data"),
     ("test_runs", "test_failover"),
     ("test_staged_deploy", "test_browser"),
     ("test_blue_green", "test_workloads", "test_host_access"),
@@ -23,8 +23,8 @@ GROUPS = (
 """The files that share one lab, in the order in which they run.
 
 They must ask for the same number of devices. Between two files, faults are healed and
-deployments are deleted. Revision numbers, events, volumes, labels and operators remain:
-a file that counts them goes first, and one that damages a device goes last.
+deployments are deleted. Revision numbers, events, volumes, labels and approvals remain:
+a file that depends on them goes first, and one that damages a device goes last.
 """
 
 
