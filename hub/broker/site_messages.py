@@ -24,7 +24,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.document_cache import SEPARATOR_BYTES, CachedDocument, DocumentCache, fit_in_bundle
 from hub.fleet.retained import RetainedMessage
 
-LARGE = 60
+LARGE_SITE = 60
 """Site size, in devices, above which the broker retains only the plan itself."""
 SURPLUS_MAX = 10
 """Documents that may stay retained with a plan although the device has them.
@@ -61,7 +61,7 @@ def plan_message(source: PlanDocuments, status: DeviceStatus, plan: Plan | None)
     candidates = status.filter_readable(_possibly_missing(source, plan, streams, has_digests))
     missing = tuple(messages.missing_documents(candidates, held))
     fitted = fit_in_bundle(iter(missing), len(signed_plan.envelope) + SEPARATOR_BYTES, 1)
-    is_retained = len(plan.members) <= LARGE and fitted == missing
+    is_retained = len(plan.members) <= LARGE_SITE and fitted == missing
     return RetainedMessage(
         topic=topic,
         documents=(*missing, signed_plan) if is_retained else (signed_plan,),

@@ -14,10 +14,10 @@ import pytest
 from edge.errors import ConfigError
 from hub.broker import child_process
 
-# Ignores SIGTERM and says when it does.
+# Prints a line once it ignores SIGTERM.
 IGNORES_SIGTERM = "import signal,time;signal.signal(15,signal.SIG_IGN);print(1,flush=True);"
 IGNORES_SIGTERM += "time.sleep(1000)"
-# Forgets the first SIGTERM, as Mosquitto does while it starts.
+# Ignores the first SIGTERM, as Mosquitto does while it starts.
 IGNORES_FIRST_SIGTERM = """
 import signal, time
 signal.signal(15, lambda *_: signal.signal(15, signal.SIG_DFL))
@@ -68,7 +68,7 @@ def test_account_must_exist_and_have_access_to_the_folder(account, mode, expecte
     above.mkdir(mode=0o700)
     try:
         above.chmod(mode)
-        can = os.geteuid() == 0  # who is not root stays who it is
+        can = os.geteuid() == 0  # only root can switch accounts
         assert child_process.can_use_account(account, above / "broker") is (expected and can)
     finally:
         above.rmdir()

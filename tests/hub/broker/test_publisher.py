@@ -125,7 +125,7 @@ async def test_clears_the_topics_of_a_revoked_device(folder: Path) -> None:
 async def test_resends_unretained_documents_to_a_reconnected_device(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(site_messages, "LARGE", 0)
+    monkeypatch.setattr(site_messages, "LARGE_SITE", 0)
     topic = f"{ROOT}/nodes/n1/plan"
     async with desks.open_desk(folder) as writer:
         await desks.founded(writer, N1, N2)

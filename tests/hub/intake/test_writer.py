@@ -145,7 +145,7 @@ async def test_failed_commit_reverts_the_state_and_can_be_retried(folder: Path) 
     async with desks.open_desk(folder) as writer:
         await desks.founded(writer, N1)
         desks.report(writer, N1)
-        store = writer.database._store  # noqa: SLF001 - the disk is what fails
+        store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -170,7 +170,7 @@ async def test_repeated_commit_failures_limit_database_reloads(folder: Path) -> 
     """Each failed change reloads the whole fleet, and the loops retry every second."""
     async with desks.open_desk(folder) as writer:
         await desks.founded(writer, N1)
-        store = writer.database._store  # noqa: SLF001 - the disk is what fails
+        store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit, documents, reads = store.commit, store.documents, []
 
         def full(_: WriteBatch) -> None:
@@ -198,7 +198,7 @@ async def test_reload_after_a_failed_commit_triggers_a_decision(folder: Path) ->
     async with desks.open_desk(folder) as writer:
         await start_rollout(writer)
         assert writer.state.rollout_states
-        store = writer.database._store  # noqa: SLF001 - the disk is what fails
+        store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -231,7 +231,7 @@ async def test_failed_flush_keeps_reports_and_events(folder: Path) -> None:
         await desks.founded(writer, N1)
         desks.report(writer, N1)
         writer.emit_event("kind", "subject", "text")
-        store = writer.database._store  # noqa: SLF001 - the disk is what fails
+        store = writer.database._store  # noqa: SLF001 - to simulate a disk failure
         commit = store.commit
 
         def full(batch: WriteBatch) -> None:
@@ -273,7 +273,7 @@ async def test_revocation_triggers_access_control_and_a_fleet_publish(folder: Pa
 async def test_beacon_sequence_continues_after_a_restart(folder: Path) -> None:
     """A device rejects a beacon with a lower number."""
     async with desks.open_desk(folder) as writer:
-        await writer.sign_beacon()  # nobody adopted it yet: it has nothing to say
+        await writer.sign_beacon()  # not adopted yet, so nothing is signed
         await desks.founded(writer)
         await writer.sign_beacon()
     async with desks.open_desk(folder, Clock(NOW + 60)) as again:

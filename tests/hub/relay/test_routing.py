@@ -29,7 +29,7 @@ def transport_packet(to):
 def router():
     """A router after a handshake with the session indexes ``one1`` and ``two1``."""
     fresh = PortRouter(keys=KEYS)
-    assert fresh.route(handshake(KEYS[1]), ONE) == ()  # nobody else was heard yet
+    assert fresh.route(handshake(KEYS[1]), ONE) == ()  # the other end is still unknown
     assert fresh.route(handshake(KEYS[0], number=b"two1"), OTHER) == (ONE,)
     answer = handshake(KEYS[1], routing.RESPONSE, b"one1", to=b"two1")
     assert fresh.route(answer, ONE) == (OTHER,)

@@ -125,7 +125,7 @@ def test_abort_returns_every_device_to_the_old_revision(seed: int, ticks: int) -
 
 
 @given(SEEDS)
-@example(109)  # all that are here have proved it when one is back
+@example(109)  # a device returns after all online ones have passed
 def test_pause_starts_no_further_update(seed: int) -> None:
     world = virtual_fleet.small(seed)
     world.step()

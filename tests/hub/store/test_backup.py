@@ -164,7 +164,7 @@ def test_restored_files_belong_to_the_owner_of_the_folder(database, target, tmp_
     """The unit already owns the folder, so systemd does not chown the files in it."""
     folder = tmp_path / "private"
     folder.mkdir(mode=0o700)
-    owner = NOBODY if os.geteuid() == 0 else os.geteuid()  # others give nothing away
+    owner = NOBODY if os.geteuid() == 0 else os.geteuid()  # only root can chown
     os.chown(folder, owner, -1)
     link = tmp_path / "tutti-hub"
     link.symlink_to(folder)

@@ -179,7 +179,7 @@ def test_lying_devices_pause_the_hub_at_most_once_an_hour_each(
             tracker.check_report(DocumentCache(), builders.report(device, held=newer), now)
         paused += REQUEST_TIMEOUT * tracker.is_active
         tracker.expire(DocumentCache(), ids, now + REQUEST_TIMEOUT)
-    # Of five liars each is asked, and doubted, in a minute of its own at worst.
+    # At worst, each of the five devices is asked and distrusted in a separate minute.
     assert paused <= REQUEST_TIMEOUT * len(DEVICES)
 
 

@@ -45,7 +45,7 @@ def test_latest_report_is_held_until_the_device_is_known() -> None:
     unknown.request_identity("n1", message(seq=1), LATER, NOW)
     newest = message(seq=2)
     unknown.request_identity("n1", newest, LATER + 60, NOW + 60)
-    assert unknown.waiting["n1"].until == LATER  # talking on wins no time
+    assert unknown.waiting["n1"].until == LATER  # a newer report does not extend the deadline
     assert unknown.mark_answered("n1", 0.0, is_known=True).report == newest
     assert unknown.request_identity("n1", newest, LATER, NOW)
 

@@ -12,22 +12,22 @@ from tests.node.failover import test_state_machine as t
 def claimed(version: int, **fields: Any) -> FailoverInput:
     """Return an input in which n2 claims the slot at a revision."""
     gossiped = {t.HOLDER: replace(t.claim(t.HOLDER, 1), version=version, **fields)}
-    return t.scene(t.view("alive", "alive", said=gossiped), versions={t.SLOT: 1})
+    return t.site_input(t.view("alive", "alive", gossiped=gossiped), versions={t.SLOT: 1})
 
 
 def test_takeover_uses_the_revision_that_the_owner_claimed() -> None:
     machine = t.failover()
     machine.step(claimed(2), 100.0)
-    dead = t.scene(t.view("dead", "alive"), versions={t.SLOT: 1})
+    dead = t.site_input(t.view("dead", "alive"), versions={t.SLOT: 1})
     outcome = t.after(machine, dead, 101.0, 110.0)
     assert outcome.owned == {t.SLOT: 2}
     assert outcome.versions == {t.SLOT: 2}
 
 
 def test_takeover_uses_the_planned_revision_without_a_claim() -> None:
-    dead = t.scene(t.view("dead", "alive"), versions={t.SLOT: 1})
+    dead = t.site_input(t.view("dead", "alive"), versions={t.SLOT: 1})
     assert t.after(t.failover(), dead, 100.0, 110.0).versions == {t.SLOT: 1}
-    silent = t.scene(t.view("dead", "alive"))
+    silent = t.site_input(t.view("dead", "alive"))
     assert t.after(t.failover(), silent, 100.0, 110.0).versions == {}
 
 
@@ -44,7 +44,7 @@ def test_prepared_claim_does_not_set_the_revision() -> None:
 
 
 def test_claim_has_the_running_revision() -> None:
-    mine = t.scene(t.view("alive"), assigned={t.SLOT: 1}, planned={})
+    mine = t.site_input(t.view("alive"), assigned={t.SLOT: 1}, planned={})
     for version, gossiped in ((7, 7), (0, 1)):
         own = {t.SLOT: replace(t.RUNS, version=version)}
         outcome = t.after(t.failover(), replace(mine, local=own), 100.0)

@@ -342,7 +342,7 @@ def test_new_holder_waits_one_lease_after_a_voter_change() -> None:
     leasing = LeaseManager(me="d-a", voter=Voter(me="d-a"))
     wanted = {SLOT: DesiredLease(term=3, lease=LEASE)}
     leasing.set_voters(voter_list(3, "d-a", "d-b"), 0.0)
-    leasing.step(wanted, frozenset(), LEASE)  # d-b says nothing, d-a promised itself
+    leasing.step(wanted, frozenset(), LEASE)  # only d-a itself grants
     leasing.set_voters(voter_list(4, "d-a"), LEASE + 1)
     leasing.step(wanted, frozenset(), LEASE + 1.1)
     assert leasing.held(LEASE + 1.1) == {}
