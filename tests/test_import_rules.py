@@ -14,19 +14,19 @@ PLANTED = {
     "Nothing imports the operator's tools": ("edge/names.py", "import edge.lab"),
     "Only the operator's tools import the hub": ("node/settings.py", "import hub"),
     "Only the operator's tools import the node": ("hub/settings.py", "import node"),
-    "The common language does not know the mesh": ("edge/names.py", "import netmesh"),
-    "Only shells touch clocks, files, sockets, tasks, logs and clients": (
+    "The shared core does not import the mesh": ("edge/names.py", "import netmesh"),
+    "Pure modules import no I/O": (
         "edge/trust/judge.py",
         "import time",
     ),
-    "No circle between files or folders": (
+    "No import cycles": (
         "edge/placement/filters.py",
         "import edge.placement.assignment",
     ),
-    "The floors of node": ("node/containers/vault.py", "import node.failover.claims"),
-    "The floors of hub": ("hub/fleet/devices.py", "import hub.store.state"),
-    "The floors of edgectl": ("edge/ctl/output/progress_bar.py", "import edge.ctl.fleet.fleet"),
-    "Every third-party library has one home": ("edge/topics.py", "import nacl"),
+    "The layers of node": ("node/containers/vault.py", "import node.failover.claims"),
+    "The layers of hub": ("hub/fleet/devices.py", "import hub.store.state"),
+    "The layers of edgectl": ("edge/ctl/output/progress_bar.py", "import edge.ctl.fleet.fleet"),
+    "Each library is imported only by its adapters": ("edge/topics.py", "import nacl"),
 }
 
 
