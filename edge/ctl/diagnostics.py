@@ -19,11 +19,12 @@ from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed, problem, warning
 from edge.documents import schemas
 from edge.documents.voices import PLAN_MEMBERS_MAX
-from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.placement.left_behind import LeftBehindVolume
 from edge.services import firewalls
 from edge.text_utils import join_some, pluralise
+from edge.units import DAY
 
 CERTIFICATE_EXPIRY_WARNING = 14 * DAY  # the hub renews long before this
 LISTED_MAX = 5
@@ -35,8 +36,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     now: float
     operator: str
     key_ends_at: float | None
-    """When this machine's operator key expires; None if the root key does not trust it.
-    """
+    """When this machine's operator key expires; None if the root key does not trust it."""
     certificate_ends_at: float | None = None
     hubs: tuple[HubRow, ...] = ()
     """The hub instances that share a database."""
@@ -70,9 +70,9 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """Deployment → why an unchanged next revision would be refused."""
 
 
-def run_checks(fleet: DoctorInput) -> tuple[Finding, ...]:
+def run_checks(snapshot: DoctorInput) -> tuple[Finding, ...]:
     """Return the findings of all checks, in the order in which to fix them."""
-    return tuple(finding for check in _CHECKS for finding in check(fleet))
+    return tuple(finding for check in _CHECKS for finding in check(snapshot))
 
 
 def _key(fleet: DoctorInput) -> Iterator[Finding]:

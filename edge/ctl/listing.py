@@ -78,7 +78,7 @@ class _ChangeLog(Generic[Row]):
     """Prints each row to stdout when it is new or changed."""
 
     def __init__(self, opts: GlobalOptions, listing: Listing[Row]) -> None:
-        self._chosen = opts
+        self._opts = opts
         self._listing = listing
         self._seen: dict[object, object] | None = None
 
@@ -88,12 +88,12 @@ class _ChangeLog(Generic[Row]):
         after = {key: self._stable_fields(row) for key, row in known.items()}
         changed, removed = diff_keys(self._seen or {}, after)
         titles, *lines = listing.table(rows).split("\n")
-        if self._seen is None and not self._chosen.is_json:
+        if self._seen is None and not self._opts.is_json:
             terminal.print_data(titles)
         line_by_key = dict(zip(map(self._key, rows), lines, strict=True))
         for key in changed:
-            data = self._chosen.format_line(listing.data(known[key]))
-            terminal.print_data(data if self._chosen.is_json else line_by_key[key])
+            data = self._opts.format_line(listing.data(known[key]))
+            terminal.print_data(data if self._opts.is_json else line_by_key[key])
         for key in removed:
             terminal.print_message(f"{key} was removed")
         self._seen = after

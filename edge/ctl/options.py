@@ -5,10 +5,12 @@
 
 import functools
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Concatenate, NamedTuple, ParamSpec
 
 import click
+
+from edge.ctl.output import terminal
 
 Arguments = ParamSpec("Arguments")
 
@@ -39,6 +41,18 @@ class GlobalOptions(NamedTuple):
 
         is_yaml = self.output == YAML
         return tables.to_yaml(value) if is_yaml else tables.to_json(value)
+
+    def print_result(self, data: object, text: str) -> None:
+        """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else ``text``."""
+        terminal.print_data(self.format_data(data) if self.is_json else text)
+
+    def print_table(
+        self, data: object, titles: Sequence[str], rows: Iterable[Sequence[str]]
+    ) -> None:
+        """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else a table."""
+        from edge.ctl.output import tables
+
+        self.print_result(data, tables.format_table(titles, rows))
 
     def format_line(self, value: object) -> str:
         """Format one item of a stream on one line; in YAML, as a list item."""
@@ -125,6 +139,20 @@ def completer(kind: str) -> Callable[..., list[str]]:
 
 
 COMPLETE_NODES, COMPLETE_DEPLOYMENTS = completer("nodes"), completer("deployments")
+output_option = click.option(
+    "-o",
+    "--output",
+    "output_as",
+    type=click.Choice([TABLE, WIDE, JSON, YAML]),
+    help="Output format.",
+)
+context_option = click.option(
+    "--context",
+    "context_name",
+    metavar="NAME",
+    shell_complete=completer("contexts"),
+    help="Context (fleet) to use.",
+)
 
 
 def with_global_options(
@@ -148,28 +176,6 @@ def with_global_options(
         return command(opts, *args, **kwargs)
 
     return run
-
-
-def output_option(command: Callable[..., Any]) -> Callable[..., None]:
-    """Add ``-o``."""
-    return click.option(
-        "-o",
-        "--output",
-        "output_as",
-        type=click.Choice([TABLE, WIDE, JSON, YAML]),
-        help="Output format.",
-    )(command)
-
-
-def context_option(command: Callable[..., Any]) -> Callable[..., None]:
-    """Add ``--context``."""
-    return click.option(
-        "--context",
-        "context_name",
-        metavar="NAME",
-        shell_complete=completer("contexts"),
-        help="Context (fleet) to use.",
-    )(command)
 
 
 def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:

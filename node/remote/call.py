@@ -67,8 +67,7 @@ class HandlerSpec:
 
     serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
     targets_container: bool = True
-    """Whether the body names a replica, whose container must be in the operator's
-    scope.
+    """Whether the body names a replica, whose container must be in the operator's scope.
 
     Calls about the device itself need an unscoped operator.
     """
@@ -124,7 +123,7 @@ def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, 
         each
         for each in assigned_replicas(context)
         if each.deployment == volume.deployment
-        and any(one.source == volume.volume for one in each.workload.volumes)
+        and any(mount.source == volume.volume for mount in each.workload.volumes)
     )
 
 

@@ -44,8 +44,8 @@ async def send_archive(files: ContainerFiles, path: str, stream: CallStream) -> 
 async def copy_in(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the container."""
     files = _files(call)
-    landing, folder = await files.resolve_target(call.decode_body(CopyInRequest).path)
-    await stream.send(msgspec.json.encode(landing))
+    target, folder = await files.resolve_target(call.decode_body(CopyInRequest).path)
+    await stream.send(msgspec.json.encode(target))
     staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
     if not await _run(call, MKDIR_SCRIPT, staging):
         await files.write(folder, receive_archive(stream))

@@ -46,7 +46,7 @@ class PendingCall:
     """The operator's ephemeral public key."""
     own_key: str
     """This device's ephemeral public key, which the command must quote."""
-    line: CallChannel
+    channel: CallChannel
     expires_at: float
 
 
@@ -103,7 +103,7 @@ class CallDispatcher:
         self.pending[frame.call] = PendingCall(
             operator=operator,
             own_key=ephemeral.public,
-            line=CallChannel(key=ephemeral.shared_key(operator), is_device=True),
+            channel=CallChannel(key=ephemeral.shared_key(operator), is_device=True),
             expires_at=now + COMMAND_TIMEOUT,
         )
         answer = CallFrame(call=frame.call, kind=frames.INTRODUCTION, content=content)
@@ -122,7 +122,7 @@ class CallDispatcher:
             del self.pending[frame.call]
             raise TrustError("expired", "cannot run the command: its handshake expired")
         try:
-            data = pending.line.open(frame.content)  # a forged frame leaves it pending
+            data = pending.channel.open(frame.content)  # a forged frame leaves it pending
         except WireError:
             self._send_unknown(frame.call)  # or its command was lost
             raise
@@ -133,7 +133,7 @@ class CallDispatcher:
         async def publish(part: bytes) -> bool:
             return await self._send(CallFrame(call=frame.call, kind=frames.SEALED, content=part))
 
-        active = ActiveCall(stream=CallStream(pending.line, publish), last_frame_at=self.clock())
+        active = ActiveCall(stream=CallStream(pending.channel, publish), last_frame_at=self.clock())
         is_full = len(self.active) >= CALLS_MAX
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)

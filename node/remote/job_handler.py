@@ -103,10 +103,10 @@ class _Output:
             for each in agent.observed.containers
             if each.attempt is not None and each.attempt.run == self._run
         ]
-        shelf = LogCatalog(
+        catalog = LogCatalog(
             containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs
         )
-        for source in shelf.find(own[0].slot) if own else ():
+        for source in catalog.find(own[0].slot) if own else ():
             log = source.open()
             log.skip_before(int(self._started_at * NANOS_PER_SECOND))
             return log

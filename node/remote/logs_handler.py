@@ -19,10 +19,10 @@ async def serve_device_logs(call: RemoteCall, stream: CallStream) -> None:
 
 async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStream) -> None:
     agent = call.context.agent
-    shelf = LogCatalog(
+    catalog = LogCatalog(
         containers=lambda: agent.observed.containers,
         journal=agent.journal,
         store=await call.context.runtime.image_folder(),
         folders=call.context.host.logs,
     )
-    await streaming.serve(request, shelf, agent.device.clock, stream.send)
+    await streaming.serve(request, catalog, agent.device.clock, stream.send)

@@ -58,7 +58,7 @@ def _targets(
     for port in (each.port for each in service.serves if each.protocol == TCP):
         key = f"{service.address} . {TCP} . {port}"
         entries = table["replicas"].items()
-        near = [value for place, value in entries if place.startswith(f"{key} . ")]
+        near = [value for map_key, value in entries if map_key.startswith(f"{key} . ")]
         if not near and key in table["elsewhere"]:
             yield ConnectionAttempt(port=port, address=service.address)
         for value in near:
@@ -114,10 +114,4 @@ async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:
             problem = "refused"
         except OSError as error:
             problem = os.strerror(error.errno) if error.errno else str(error)
-    return ConnectionAttempt(
-        port=attempt.port,
-        address=attempt.address,
-        node=attempt.node,
-        seconds=seconds,
-        problem=problem,
-    )
+    return msgspec.structs.replace(attempt, seconds=seconds, problem=problem)

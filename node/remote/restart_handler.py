@@ -1,8 +1,7 @@
 """Handles ``restart``: stops a container and waits for the daemon to start it.
 
-The reconcile loop notices the exit and starts the container as after any other, with
-its lease, its secrets and its neighbours' permit. So a restart needs no logic of its
-own.
+The reconcile loop notices the exit and starts the container as after any other exit, with its
+lease, its secrets and its neighbours' update permit. So a restart needs no logic of its own.
 """
 
 import asyncio

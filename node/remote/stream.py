@@ -30,9 +30,9 @@ class CallStream:
 
     def __init__(self, sealed: CallChannel, publish: Publish) -> None:
         """Encrypt with ``sealed`` and send through ``publish``."""
-        self._line = sealed
+        self._channel = sealed
         self._publish = publish
-        self._pieces: deque[bytes | None] = deque()
+        self._chunks: deque[bytes | None] = deque()
         self._arrived = asyncio.Event()
         self._has_credit = asyncio.Event()
         self._send_lock = asyncio.Lock()  # numbered frames must be sent in order
@@ -42,40 +42,40 @@ class CallStream:
 
         Raises `Unreachable` if the hub cannot be reached, which ends the call.
         """
-        for piece in channel.split_chunks(content):
-            while not await self._try_send(piece):
+        for chunk in channel.split_chunks(content):
+            while not await self._try_send(chunk):
                 await self._has_credit.wait()
 
     async def take(self) -> bytes | None:
-        """Return the next piece from the operator, None when no more will come."""
-        while not self._pieces:
+        """Return the next chunk from the operator, None when no more will come."""
+        while not self._chunks:
             self._arrived.clear()
             await self._arrived.wait()
-        piece = self._pieces[0]
-        if piece is None:
+        chunk = self._chunks[0]
+        if chunk is None:
             return None
-        self._pieces.popleft()
+        self._chunks.popleft()
         async with self._send_lock:
-            if credit := self._line.consume(piece):
+            if credit := self._channel.consume(chunk):
                 await self._send_frame(credit)
-        return piece
+        return chunk
 
     async def end(self, result: CallEnd) -> None:
         """Send the result of the call; nothing can be sent afterwards."""
         async with self._send_lock:
-            await self._send_frame(self._line.encode_end(result))
+            await self._send_frame(self._channel.encode_end(result))
 
     def receive(self, part: bytes) -> CallEnd | None:
         """Handle an encrypted frame; return it if it ends the call.
 
         Raises `WireError` for a frame that breaks the call.
         """
-        message = self._line.receive(part)
+        message = self._channel.receive(part)
         match message:
             case DataChunk(content):
-                self._pieces.append(content)
+                self._chunks.append(content)
             case channel.EndOfStream():
-                self._pieces.append(None)
+                self._chunks.append(None)
             case channel.CreditGranted():
                 self._has_credit.set()
             case CallEnd():
@@ -85,12 +85,12 @@ class CallStream:
         self._arrived.set()
         return None
 
-    async def _try_send(self, piece: bytes) -> bool:
+    async def _try_send(self, chunk: bytes) -> bool:
         async with self._send_lock:
-            if not self._line.can_send(piece):
+            if not self._channel.can_send(chunk):
                 self._has_credit.clear()
                 return False
-            await self._send_frame(self._line.encode_chunk(piece))
+            await self._send_frame(self._channel.encode_chunk(chunk))
             return True
 
     async def _send_frame(self, part: bytes) -> None:

@@ -55,7 +55,7 @@ def socket_path() -> str:
 
 
 def run(arguments: Sequence[str]) -> None:
-    """Run a command on the server and exit with its code; return if that cannot be."""
+    """Run a command on the server and exit with its code; return if no server accepts it."""
     streams = sys.stdin, sys.stdout, sys.stderr
     if not arguments or arguments[0] not in COMMANDS or None in streams:
         return

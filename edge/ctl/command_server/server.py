@@ -23,6 +23,7 @@ from edge.ctl.command_server import client
 from edge.ctl.home import agent
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError
+from edge.units import MIB
 
 COMMANDS = ("deploy", "describe", "plan", "show", "why")
 PRELOADED_MODULES = (
@@ -36,7 +37,7 @@ AGENT_CHECK_INTERVAL = 60.0
 """Seconds between checks that the key agent is still running."""
 REQUEST_TIMEOUT = 5.0  # seconds
 EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
-REQUEST_MAX = 4 << 20
+REQUEST_MAX = 4 * MIB
 """Bytes; Linux limits arguments and environment to about 2 MiB."""
 STREAMS = 3
 
@@ -71,20 +72,17 @@ def stop() -> None:
 
 def parse_request(data: bytes) -> CommandRequest:
     """Parse a request from `client`; raise `ValueError` if it is malformed."""
-    fingerprint, umask, first, second, third, count, *rest = data.split(b"\0")
+    fingerprint, umask, stdin, stdout, stderr, count, *rest = data.split(b"\0")
     size = int(count)
     return CommandRequest(
         fingerprint=os.fsdecode(fingerprint),
         umask=int(umask),
-        streams=tuple(each.decode() for each in (first, second, third)),
+        streams=tuple(each.decode() for each in (stdin, stdout, stderr)),
         arguments=tuple(map(os.fsdecode, rest[:size])),
-        environment=dict(_pair(each) for each in rest[size:]),
+        environment={
+            key: value for key, _, value in (each.partition(b"=") for each in rest[size:])
+        },
     )
-
-
-def _pair(entry: bytes) -> tuple[bytes, bytes]:
-    key, _, value = entry.partition(b"=")
-    return key, value
 
 
 def main(arguments: list[str]) -> None:
@@ -120,18 +118,13 @@ def _serve(listener: socket.socket) -> None:
 
 def _module_mtimes(known: dict[str, int] | None = None) -> dict[str, int]:
     """Return the modification time of each imported file."""
-    names = known or {
-        str(each.__file__): 0 for each in list(sys.modules.values()) if _has_file(each)
-    }
+    paths = (getattr(module, "__file__", None) for module in list(sys.modules.values()))
+    names = known or [path for path in paths if isinstance(path, str)]
     mtimes = {}
     for name in names:
         with suppress(OSError):
             mtimes[name] = Path(name).stat().st_mtime_ns
     return mtimes
-
-
-def _has_file(module: object) -> bool:
-    return isinstance(getattr(module, "__file__", None), str)
 
 
 def _handle_connection(peer: socket.socket) -> None:
@@ -202,13 +195,11 @@ def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
     os.environb.update(request.environment)
     time.tzset()
     sys.argv = ["edgectl", *request.arguments]
-    first, second, third = request.streams
-    sys.stdin = _stream(0, "r", first)
-    sys.stdout, sys.stderr = _stream(1, "w", second), _stream(2, "w", third)
+    sys.stdin, sys.stdout, sys.stderr = map(_open_stream, range(STREAMS), "rww", request.streams)
     startup.run_command()
 
 
-def _stream(number: int, mode: str, codec: str) -> TextIO:
+def _open_stream(number: int, mode: str, codec: str) -> TextIO:
     """Open a standard stream the way Python does at startup."""
     encoding, errors = codec.split()
     has_lines = number == STREAMS - 1 or os.isatty(number)

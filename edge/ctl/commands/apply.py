@@ -13,7 +13,7 @@ from edge.ctl.deploy import data_warnings, evictions, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
 
@@ -29,8 +29,8 @@ from edge.errors import ConfigError
 )
 @EXIT_CODE_OPTION
 @with_global_options
-def apply(  # noqa: PLR0913 - its options
-    chosen: GlobalOptions,
+def apply(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
     *,
     folder: Path,
     prune: bool,
@@ -47,13 +47,13 @@ def apply(  # noqa: PLR0913 - its options
     longer in FOLDER are deleted.
     """
     manifest_folder = read_folder(folder)
-    with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
-        opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version))
-        change = changeset.compute_changes(opened, manifest_folder, is_pruned=prune, is_yes=yes)
+    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
+        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
+        change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))
-        fleet = opened.context.fleet
+        fleet_name = fleet.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
-            raise ConfigError(f"cannot apply {folder} to fleet {fleet!r}: {why}")
+            raise ConfigError(f"cannot apply {folder} to fleet {fleet_name!r}: {why}")
         for draft in change.changed_drafts:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge"
@@ -62,12 +62,12 @@ def apply(  # noqa: PLR0913 - its options
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")
-        for warning in evictions.label_eviction_warnings(opened, change.nodes):
+        for warning in evictions.label_eviction_warnings(fleet, change.nodes):
             terminal.print_message(f"warning: {warning}")
-        changeset.confirm(change, fleet, is_yes=yes)
-        changeset.submit_changes(opened, change, timeout)
+        changeset.confirm(change, fleet_name, is_yes=yes)
+        changeset.submit_changes(fleet, change, timeout)
         changeset.watch_deployments(
-            opened, change.changed_drafts, timeout, allow_unplaced=allow_unplaced
+            fleet, change.changed_drafts, timeout, allow_unplaced=allow_unplaced
         )
     exit_if_changed(is_test=is_test, is_changed=bool(change.count))
 
@@ -75,17 +75,16 @@ def apply(  # noqa: PLR0913 - its options
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @with_global_options
-def pin(chosen: GlobalOptions, folder: Path) -> None:
+def pin(opts: GlobalOptions, folder: Path) -> None:
     """Pin FOLDER's images to the digests that are healthy in staging.
 
     The digests are written to images.lock. Staging is the folder that images_from names
     in fleet.toml, and --context selects its fleet. Nothing is deployed until you run
     `edgectl apply FOLDER`.
     """
-    with open_fleet(chosen.context) as opened:
-        digests = promotion.pin_images(opened, folder)
-    listed = tables.format_table(("IMAGE", "DIGEST"), sorted(digests.items()))
-    terminal.print_data(chosen.format_data(digests) if chosen.is_json else listed)
+    with open_fleet(opts.context) as fleet:
+        digests = promotion.pin_images(fleet, folder)
+    opts.print_table(digests, ("IMAGE", "DIGEST"), sorted(digests.items()))
     terminal.print_message(f"to deploy these, run `edgectl apply {shlex.quote(str(folder))}`")
 
 
@@ -97,13 +96,11 @@ def pin(chosen: GlobalOptions, folder: Path) -> None:
     help="Write the manifest and its files to this folder.",
 )
 @with_global_options
-def show(chosen: GlobalOptions, name: str, into: Path | None) -> None:
+def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch("deployment/")
-        opened.print_warnings()
-        deployment = opened.ledger.deployments.get(name)
+    with open_fleet(opts.context) as fleet:
+        fleet.refresh("deployment/")
+        deployment = fleet.ledger.deployments.get(name)
     if deployment is None:
         problem = f"cannot show {name!r}: there is no such deployment"
         raise not_found(f"{problem}; see `edgectl get deployments`")

@@ -62,14 +62,12 @@ def support(opts: GlobalOptions, path: Path | None, nodes: tuple[str, ...]) -> N
     with open_fleet(opts.context) as fleet:
         contents = dict(_render((*_local_files(fleet, opts), *_hub_files(fleet, nodes))))
         now = fleet.now()
-        stamp = tables.format_time(now).translate({45: None, 58: None, 32: "-"})
+        stamp = tables.format_time(now).translate(str.maketrans(" ", "-", "-:"))
         name = f"tutti-support-{fleet.context.fleet}-{stamp}"
     path = path or Path(f"{name}.tar.gz")
     files.create(path, _pack(name, contents, int(now)))
-    if opts.is_json:
-        terminal.print_data(opts.format_data({"file": str(path), "contents": list(contents)}))
-    else:
-        terminal.print_data(contents[CONTENTS_FILE])
+    opts.print_result({"file": str(path), "contents": list(contents)}, contents[CONTENTS_FILE])
+    if not opts.is_json:
         terminal.print_message(f"wrote {path}; review it before sharing")
 
 
@@ -108,7 +106,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         return fleet.ledger.deployments
 
     hub = fleet.hub
-    for name, what, ask in (
+    for name, description, collect in (
         ("hub.json", "the hub's identity and version", hub_info),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
         ("replicas.json", "replicas: placement, state, reasons", hub.replicas),
@@ -123,7 +121,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
             lambda: fanout.describe_devices(fleet, nodes),
         ),
     ):
-        yield BundleFile(name=name, description=what, collect=ask)
+        yield BundleFile(name=name, description=description, collect=collect)
 
 
 def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:

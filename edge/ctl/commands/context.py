@@ -33,14 +33,11 @@ def list_contexts(opts: GlobalOptions) -> None:
         {"name": name, "current": name == stored.current, "fleet": each.fleet, "hub": each.hub}
         for name, each in sorted(stored.contexts.items())
     ]
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-        return
     lines = (
         ("*" if name == stored.current else "", name, each.fleet, each.hub)
         for name, each in sorted(stored.contexts.items())
     )
-    terminal.print_data(tables.format_table(("", "NAME", "FLEET", "HUB"), lines))
+    opts.print_table(rows, ("", "NAME", "FLEET", "HUB"), lines)
 
 
 @context.command()

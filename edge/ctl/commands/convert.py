@@ -15,15 +15,15 @@ from edge.ctl.output import terminal, toml
 @click.argument("file", type=click.Path(path_type=Path))
 @with_compose_options
 @with_global_options
-def convert(chosen: GlobalOptions, *, file: Path, picked: ComposeOptions) -> None:
+def convert(opts: GlobalOptions, *, file: Path, picked: ComposeOptions) -> None:
     """Convert the Compose file FILE and print the manifest.
 
     Ignored keys and differences in behaviour are reported on stderr. No fleet is
     needed.
     """
     result = manifests.convert_compose(file, picked)
-    if chosen.is_json:
-        terminal.print_data(chosen.format_data(result.content))
+    if opts.is_json:
+        terminal.print_data(opts.format_data(result.content))
     else:
         terminal.print_data(toml.format_manifest(result.content).rstrip())
     for notice in result.notices:

@@ -6,12 +6,12 @@ from edge import units
 from edge.api.cost import CostRow, Costs, WorkloadCost
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 
-MONTH = 30 * 24 * 3600.0
-PROJECTION_MIN_SECONDS = 600.0
-"""The least data to project from: a device's first minutes are not typical."""
+MONTH = 30 * units.DAY
+PROJECTION_MIN_SECONDS = 10 * units.MINUTE
+"""The shortest measurement to extrapolate from: a device's first minutes are not typical."""
 TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
 
@@ -31,13 +31,11 @@ def cost(opts: GlobalOptions, node: str) -> None:
             raise not_found(f"{problem}; see `edgectl get nodes`")
         now = fleet.now()
     rows = [each for each in costs.nodes if node in {"", each.node}]
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-    elif node:
-        terminal.print_data(_format_device(rows[0], costs, now))
+    if node:
+        opts.print_result(rows, _format_device(rows[0], costs, now))
     else:
         lines = [(row.node, row.site, *_cells(row, row.measured_for)) for row in rows]
-        terminal.print_data(tables.format_table(("NODE", "SITE", *TITLES), lines))
+        opts.print_table(rows, ("NODE", "SITE", *TITLES), lines)
 
 
 def _format_device(row: CostRow, costs: Costs, now: float) -> str:
@@ -70,8 +68,6 @@ def _cells(cost: CostRow | WorkloadCost, measured_for: float) -> tuple[str, ...]
 
 def _monthly(size: float, measured_for: float) -> str:
     """Project a size to a month; "" if the measurement is too short."""
-    return (
-        units.format_size(size * MONTH / measured_for)
-        if measured_for >= PROJECTION_MIN_SECONDS
-        else ""
-    )
+    if measured_for < PROJECTION_MIN_SECONDS:
+        return ""
+    return units.format_size(size * MONTH / measured_for)

@@ -58,10 +58,9 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[CallStrea
     """Open the stream of a copy; also return the remote side's name for messages."""
     if name.startswith(volumes.PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.parse_reference(name)
-        node = (
-            node
-            or volumes.find_volume(volumes.list_volumes(fleet, (), has_sizes=False), volume).node
-        )
+        if not node:
+            listing = volumes.list_volumes(fleet, (), has_sizes=False)
+            node = volumes.find_volume(listing, volume).node
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.call(fleet, node, call, copy), f"{volume.title} on {node}"
@@ -78,8 +77,7 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     with stream:
         for skipped in archive.unpack(stream, destination):
             terminal.print_message(f"skipped {skipped}")
-        while stream.take() is not None:
-            pass  # padding of the last tar block
+        stream.wait_for_end()  # skips the padding of the last tar block
     terminal.print_message(f"copied {path} of {remote_name} to {destination}")
 
 
@@ -87,12 +85,11 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
     source = Path(source_text)
     stream, remote_name = _call(fleet, remote, path, is_in=True)
     with stream:
-        landing = bodies.decode_body(stream.take() or b"", CopyTarget)
-        name = source.resolve().name if landing.is_folder else PurePosixPath(path).name
-        if source_text.endswith(CONTENTS_SUFFIXES) and landing.is_folder:
+        target = bodies.decode_body(stream.take() or b"", CopyTarget)
+        name = source.resolve().name if target.is_folder else PurePosixPath(path).name
+        if source_text.endswith(CONTENTS_SUFFIXES) and target.is_folder:
             name = "."
         archive.pack(source, name, stream)
         stream.finish()
-        while stream.take() is not None:
-            pass
+        stream.wait_for_end()
     terminal.print_message(f"copied {source} to {path} of {remote_name}")

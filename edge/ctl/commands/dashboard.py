@@ -11,15 +11,15 @@ from edge import files
 from edge.api.links import LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import LIFETIME, GlobalOptions, with_global_options
-from edge.ctl.output import terminal
+from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
+from edge.units import DAY
 
 NOT_FOUND = 404
 DISPLAY_VARIABLES = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """Without one of these, only a text browser could start, taking over the terminal."""
 VIEW_BY_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 """The kind of a link → the pages that it shows."""
-DAY = 24 * 3600.0
 DEFAULT_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
@@ -69,17 +69,12 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 @with_global_options
 def list_links(opts: GlobalOptions) -> None:
     """List the wall and phone links."""
-    from edge.ctl.output import tables
-
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.links()
-    if opts.is_json:
-        terminal.print_data(opts.format_data(links))
-        return
     rows = (
         (each.name, each.shows, each.operator, tables.format_time(each.ends_at)) for each in links
     )
-    terminal.print_data(tables.format_table(("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows))
+    opts.print_table(links, ("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows)
 
 
 @dashboard.command()
@@ -94,14 +89,11 @@ def revoke(opts: GlobalOptions, name: str) -> None:
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a link on the hub and print it."""
-    from edge.ctl.output import tables
-
     request = LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts)
     link = fleet.hub.create_link(request)
+    opts.print_result(link, link.url)
     if opts.is_json:
-        terminal.print_data(opts.format_data(link))
         return
-    terminal.print_data(link.url)
     until = f"valid until {tables.format_time(link.ends_at)}"
     terminal.print_message(f"{until}; to revoke it: edgectl dashboard revoke {name}")
 
@@ -114,7 +106,7 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
         if link_file is not None:
             files.write(link_file, f"{link}\n".encode())
 
-    _check(fleet)
+    _check_and_unlock(fleet)
     opens = opens and any(os.environ.get(each) for each in DISPLAY_VARIABLES)
     allowed_uid = os.getuid() if opens else None
     proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
@@ -126,7 +118,7 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
         proxy.serve_forever()
 
 
-def _check(fleet: Fleet) -> None:
+def _check_and_unlock(fleet: Fleet) -> None:
     """Check that the hub has a dashboard, and unlock the key: threads cannot prompt."""
     _ = fleet.operator  # unlocked from here on
     try:

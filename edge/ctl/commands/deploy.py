@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 )
 @with_compose_options
 @with_global_options
-def deploy(  # noqa: PLR0913 - its options
-    chosen: GlobalOptions,
+def deploy(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
     *,
     file: Path,
     picked: "ComposeOptions",
@@ -54,36 +54,36 @@ def deploy(  # noqa: PLR0913 - its options
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    begun = prefetch.start_for_deploy(chosen.context)
+    begun = prefetch.start_for_deploy(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 
-    with open_fleet(chosen.context) as opened:
-        opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version), begun=begun)
+    with open_fleet(opts.context) as fleet:
+        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version), begun=begun)
         from edge.ctl.deploy import manifests, submission
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
-            folder.check_single_deploy(file, opened.context.fleet)
-        draft = manifests.draft_from_file(opened, file, picked, is_dry=False, is_yes=yes)
+            folder.check_single_deploy(file, fleet.context.fleet)
+        draft = manifests.draft_from_file(fleet, file, picked, is_dry=False, is_yes=yes)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
         submission.confirm_data_location(draft, is_yes=yes, advice="choose one with --on NODE")
         submission.confirm(draft, is_yes=yes)
-        submission.submit_draft(opened, draft)
+        submission.submit_draft(fleet, draft)
         deployment = draft.deployment
         from edge.ctl.deploy import watch
 
         status = watch.wait_until_deployed(
-            opened, deployment, timeout, allow_unplaced=allow_unplaced
+            fleet, deployment, timeout, allow_unplaced=allow_unplaced
         )
-    if chosen.is_json:
+    if opts.is_json:
         from edge.ctl.output import tables
 
         rows = [tables.replica_data(row) for row in status.replicas]
         result = {"name": deployment.name, "version": deployment.version, "replicas": rows}
-        terminal.print_data(chosen.format_data(result))
+        terminal.print_data(opts.format_data(result))
 
 
 @click.command()
@@ -91,7 +91,7 @@ def deploy(  # noqa: PLR0913 - its options
 @click.option("--timeout", type=DURATION, default=120.0, help="How long to watch.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_global_options
-def delete(chosen: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
+def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.
 
     On a terminal, it shows the effects and asks for confirmation first.
@@ -101,21 +101,19 @@ def delete(chosen: GlobalOptions, name: str, *, timeout: float, yes: bool) -> No
     from edge.ctl.output.exits import not_found
     from edge.ctl.rollout import drain_status
 
-    with open_fleet(chosen.context) as opened:
-        opened.sync_trust()
-        opened.fetch("deployment/")
-        opened.print_warnings()
-        deployments = opened.ledger.deployments
+    with open_fleet(opts.context) as fleet:
+        fleet.refresh("deployment/")
+        deployments = fleet.ledger.deployments
         before = deployments.get(name)
         if before is None:
             problem = f"cannot delete {name!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
-        effects = drain_status.describe_deletion(before, opened.hub.replicas(name))
+        effects = drain_status.describe_deletion(before, fleet.hub.replicas(name))
         for line in (*effects, *network_policy.calls_lost_by_delete(deployments, name)):
             terminal.print_message(f"  {line}")
         if not yes and sys.stdin.isatty():
             click.confirm(f"Delete {name}?", abort=True, err=True)
-        tombstone = opened.tombstone(name)
-        opened.submit(tombstone)
-        watch.wait_until_deleted(opened.hub, name, tombstone.version, timeout)
+        tombstone = fleet.tombstone(name)
+        fleet.submit(tombstone)
+        watch.wait_until_deleted(fleet.hub, name, tombstone.version, timeout)
     terminal.print_message(f"{name}: deleted")

@@ -36,11 +36,8 @@ def node(opts: GlobalOptions, name: str) -> None:
         if not matches:
             raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
         replicas = [row for row in fleet.hub.replicas() if row.node == name]
-    if opts.is_json:
-        runs = [tables.replica_data(row) for row in replicas]
-        terminal.print_data(opts.format_data({"node": matches[0], "replicas": runs}))
-    else:
-        terminal.print_data(_format_node(matches[0], replicas, time.time()))
+    data = {"node": matches[0], "replicas": [tables.replica_data(row) for row in replicas]}
+    opts.print_result(data, _format_node(matches[0], replicas, time.time()))
 
 
 @describe.command()
@@ -49,13 +46,7 @@ def node(opts: GlobalOptions, name: str) -> None:
 def deployment(opts: GlobalOptions, name: str) -> None:
     """Show the configuration and status of deployment NAME."""
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch(f"deployment/{name}")
-        fleet.print_warnings()
-        signed = fleet.ledger.deployments.get(name)
-        if signed is None:
-            problem = f"cannot find deployment {name!r}"
-            raise not_found(f"{problem}; see `edgectl get deployments`")
+        signed = fleet.require_deployment(name)
         status, _ = fleet.hub.status(name)
         assert status is not None  # noqa: S101 - None needs an ETag
         keys = fleet.ledger.signed.get(signed.stream, frozenset())
@@ -103,6 +94,7 @@ def _pairs(*pairs: tuple[str, str]) -> Iterable[str]:
 
 def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
     seen = f"{tables.format_age(row.last_seen, now)} ago" if row.last_seen else "never"
+    approval = "by its token, without secrets" if row.approved else "not yet"
     pairs = [
         ("name", row.name),
         ("id", row.id),
@@ -110,7 +102,7 @@ def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
         ("site", row.site),
         ("labels", tables.format_labels(row.labels)),
         ("scheduling", row.scheduling),
-        ("approved", "by an operator" if row.node_version else _by_token(row)),
+        ("approved", "by an operator" if row.node_version else approval),
         ("join token", row.voucher),
         ("address", row.address),
         ("last seen", seen),
@@ -123,7 +115,3 @@ def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
     if replicas:
         lines += ["", tables.format_replicas(replicas, now)]
     return "\n".join(lines)
-
-
-def _by_token(row: NodeRow) -> str:
-    return "by its token, without secrets" if row.approved else "not yet"

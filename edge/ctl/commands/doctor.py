@@ -14,7 +14,7 @@ from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.home import contexts, keys
 from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, with_global_options
-from edge.ctl.output import findings, terminal
+from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
@@ -30,21 +30,18 @@ MQTT_PORT = 8883
 @click.command()
 @click.option("--broker", is_flag=True, help="Also test the MQTT broker (takes a few seconds).")
 @with_global_options
-def doctor(chosen: GlobalOptions, *, broker: bool) -> None:
+def doctor(opts: GlobalOptions, *, broker: bool) -> None:
     """Check the fleet for problems and suggest fixes. Exits with 1 on a problem."""
-    results = diagnose(chosen, with_broker=broker)
-    terminal.print_data(
-        chosen.format_data(results) if chosen.is_json else findings.format_findings(results)
-    )
-    count = findings.count_problems(results)
-    if count:
+    results = diagnose(opts, with_broker=broker)
+    opts.print_result(results, findings.format_findings(results))
+    if count := findings.count_problems(results):
         raise CommandExit(ExitCode.FAILURE, f"doctor found {pluralise(count, 'problem')}")
 
 
-def diagnose(chosen: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding, ...]:
+def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding, ...]:
     """Run the checks, stopping early if the context or the hub is unusable."""
     try:
-        name, context = contexts.get(chosen.context)
+        name, context = contexts.get(opts.context)
         fleet = open_fleet(name)
     except EdgeError as error:
         advice = diagnostics.extract_advice(str(error), "edgectl context list")
@@ -54,8 +51,7 @@ def diagnose(chosen: GlobalOptions, *, with_broker: bool = False) -> tuple[Findi
         try:
             snapshot = _collect(fleet)
         except EdgeError as error:
-            advice = _advice(error)
-            return (context_ok, findings.problem("hub", str(error), advice))
+            return (context_ok, findings.problem("hub", str(error), _advice(error)))
         hub = findings.passed("hub", f"{fleet.hub.address} answers")
         broker = _test_broker(fleet) if with_broker else ()
         return (context_ok, hub, *diagnostics.run_checks(snapshot), *broker)

@@ -30,8 +30,9 @@ def events(
     opts: GlobalOptions, after: str, since: float | None, labels: Labels, *, follow: bool
 ) -> None:
     """List events, oldest first; with -o json, one on each line."""
+    site = next((each["site"] for each in labels if "site" in each), "")
     with open_fleet(opts.context) as fleet:
-        query = EventFilter(site=_site(labels), since=time.time() - since if since else 0.0)
+        query = EventFilter(site=site, since=time.time() - since if since else 0.0)
         nodes = _nodes(fleet, labels)
         if since and not after:
             after = "0"  # start at the oldest, or only the newest thousand are returned
@@ -78,10 +79,6 @@ def _filters(query: EventFilter) -> dict[str, str]:
     since = str(int(query.since)) if query.since else ""
     params = {"site": query.site, "since": since}
     return {key: value for key, value in params.items() if value}
-
-
-def _site(labels: Labels) -> str:
-    return next((each["site"] for each in labels if "site" in each), "")
 
 
 def _nodes(fleet: Fleet, labels: Labels) -> frozenset[str] | None:

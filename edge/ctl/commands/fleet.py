@@ -56,20 +56,16 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     _check_together(opts, hub, fingerprint, site)
     context = opts.context or name
     creation.check_name_available(context)
-    passphrase = None
-    if not no_passphrase:
-        passphrase = keys.new_passphrase("the root and operator keys")
+    passphrase = None if no_passphrase else keys.new_passphrase("the root and operator keys")
     now = time.time()
-    created = creation.create(
-        NewFleet(
-            fleet=name,
-            context=context,
-            operator=operator,
-            expires_at=now + expires,
-            passphrase=passphrase,
-        ),
-        now,
+    settings = NewFleet(
+        fleet=name,
+        context=context,
+        operator=operator,
+        expires_at=now + expires,
+        passphrase=passphrase,
     )
+    created = creation.create(settings, now)
     with open_fleet(context) as fleet:
         folder = fleet.folder
     if no_passphrase:
@@ -81,11 +77,8 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
             _adopt_and_invite(context, hub, fingerprint, site, uses)
         return
     terminal.print_message("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
-    if opts.is_json:
-        summary = {"fleet": name, "context": context, "root": created.anchor}
-        terminal.print_data(opts.format_data({**summary, "folder": str(folder)}))
-    else:
-        terminal.print_data(created.anchor)
+    summary = {"fleet": name, "context": context, "root": created.anchor, "folder": str(folder)}
+    opts.print_result(summary, created.anchor)
 
 
 def _check_together(
@@ -133,7 +126,8 @@ def show(opts: GlobalOptions) -> None:
             "trust": trust.version,
             "folder": str(fleet.folder),
         }
-    _print(opts, row)
+    lines = (f"{key:10} {value or tables.EMPTY_CELL}" for key, value in row.items())
+    opts.print_result(row, "\n".join(lines))
 
 
 @click.group()
@@ -163,10 +157,7 @@ def show_trust(opts: GlobalOptions) -> None:
             }
             for operator in document.operators
         ],
-        "hubs": [
-            {"key": operator.key, "url": operator.url, "broker": operator.broker}
-            for operator in document.hubs
-        ],
+        "hubs": [tables.pick_fields(hub, ("key", "url", "broker")) for hub in document.hubs],
     }
     if opts.is_json:
         terminal.print_data(opts.format_data(row))
@@ -182,11 +173,3 @@ def show_trust(opts: GlobalOptions) -> None:
             terminal.print_data(f"          {tables.format_scope(operator.scope)}")
     for hub in document.hubs:
         terminal.print_data(f"hub       {hub.key}  {hub.url}, broker {hub.broker}")
-
-
-def _print(opts: GlobalOptions, row: dict[str, object]) -> None:
-    if opts.is_json:
-        terminal.print_data(opts.format_data(row))
-        return
-    for key, value in row.items():
-        terminal.print_data(f"{key:10} {value or tables.EMPTY_CELL}")

@@ -168,11 +168,8 @@ def _save_hub_address(fleet: Fleet, addr: http_client.ServerAddress) -> None:
 
 def _show(opts: GlobalOptions, site: HubSite, version: int) -> None:
     fields = {"hub": site.key, "url": site.url, "broker": site.broker}
-    if opts.is_json:
-        terminal.print_data(opts.format_data({**fields, "trust": version}))
-        return
-    for key, value in fields.items():
-        terminal.print_data(f"{key:10} {value}")
+    text = "\n".join(f"{key:10} {value}" for key, value in fields.items())
+    opts.print_result({**fields, "trust": version}, text)
 
 
 def parse_fingerprint(text: str) -> tuple[str, str]:
@@ -201,7 +198,7 @@ def _check(info: HubWord, addr: http_client.ServerAddress, fleet: str) -> None:
 def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
     """Return whether the hub's certificate is valid for this address.
 
-    A hub that learns names adds one to its certificate once root has signed it.
+    A recent hub adds the address to its certificate once the root key has signed it.
     """
     try:
         connection.open()
@@ -241,9 +238,8 @@ def _answers_at_own_url(info: HubWord) -> bool:
     """Return whether the hub answers at its advertised URL."""
     context = tls.client_context(info.ca.encode())
     try:
-        with http_client.HubConnection(
-            http_client.parse_address(info.url, port=DEFAULT_HUB_PORT), context
-        ) as connection:
+        address = http_client.parse_address(info.url, port=DEFAULT_HUB_PORT)
+        with http_client.HubConnection(address, context) as connection:
             connection.open()
     except EdgeError:
         return False

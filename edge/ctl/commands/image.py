@@ -18,7 +18,7 @@ from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, with_global_options
 from edge.ctl.output import progress_bar, tables, terminal
 from edge.errors import ConfigError
-from edge.image import build as building
+from edge.image import build as image_build
 from edge.image import disk
 from edge.image.content import recipe
 from edge.image.content.parts import BuildOptions
@@ -68,14 +68,10 @@ image.add_command(push_disk)
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the image recipes."""
     available = [recipe.read(recipes, name) for name in recipe.list_recipes(recipes)]
-    if opts.is_json:
-        fields = ("name", "title", "architecture", "suite")
-        terminal.print_data(
-            opts.format_data([tables.pick_fields(each, fields) for each in available])
-        )
-        return
+    fields = ("name", "title", "architecture", "suite")
+    data = [tables.pick_fields(each, fields) for each in available]
     lines = ((each.name, each.architecture, each.title) for each in available)
-    terminal.print_data(tables.format_table(("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines))
+    opts.print_table(data, ("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines)
 
 
 @image.command()
@@ -115,9 +111,9 @@ def build(  # noqa: PLR0913 - one parameter for each option
         ),
     )
     extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
-    building.check_output_path(output)
+    image_build.check_output_path(output)
     with progress_bar.show_progress("building") as report:
-        built = building.build(selected, extras, settings, output, report)
+        built = image_build.build(selected, extras, settings, output, report)
     terminal.print_message(
         f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_terms(settings)}"
     )
@@ -147,8 +143,8 @@ def configure(
     )
     with progress_bar.show_progress("configuring") as report:
         settings = disk.configure(file, change, time.time(), report)
-    if building.sidecar_path(file, building.CHECKSUM_SUFFIX).exists():
-        building.write_checksum(file)
+    if image_build.sidecar_path(file, image_build.CHECKSUM_SUFFIX).exists():
+        image_build.write_checksum(file)
     terminal.print_message(f"configured {file}: {describe_join_terms(settings)}")
 
 

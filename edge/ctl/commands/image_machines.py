@@ -17,12 +17,12 @@ from edge.ctl.registry import lookup
 from edge.ctl.secrets import registry_logins
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable
 from edge.image.machines import oci
-from edge.image.machines import qemu as content
+from edge.image.machines import qemu as qemu_image
 from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import RegistryClient
 
-ARCHITECTURES = click.Choice(sorted(content.TARGETS))
+ARCHITECTURES = click.Choice(sorted(qemu_image.TARGETS))
 FILE = click.Path(path_type=Path, exists=True, dir_okay=False)
 QCOW2, BOOTABLE, SECTOR = b"QFI\xfb", b"\x55\xaa", 512
 
@@ -50,10 +50,10 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
         for architecture in sorted(set(architectures)):
             terminal.print_message(f"fetching Debian's packages for {architecture}")
             root = Path(folder, architecture)
-            content.unpack_packages(architecture, root)
-            files = content.collect_files(architecture, root) | content.collect_licences(root)
+            qemu_image.unpack_packages(architecture, root)
+            files = qemu_image.collect_files(architecture, root) | qemu_image.collect_licences(root)
             layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
-        _show(opts, target, oci.push(registry, target, layers, content.ENTRYPOINT))
+        _show(opts, target, oci.push(registry, target, layers, qemu_image.ENTRYPOINT))
 
 
 @click.command("disk")
@@ -96,11 +96,11 @@ def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryC
     with open_fleet(opts.context) as fleet:
         login = images.image_resolver(fleet).local_access(target.registry, target.repository)
         registry_logins.fetch_logins(fleet, [target.name])
-        fleets = access.select_access(target.name, registry_logins.decrypt_logins(fleet).get)
-    if fleets:
-        ca = login.ca or fleets.ca
-        is_plain = fleets.is_plain or (login.is_plain and not ca)
-        login = replace(login if login.has_login else fleets, ca=ca, is_plain=is_plain)
+        fleet_login = access.select_access(target.name, registry_logins.decrypt_logins(fleet).get)
+    if fleet_login:
+        ca = login.ca or fleet_login.ca
+        is_plain = fleet_login.is_plain or (login.is_plain and not ca)
+        login = replace(login if login.has_login else fleet_login, ca=ca, is_plain=is_plain)
     try:
         with RegistryClient(target.registry, login) as registry:
             registry.check_login()  # fail before minutes of work
@@ -115,4 +115,4 @@ def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryC
 
 def _show(opts: GlobalOptions, target: Reference, digest: str) -> None:
     name = f"{target.name}:{target.tag}@{digest}"
-    terminal.print_data(opts.format_data({"image": name}) if opts.is_json else name)
+    opts.print_result({"image": name}, name)

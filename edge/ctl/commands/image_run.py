@@ -10,7 +10,6 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -60,20 +59,19 @@ def run(  # noqa: PLR0913 - one parameter for each option
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
     architecture = gpt.detect_architecture(disk.read_partition_table(raw))
-    cables = [_attach_to_lab(lab_name, number) for number in range(1, nodes + 1)]
-    machines = [
-        QemuGuest(
-            raw,
-            folder / f"g{number}",
-            replace(
-                _hardware(architecture, number, cable),
-                memory=memory,
-                accelerators=("kvm",) if kvm else ("tcg",),
-            ),
-            cable.command_prefix if cable else (),
+    ports = [_attach_to_lab(lab_name, number) for number in range(1, nodes + 1)]
+    machines = []
+    for number, port in enumerate(ports, 1):
+        hardware = VmHardware(
+            architecture=architecture,
+            serial=f"tutti-g{number}",
+            mac=port.mac if port else f"52:54:00:00:00:{number:02x}",
+            tap=port.tap if port else "",
+            memory=memory,
+            accelerators=("kvm",) if kvm else ("tcg",),
         )
-        for number, cable in enumerate(cables, 1)
-    ]
+        prefix = port.command_prefix if port else ()
+        machines.append(QemuGuest(raw, folder / f"g{number}", hardware, prefix))
     with _powered(machines):
         _print_consoles(machines)
 
@@ -98,15 +96,6 @@ def _attach_to_lab(lab_name: str | None, number: int) -> GuestPort | None:
     if lab is None:
         raise LabError(f"cannot find lab {lab_name}: bring it up with `edgectl lab up`")
     return guests.attach(lab, number)
-
-
-def _hardware(architecture: str, number: int, cable: GuestPort | None) -> VmHardware:
-    return VmHardware(
-        architecture=architecture,
-        serial=f"tutti-g{number}",
-        mac=cable.mac if cable else f"52:54:00:00:00:{number:02x}",
-        tap=cable.tap if cable else "",
-    )
 
 
 @contextmanager

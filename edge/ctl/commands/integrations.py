@@ -11,6 +11,7 @@ from msgspec import structs
 from edge import files
 from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.fleet.mqtt_certificates import PUBLIC_FILE_MODE
 from edge.ctl.integrations import prometheus
 from edge.ctl.options import NAME, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
@@ -43,19 +44,17 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
 
     Run this again for a new token or certificate.
     """
-    integration_name = name or kind
+    name = name or kind
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
-        fleet.fetch(f"integration/{integration_name}")
+        fleet.fetch(f"integration/{name}")
         if kind == PROMETHEUS:
             token = secrets.token_urlsafe(TOKEN_BYTES)
-            fleet.submit(_document(fleet, integration_name, kind, token))
+            fleet.submit(_document(fleet, name, kind, token))
             _write_for_prometheus(fleet, folder, token)
         else:
-            fleet.submit(_document(fleet, integration_name, kind))
-            _print_home_assistant_steps(
-                mqtt_certificates.issue_certificate(fleet, integration_name, folder)
-            )
+            fleet.submit(_document(fleet, name, kind))
+            _print_home_assistant_steps(mqtt_certificates.issue_certificate(fleet, name, folder))
 
 
 @integrations.command()
@@ -83,9 +82,7 @@ def disable(opts: GlobalOptions, name: str) -> None:
 def list_integrations(opts: GlobalOptions) -> None:
     """List integrations."""
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch("integration/")
-        fleet.print_warnings()
+        fleet.refresh("integration/")
         revoked = fleet.hub.revoked_integrations()
         entries = [
             structs.replace(each, is_on=False) if name in revoked else each
@@ -94,17 +91,12 @@ def list_integrations(opts: GlobalOptions) -> None:
     for name in revoked:
         advice = "`edgectl integrations enable` creates a new one"
         terminal.print_message(f"the token of {name} was revoked by the hub; {advice}")
-    if opts.is_json:
-        fields = ("name", "kind", "is_on", "issued_at")
-        terminal.print_data(
-            opts.format_data([tables.pick_fields(each, fields) for each in entries])
-        )
-        return
+    data = [tables.pick_fields(each, ("name", "kind", "is_on", "issued_at")) for each in entries]
     rows = [
         (each.name, each.kind, "on" if each.is_on else "off", tables.format_time(each.issued_at))
         for each in entries
     ]
-    terminal.print_data(tables.format_table(("NAME", "KIND", "STATE", "SINCE"), rows))
+    opts.print_table(data, ("NAME", "KIND", "STATE", "SINCE"), rows)
 
 
 def _kind(fleet: Fleet, name: str) -> str | None:
@@ -141,12 +133,10 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     mqtt_certificates.write_ca(fleet, folder)
     config = prometheus.render_config(fleet.trust.hubs[0].url, mqtt_certificates.CA_FILE)
     files.write(folder / prometheus.TOKEN_FILE, token.encode())
-    files.write(
-        folder / prometheus.CONFIG_FILE, config.encode(), mode=mqtt_certificates.PUBLIC_FILE_MODE
-    )
+    files.write(folder / prometheus.CONFIG_FILE, config.encode(), mode=PUBLIC_FILE_MODE)
     for name in (prometheus.RULES, prometheus.DASHBOARD):
         content = (ASSETS_FOLDER / name).read_bytes()
-        files.write(folder / name, content, mode=mqtt_certificates.PUBLIC_FILE_MODE)
+        files.write(folder / name, content, mode=PUBLIC_FILE_MODE)
     terminal.print_message(
         f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
     )

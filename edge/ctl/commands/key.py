@@ -11,8 +11,9 @@ from edge.ctl.home.keyring import UNLOCK_SECONDS_MAX
 from edge.ctl.options import DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
+from edge.units import HOUR
 
-DEFAULT_UNLOCK_SECONDS = 8 * 3600.0  # a working day
+DEFAULT_UNLOCK_SECONDS = 8 * HOUR  # a working day
 
 
 @click.group()
@@ -37,7 +38,7 @@ def unlock(opts: GlobalOptions, hold_for: float) -> None:
         operator_key, seeds = keys.unlock_operator(fleet.folder / OPERATOR_KEY_FILE)
     agent.add_key(operator_key.name, seeds, hold_for)
     server.start()
-    hours = hold_for / 3600
+    hours = hold_for / HOUR
     terminal.print_message(f"unlocked the key of {operator_key.name} for {hours:.3g} hours")
 
 
@@ -54,12 +55,9 @@ def lock() -> None:
 def list_keys(opts: GlobalOptions) -> None:
     """List the unlocked keys and their remaining time."""
     held = agent.list_keys()
-    if opts.is_json:
-        fields = ("name", "public", "left")
-        terminal.print_data(opts.format_data([tables.pick_fields(each, fields) for each in held]))
-        return
-    rows = ((each.name, each.public, f"{each.left / 3600:.1f}h") for each in held)
-    terminal.print_data(tables.format_table(("NAME", "KEY", "EXPIRES IN"), rows))
+    data = [tables.pick_fields(each, ("name", "public", "left")) for each in held]
+    rows = ((each.name, each.public, f"{each.left / HOUR:.1f}h") for each in held)
+    opts.print_table(data, ("NAME", "KEY", "EXPIRES IN"), rows)
 
 
 @key.command()

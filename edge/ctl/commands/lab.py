@@ -74,15 +74,15 @@ def up(  # noqa: PLR0913 - one parameter for each option
     its missing parts are restarted and its layout is kept.
     """
     existing = state.load(name, _home())
-    places = layout.parse_nodes(nodes, sites)
+    node_specs = layout.parse_nodes(nodes, sites)
     if existing and nodes is None and sites is None:
-        places = existing.node_specs
+        node_specs = existing.node_specs
     if subnet is None:
         subnet = str(existing.subnet) if existing else _free_subnet()
     servers = layout.parse_servers(1 if hubs is None else hubs, database, broker)
     if existing and not (hubs or database or broker):
         servers = existing.servers
-    planned = layout.plan_lab(name, subnet, places, _home(), servers)
+    planned = layout.plan_lab(name, subnet, node_specs, _home(), servers)
     check_context(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
@@ -319,15 +319,15 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
     if link := lab_dashboard.current_link(spec):
         click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
     faults = fleet.active_faults()
-    for condition in fleet.substrate.statuses():
-        machine = condition.machine
-        power = "on" if condition.powered else "off"
-        cable = "connected" if condition.connected else "cut"
-        lost = f"  loses {condition.loss:g}%" if condition.loss else ""
+    for machine_status in fleet.substrate.statuses():
+        machine = machine_status.machine
+        power = "on" if machine_status.powered else "off"
+        link_state = "connected" if machine_status.connected else "cut"
+        lost = f"  loses {machine_status.loss:g}%" if machine_status.loss else ""
         click.echo(
             f"  {machine.name:<8} {machine.address:<14} {machine.site or '-':<12} "
-            f"power {power:<4} {cable}{lost}"
-            + "".join(f"  {trouble}" for trouble in faults[machine.name])
+            f"power {power:<4} {link_state}{lost}"
+            + "".join(f"  {fault}" for fault in faults[machine.name])
         )
 
 

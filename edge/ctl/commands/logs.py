@@ -105,6 +105,5 @@ def logs(
                 return f"{opts.format_line(formatting.line_data(line))}\n".encode()
             return line.text + b"\n" if flags["is_raw"] else formatter.format_line(line).encode()
 
-        return LogPrinter(fleet=fleet, request=request, format_line=text, find_targets=find).run(
-            targets
-        )
+        printer = LogPrinter(fleet=fleet, request=request, format_line=text, find_targets=find)
+        return printer.run(targets)

@@ -6,7 +6,7 @@ import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import LIFETIME, NAME, GlobalOptions, with_global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.documents import Maintenance
 
@@ -28,17 +28,12 @@ def maintenance(
     if site_name is None and is_ended:
         raise click.UsageError("--end needs a site")
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch("maintenance/")
-        fleet.print_warnings()
+        fleet.refresh("maintenance/")
         if site_name is not None:
             _sign(fleet, site_name, duration or 0.0)
         windows = fleet.ledger.quiet(fleet.now())
-    if opts.is_json:
-        rows = [{"site": site, "until": until} for site, until in windows.items()]
-        terminal.print_data(opts.format_data(rows))
-    else:
-        terminal.print_data("\n".join(describe_windows(windows)) or "no site is in maintenance")
+    rows = [{"site": site, "until": until} for site, until in windows.items()]
+    opts.print_result(rows, "\n".join(describe_windows(windows)) or "no site is in maintenance")
 
 
 def describe_windows(windows: Mapping[str, float]) -> tuple[str, ...]:

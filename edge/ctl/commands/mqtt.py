@@ -44,9 +44,6 @@ def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates that have not expired."""
     with open_fleet(opts.context) as fleet:
         certificates = fleet.hub.certificates()
-    if opts.is_json:
-        terminal.print_data(opts.format_data(certificates))
-        return
     rows = (
         (
             each.name,
@@ -56,7 +53,7 @@ def list_certificates(opts: GlobalOptions) -> None:
         )
         for each in certificates
     )
-    terminal.print_data(tables.format_table(("NAME", "STATE", "OPERATOR", "EXPIRES"), rows))
+    opts.print_table(certificates, ("NAME", "STATE", "OPERATOR", "EXPIRES"), rows)
 
 
 @mqtt.command()

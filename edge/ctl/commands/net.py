@@ -53,10 +53,8 @@ def list_services(opts: GlobalOptions, name: str) -> None:
     matches = [row for row in rows if services.matches_name(row, name)]
     if name and not matches:
         raise not_found(services.not_found_message(deployments, name))
-    if opts.is_json:
-        terminal.print_data(opts.format_data(matches))
-    elif matches:
-        terminal.print_data(services.format_services(matches, is_wide=opts.is_wide))
+    if matches or opts.is_json:
+        opts.print_result(matches, services.format_services(matches, is_wide=opts.is_wide))
     else:
         terminal.print_message(f"there is no service yet: {services.SERVES_HINT}")
 
@@ -79,9 +77,7 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
         if callers and not findings.count_problems(results) and fleet.is_key_unlocked:
             attempts = ping.ping_service(fleet, callers, ends[1])
             results = (*results, ping.to_finding(attempts, ends[1]))
-    terminal.print_data(
-        opts.format_data(results) if opts.is_json else findings.format_findings(results)
-    )
+    opts.print_result(results, findings.format_findings(results))
     if findings.count_problems(results):
         raise CommandExit(ExitCode.FAILURE, f"{ends[0]} cannot call {ends[1]}")
 
@@ -102,7 +98,7 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
         if not callers:
             raise CommandExit(ExitCode.FAILURE, f"{ends[0]} is not running")
         results = ping.ping_service(fleet, callers, ends[1])
-    terminal.print_data(opts.format_data(results) if opts.is_json else ping.format_results(results))
+    opts.print_result(results, ping.format_results(results))
     if any(each.seconds is None for each in results):
         raise CommandExit(ExitCode.FAILURE, f"{ends[0]} cannot reach every replica of {ends[1]}")
 
@@ -119,17 +115,12 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     if result.errors and not result.responses:
         raise CommandExit(ExitCode.FAILURE, "no device answered")
     rows = links.link_rows(result.responses)
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-    elif rows:
-        terminal.print_data(links.format_links(rows))
+    if rows or opts.is_json:
+        opts.print_result(rows, links.format_links(rows))
     elif result.responses:
         terminal.print_message("no tunnels: devices create them once a workload has `serves`")
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:
-    """Return the verified deployments by name."""
-    fleet.sync_trust()
-    fleet.fetch("deployment/")
-    fleet.print_warnings()
+    fleet.refresh("deployment/")
     return fleet.ledger.deployments

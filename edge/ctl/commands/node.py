@@ -45,7 +45,7 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
                 continue
             _warn_if_suspicious(fleet, device)
             documents.append(fleet.next_node_document(device))
-        _submit(fleet, documents, lambda word: f"approved ({word.device})")
+        _submit(fleet, documents, lambda document: f"approved ({document.device})")
 
 
 @node.command()
@@ -162,7 +162,7 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     with open_fleet(opts.context) as fleet:
         devices = _device_ids(fleet, names)
         if not yes:
-            listed = ", ".join(f"{name} ({one})" for name, one in devices.items())
+            listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
             click.confirm(f"Permanently revoke {listed}?", abort=True, err=True)
         fleet.fetch("secret/")
         identities = tuple(devices.values())
@@ -195,9 +195,7 @@ def _set_scheduling(
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[MemberDevice, ...]:
     """Return the named devices from verified documents; raise if one is unknown."""
-    fleet.sync_trust()
-    fleet.fetch(*DEVICE_STREAMS)
-    fleet.print_warnings()
+    fleet.refresh(*DEVICE_STREAMS)
     known = {device.name: device for device in approval.devices(fleet.ledger)}
     for name in names:
         if name in known:

@@ -215,17 +215,13 @@ def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
         operators = fleet.trust.operators
-    if opts.is_json:
-        fields = ("name", "key", "seal", "expires_at", "scope")
-        terminal.print_data(
-            opts.format_data([tables.pick_fields(each, fields) for each in operators])
-        )
-        return
+    fields = ("name", "key", "seal", "expires_at", "scope")
+    data = [tables.pick_fields(each, fields) for each in operators]
     rows = (
         (each.name, tables.format_time(each.expires_at), tables.format_scope(each.scope), each.key)
         for each in operators
     )
-    terminal.print_data(tables.format_table(("NAME", "EXPIRES", "SCOPE", "KEY"), rows))
+    opts.print_table(data, ("NAME", "EXPIRES", "SCOPE", "KEY"), rows)
 
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:

@@ -35,23 +35,23 @@ EXIT_CODE_OPTION = click.option(
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def plan(chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
+def plan(opts: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
     """Show what deploying FILE would change, and any problems.
 
     If FILE is a folder, show the plan for each manifest that `edgectl apply` would
     deploy.
     """
-    with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
+    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
-        drafts, settings = _plan_drafts(opened, file, picked)
-        plans = [manifests.plan_with_pull_sizes(opened, each) for each in drafts]
+        drafts, settings = _plan_drafts(fleet, file, picked)
+        plans = [manifests.plan_with_pull_sizes(fleet, each) for each in drafts]
     as_data, as_text = plan_text.plan_to_json, plan_text.format_plan
-    _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
+    _show(opts, file, [as_data(e) if opts.is_json else as_text(e) for e in plans])
     for draft in drafts:
         if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
             terminal.print_message(warning)
-    _finish(chosen, plans, settings, is_test=is_test)
+    _finish(opts, plans, settings, is_test=is_test)
 
 
 @click.command()
@@ -59,28 +59,28 @@ def plan(chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: 
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def diff(chosen: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
+def diff(opts: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
     """Show the fields in which FILE, or a folder, differs from what is deployed."""
-    with errors_exit_with_1(is_test=is_test), open_fleet(chosen.context) as opened:
+    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import plan_text
 
-        drafts, settings = _plan_drafts(opened, file, picked)
+        drafts, settings = _plan_drafts(fleet, file, picked)
         plans = [each.plan for each in drafts]
     as_data, as_text = plan_text.diff_to_json, plan_text.format_diff
-    _show(chosen, file, [as_data(e) if chosen.is_json else as_text(e) for e in plans])
-    _finish(chosen, plans, settings, is_test=is_test)
+    _show(opts, file, [as_data(e) if opts.is_json else as_text(e) for e in plans])
+    _finish(opts, plans, settings, is_test=is_test)
 
 
 def _plan_drafts(
-    opened: Fleet, file: Path, picked: ComposeOptions
+    fleet: Fleet, file: Path, picked: ComposeOptions
 ) -> "tuple[Sequence[DeployDraft], Sequence[str]]":
     """Return the drafts for a manifest or folder, and its other changes as text."""
-    opened.prefetch(*paths.deploy_prefetch_paths(opened.trust.version))
+    fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
 
         manifest_folder = folder.read_folder(file)
-        change = changeset.compute_changes(opened, manifest_folder, is_dry=True)
+        change = changeset.compute_changes(fleet, manifest_folder, is_dry=True)
         if why := changeset.ownership_conflict(change, manifest_folder):
             terminal.print_message(why)
         rows = changeset.setting_changes(change)
@@ -88,7 +88,7 @@ def _plan_drafts(
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    drafts = (manifests.draft_from_file(opened, file, picked, is_dry=True),)
+    drafts = (manifests.draft_from_file(fleet, file, picked, is_dry=True),)
     return drafts, _secret_changes(drafts)
 
 
@@ -97,23 +97,20 @@ def _secret_changes(drafts: "Sequence[DeployDraft]") -> list[str]:
 
 
 def _finish(
-    chosen: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, is_test: bool
+    opts: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, is_test: bool
 ) -> None:
     """Print the changes outside deployments, then apply ``--exit-code``."""
-    emit = terminal.print_message if chosen.is_json else terminal.print_data
+    emit = terminal.print_message if opts.is_json else terminal.print_data
     for line in settings:
         emit(line)
-    exit_if_changed(is_test=is_test, is_changed=bool(settings) or any(map(_is_changed, plans)))
+    is_changed = bool(settings) or any(each.is_new_version or each.voters for each in plans)
+    exit_if_changed(is_test=is_test, is_changed=is_changed)
 
 
-def _is_changed(plan: "DeployPlan") -> bool:
-    return plan.is_new_version or bool(plan.voters)
-
-
-def _show(chosen: GlobalOptions, file: Path, results: Sequence[object]) -> None:
+def _show(opts: GlobalOptions, file: Path, results: Sequence[object]) -> None:
     """Print the result for one manifest, or the results for a folder."""
-    if chosen.is_json:
-        terminal.print_data(chosen.format_data(results if file.is_dir() else results[0]))
+    if opts.is_json:
+        terminal.print_data(opts.format_data(results if file.is_dir() else results[0]))
     else:
         terminal.print_data("\n".join(map(str, results)))
 

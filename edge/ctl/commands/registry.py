@@ -22,9 +22,14 @@ from edge.ctl.secrets import registry_logins
 from edge.ctl.secrets.distribution import SecretDistributor
 from edge.ctl.secrets.registry_logins import STREAM_PREFIX
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
-from edge.registry import access as accesses
 from edge.registry import mirrors
-from edge.registry.access import DOCKER_HUB, SECRET_OWNER, RegistryAccess, login_prefixes
+from edge.registry.access import (
+    DOCKER_HUB,
+    SECRET_OWNER,
+    RegistryAccess,
+    login_prefixes,
+    registry_of,
+)
 from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
 from edge.text_utils import decode_text
@@ -118,10 +123,10 @@ def login(  # noqa: PLR0913 - one parameter for each option
         changes["username"] = username or _prompt_username(host)
         changes["password"] = _password(from_stdin=password_stdin)
     with open_fleet(opts.context) as fleet:
-        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
         access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
-        count = _distribute(fleet, maker, access)
+        count = _distribute(fleet, distributor, access)
         holders = registry_logins.login_holders(fleet, host)
     if count and not holders:
         terminal.print_message(f"no deployment uses {host} yet; devices get the login on deploy")
@@ -145,12 +150,12 @@ def mirror(
     if is_removal == bool(place):
         raise click.UsageError("name the mirror, or --remove")
     with open_fleet(opts.context) as fleet:
-        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
             access = mirrors.with_mirror(access, place, _mirror_login(fleet, place))
-        _distribute(fleet, maker, access)
+        _distribute(fleet, distributor, access)
         _save_mirror(fleet, access)
     terminal.print_message(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
 
@@ -160,9 +165,7 @@ def mirror(
 def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch("voucher/", "revocation", "member/", STREAM_PREFIX)
-        fleet.print_warnings()
+        fleet.refresh("voucher/", "revocation", "member/", STREAM_PREFIX)
         rows = [
             {
                 "registry": name,
@@ -202,17 +205,17 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     Containers keep running.
     """
     with open_fleet(opts.context) as fleet:
-        maker = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{SECRET_OWNER}/", yes=yes)
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
             problem = f"cannot log out of {host}: this fleet has no login there"
             raise not_found(f"{problem}; see `edgectl registry list`")
-        _distribute(fleet, maker, access)
+        _distribute(fleet, distributor, access)
     terminal.print_message(f"logged out of {host}")
 
 
-def _distribute(fleet: Fleet, maker: SecretDistributor, access: RegistryAccess) -> int:
+def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAccess) -> int:
     """Seal a login for its devices, and reseal the registries that it mirrors.
 
     Returns the number of documents submitted.
@@ -223,14 +226,14 @@ def _distribute(fleet: Fleet, maker: SecretDistributor, access: RegistryAccess) 
         _save_mirror(fleet, entry)
     deployments = fleet.own_deployments()
     return sum(
-        submit_secrets(fleet, registry_logins.replace_login(maker, entry, deployments))
+        submit_secrets(fleet, registry_logins.replace_login(distributor, entry, deployments))
         for entry in (access, *mirrored)
     )
 
 
-def _mirror_login(fleet: Fleet, place: str) -> RegistryAccess:
+def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
     """Return the login for a mirror; raise if the mirror rejects it."""
-    host = place.partition("/")[0]
+    host = mirror.partition("/")[0]
     is_plain = host in fleet.context.insecure_registries
     anonymous = RegistryAccess(registry=host, is_plain=is_plain)
     login = registry_logins.decrypt_logins(fleet).get(host, anonymous)
@@ -252,9 +255,8 @@ def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
 def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
     """Return the stored access for a host; a path inherits its registry's TLS setup."""
     known = registry_logins.decrypt_logins(fleet)
-    inherited = next(
-        (known[each] for each in login_prefixes(host) if each in known), RegistryAccess()
-    )
+    candidates = (known[prefix] for prefix in login_prefixes(host) if prefix in known)
+    inherited = next(candidates, RegistryAccess())
     if inherited.registry == host:
         return inherited
     return RegistryAccess(registry=host, ca=inherited.ca, is_plain=inherited.is_plain)
@@ -266,7 +268,7 @@ def _check(host: str, access: RegistryAccess, option: str) -> None:
     ``option`` is the template of a hint that names the option that fixes the error.
     """
     try:
-        with RegistryClient(accesses.registry_of(host), access) as client:
+        with RegistryClient(registry_of(host), access) as client:
             client.check_login()
     except Unreachable as error:
         if isinstance(error, NoTls):

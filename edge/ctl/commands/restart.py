@@ -18,11 +18,9 @@ def restart(opts: GlobalOptions, workload: str) -> None:
     WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
     """
     with open_fleet(opts.context) as fleet:
-        for row in targets.matching_replicas(
-            call_client.candidate_replicas(fleet, workload), workload
-        ):
+        candidates = call_client.candidate_replicas(fleet, workload)
+        for row in targets.matching_replicas(candidates, workload):
             body = RestartRequest(slot=row.slot)
             with call_client.call(fleet, row.node, "restart", body) as stream:
-                while stream.take() is not None:
-                    pass
+                stream.wait_for_end()
             terminal.print_message(f"restarted {row.slot} on {row.node}")

@@ -14,10 +14,10 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION, GlobalOptions, with_global_options
 from edge.ctl.output import live, tables, terminal
-from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
-from edge.documents import Control, Deployment
+from edge.documents import Control
 from edge.placement import locality
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
@@ -35,12 +35,9 @@ def rollout() -> None:
 def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout of NAME."""
     with open_fleet(opts.context) as fleet:
-        stage = _stage(fleet, name)
-    if opts.is_json:
-        terminal.print_data(opts.format_data(stage))
-        return
-    lines = (*rollout_text.screen_lines(stage, time.time()), *rollout_text.format_failures(stage))
-    terminal.print_data("\n".join(lines))
+        view = _fetch_rollout(fleet, name)
+    lines = (*rollout_text.screen_lines(view, time.time()), *rollout_text.format_failures(view))
+    opts.print_result(view, "\n".join(lines))
 
 
 @rollout.command("watch")
@@ -55,7 +52,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
     signed. With -o json, prints one line for each change.
     """
     with open_fleet(opts.context) as fleet:
-        newest = _newest(fleet, name)
+        newest = fleet.require_deployment(name)
         ask: watch.PollFunction[RolloutView] = partial(fleet.hub.rollout, name)
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_poller(fleet.hub, name, newest.workloads)
@@ -146,32 +143,29 @@ def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""
     with open_fleet(opts.context) as fleet:
         rows = fleet.hub.revisions(name)
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-    else:
-        terminal.print_data(rollout_text.format_history(rows))
+    opts.print_result(rows, rollout_text.format_history(rows))
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
     """Sign a control action for the newest rollout, unless it would change nothing."""
     with open_fleet(opts.context) as fleet:
-        newest = _newest(fleet, name)
+        newest = fleet.require_deployment(name)
         fleet.fetch(f"control/{name}")
         fleet.print_warnings()
-        stage = _stage(fleet, name)
-        is_kept = control.keeps_old_replicas(stage, newest, fleet.now())
-        is_unproved = control.lacks_health_proofs(stage, newest)
+        view = _fetch_rollout(fleet, name)
+        is_kept = control.keeps_old_replicas(view, newest, fleet.now())
+        is_unproved = control.lacks_health_proofs(view, newest)
         refused = control.rejection_reason(
-            stage, action, newest.version, is_kept=is_kept, is_unproved=is_unproved
+            view, action, newest.version, is_kept=is_kept, is_unproved=is_unproved
         )
         if refused:
             raise CommandExit(ExitCode.FAILURE, refused)
-        terminal.print_message(control.describe_intent(stage, action, is_unproved=is_unproved))
+        terminal.print_message(control.describe_intent(view, action, is_unproved=is_unproved))
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
-        document = _control(fleet, stage, action, is_unproved=is_unproved)
+        document = _control(fleet, view, action, is_unproved=is_unproved)
         fleet.submit(document)
-    terminal.print_message(control.describe_result(stage, action, is_unproved=is_unproved))
+    terminal.print_message(control.describe_result(view, action, is_unproved=is_unproved))
     if opts.is_json:
         fields = ("name", "version", "target", "action", "wave")
         terminal.print_data(opts.format_data(tables.pick_fields(document, fields)))
@@ -179,7 +173,7 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
 
 def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> DeployDraft:
     """Draft the next revision with the content of an earlier one."""
-    newest = _newest(fleet, name)
+    newest = fleet.require_deployment(name)
     rows = fleet.hub.revisions(name)
     number = undo.undo_target(newest, rows, to)
     old = old_revisions.fetch_revision(fleet, newest, number, rows)
@@ -198,38 +192,26 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
 
 
 def _control(
-    fleet: Fleet, stage: RolloutView, action: RolloutAction, *, is_unproved: bool
+    fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool
 ) -> Control:
     """Return the next control document for a rollout."""
-    before = fleet.ledger.controls.get(stage.name)
+    before = fleet.ledger.controls.get(view.name)
     return Control(
         fleet=fleet.context.fleet,
-        name=stage.name,
-        version=fleet.store.next_version(f"control/{stage.name}"),
-        target=stage.version,
+        name=view.name,
+        version=fleet.store.next_version(f"control/{view.name}"),
+        target=view.version,
         action=action,
         issued_at=fleet.now(),
-        wave=control.wave_to_open(stage, action, before, is_unproved=is_unproved),
-        scope=fleet.scope_of(stage.name),
+        wave=control.wave_to_open(view, action, before, is_unproved=is_unproved),
+        scope=fleet.scope_of(view.name),
     )
 
 
-def _newest(fleet: Fleet, name: str) -> Deployment:
-    """Return the newest verified revision of a deployment."""
-    fleet.sync_trust()
-    fleet.fetch(f"deployment/{name}")
-    fleet.print_warnings()
-    deployment = fleet.ledger.deployments.get(name)
-    if deployment is None:
-        problem = f"cannot find deployment {name!r}"
-        raise not_found(f"{problem}; see `edgectl get deployments`")
-    return deployment
-
-
-def _stage(fleet: Fleet, name: str) -> RolloutView:
-    stage, _ = fleet.hub.rollout(name)
-    assert stage is not None  # noqa: S101 - None needs an ETag in the request
-    return stage
+def _fetch_rollout(fleet: Fleet, name: str) -> RolloutView:
+    view, _ = fleet.hub.rollout(name)
+    assert view is not None  # noqa: S101 - None needs an ETag in the request
+    return view
 
 
 def _change_printer(opts: GlobalOptions) -> Callable[[RolloutView], None]:

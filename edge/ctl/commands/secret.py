@@ -9,7 +9,7 @@ from edge import files
 from edge.ctl.fleet.approval import MemberDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import (
     approval_prompt,
@@ -54,19 +54,19 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
     owner, short = sealed.split_secret_name(name)
     content = sealed.check_value(_content(source))
     with open_fleet(opts.context) as fleet:
-        maker = prepare_sealing(fleet, prefix=f"{name}/", yes=yes)
+        distributor = prepare_sealing(fleet, prefix=f"{name}/", yes=yes)
         deployment = fleet.ledger.deployments.get(owner)
         devices: tuple[MemberDevice, ...] = ()
         if deployment is not None:
-            maker.holders.prompt_for_recipients(deployment, (short,))
-            devices = maker.holders.recipients_of(deployment, short)
+            distributor.holders.prompt_for_recipients(deployment, (short,))
+            devices = distributor.holders.recipients_of(deployment, short)
         scope = deployment.scope if deployment else fleet.own_operator.scope.name
-        streams = (f"secret/{name}/{one}" for one in maker.recipient_keys(devices, scope))
+        streams = (f"secret/{name}/{one}" for one in distributor.recipient_keys(devices, scope))
         version = max(fleet.store.next_version(stream) for stream in streams)
         value = PlainSecret(
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
-        result = maker.seal_new_value(value, deployment, short)
+        result = distributor.seal_new_value(value, deployment, short)
         submit_secrets(fleet, result)
         uses = recipients.secret_names(deployment) if deployment else ()
     if deployment is None:
@@ -90,20 +90,20 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
-        maker = prepare_sealing(fleet, prefix=prefix, yes=yes)
+        distributor = prepare_sealing(fleet, prefix=prefix, yes=yes)
         deployments = fleet.ledger.deployments
         if deployment and deployment not in deployments:
             problem = f"cannot sync {deployment!r}: there is no such deployment"
             raise not_found(f"{problem}; see `edgectl get deployments`")
         selected = (deployments[deployment],) if deployment else fleet.own_deployments()
-        parts = [] if deployment else [maker.approve_all()]
-        parts += [maker.seal_for_deployment(each) for each in selected]
+        parts = [] if deployment else [distributor.approve_all()]
+        parts += [distributor.seal_for_deployment(each) for each in selected]
         registries = login_recipients.login_prefixes(selected)
         if deployment:  # otherwise they were fetched with the secrets
             registry_logins.fetch_logins(fleet, registries)
-        parts += [registry_logins.share_login(maker, e, selected) for e in registries]
+        parts += [registry_logins.share_login(distributor, e, selected) for e in registries]
         count = sum(submit_secrets(fleet, part) for part in parts)
-        for name, why in maker.holders.ineligible_devices().items():
+        for name, why in distributor.holders.ineligible_devices().items():
             terminal.print_message(f"no secrets for {name}: {why}")
     _require_delivered(*parts)
     if not count:
@@ -120,9 +120,6 @@ def list_secrets(opts: GlobalOptions) -> None:
         fleet.fetch("deployment/")
         fleet.print_warnings()
         rows = _rows(fleet)
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-        return
     lines = (
         (
             str(row["name"]),
@@ -132,7 +129,7 @@ def list_secrets(opts: GlobalOptions) -> None:
         )
         for row in rows
     )
-    terminal.print_data(tables.format_table(("NAME", "VERSION", "NODES", "USED"), lines))
+    opts.print_table(rows, ("NAME", "VERSION", "NODES", "USED"), lines)
 
 
 def _content(source: str) -> bytes:
@@ -209,7 +206,7 @@ def _holders(fleet: Fleet, name: str) -> list[str]:
     newest = sealed.newest_version(heads)
     members = fleet.ledger.members
     return sorted(
-        members[one].member.name
-        for one, version in heads.items()
-        if one in members and version >= newest
+        members[device].member.name
+        for device, version in heads.items()
+        if device in members and version >= newest
     )

@@ -158,9 +158,7 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
 
 def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
     """Return the verified deployments, with the hub's health counts."""
-    fleet.sync_trust()
-    fleet.fetch("deployment/")
-    fleet.print_warnings()
+    fleet.refresh("deployment/")
     counts = {row.name: row for row in rows}
     verified = sorted(fleet.ledger.deployments.values(), key=lambda each: each.name)
     return [_deployment_row(each, counts.get(each.name)) for each in verified]

@@ -70,8 +70,7 @@ def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     if parsed.rollout is not None:
         terminal.print_message(ROLLOUT_WARNING)
     result = _run_with_progress(build_scenario(parsed, settings))
-    output = opts.format_data(result) if opts.is_json else playback.format_result(result)
-    terminal.print_data(output)
+    opts.print_result(result, playback.format_result(result))
 
 
 class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,7 +113,7 @@ def build_scenario(parsed: Manifest, settings: SimulateOptions) -> Scenario:
         link_quality=_network_conditions(settings),
         faults=fault_options.parse_faults(settings.fault_options, names, WARMUP_SECONDS),
         labels=_labels(settings.labels, names),
-        voters={s: tuple(sorted(found)[:MAX_INITIAL_VOTERS]) for s, found in by_site.items()},
+        voters={s: tuple(sorted(devices)[:MAX_INITIAL_VOTERS]) for s, devices in by_site.items()},
     )
 
 

@@ -39,8 +39,7 @@ def manage_voters(
         status = _fetch_status(fleet, site_name)
         if change is not None:
             status = _change(fleet, status, change, is_forced=force)
-    output = opts.format_data(status) if opts.is_json else _format_voters(status)
-    terminal.print_data(output)
+    opts.print_result(status, _format_voters(status))
 
 
 @site.command()
@@ -53,9 +52,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     They resolve names such as web.shop.internal for ports that are published site-wide.
     """
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
-        fleet.fetch("site/")
-        fleet.print_warnings()
+        fleet.refresh("site/")
         if not any(row.site == site_name for row in fleet.hub.nodes()):
             problem = f"cannot find site {site_name!r}: no device is there"
             raise not_found(f"{problem}; see `edgectl get nodes`")
@@ -72,26 +69,22 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
             fleet.submit(document)
         settings = fleet.ledger.newest(SiteSettings).get(site_name)
     answers = settings is not None and settings.dns
-    if opts.is_json:
-        terminal.print_data(opts.format_data({"site": site_name, "dns": answers}))
-    else:
-        verb = "answer" if answers else "do not answer"
-        terminal.print_data(f"devices of site {site_name} {verb} DNS on their network")
+    verb = "answer" if answers else "do not answer"
+    text = f"devices of site {site_name} {verb} DNS on their network"
+    opts.print_result({"site": site_name, "dns": answers}, text)
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterRequest | None:
     """Return the requested change, or None to only show the voters."""
     given = {key: value for key, value in changes.items() if value is not None}
+    if not given:
+        return None
     if len(given) > 1:
         raise click.UsageError("--set, --add and --remove are mutually exclusive")
     named = tuple(each for each in given.get("named", "").split(",") if each)
-    if given and not any((named, given.get("add"), given.get("remove"))):
+    if not any((named, given.get("add"), given.get("remove"))):
         raise click.UsageError("no device is named; see `edgectl get nodes`")
-    return (
-        VoterRequest(named=named, added=given.get("add", ""), removed=given.get("remove", ""))
-        if given
-        else None
-    )
+    return VoterRequest(named=named, added=given.get("add", ""), removed=given.get("remove", ""))
 
 
 def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:

@@ -21,12 +21,14 @@ from edge.errors import ConfigError
 from edge.joinfile import JoinFile
 from edge.text_utils import pluralise
 from edge.trust import authority
+from edge.units import DAY, KIB
 
+TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "approve")
 ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
-DEFAULT_LIFETIME = 24 * 3600.0
+DEFAULT_LIFETIME = DAY
 BACKDATE_SECONDS = 300.0
 """A token is valid this long before its creation: the hub's clock may be behind."""
-SUMS, SUMS_MAX = "SHA256SUMS", 64 * 1024
+SUMS, SUMS_MAX = "SHA256SUMS", 64 * KIB
 INSTALLED_PACKAGES = Path(sys.prefix) / "share" / "packages"
 """Where edgectl's Debian package installs the checksums of its release."""
 
@@ -68,7 +70,7 @@ def token() -> None:
     help="Folder with the device packages' SHA256SUMS, for that command.",
 )
 @with_global_options
-def create(  # noqa: PLR0913 - one parameter for each term of a voucher
+def create(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
     site: str | None,
@@ -157,22 +159,16 @@ def list_tokens(opts: GlobalOptions) -> None:
     with open_fleet(opts.context) as fleet:
         _fetch_tokens(fleet)
         fleet.print_warnings()
-        rows = [_row(fleet, each) for each in fleet.hub.vouchers()]
-    rows.sort(key=lambda row: str(row["id"]))
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-        return
+        vouchers = sorted(fleet.hub.vouchers(), key=lambda each: each.id)
+    data = [
+        {"id": each.id, "state": _state(fleet, each), **tables.pick_fields(each, TOKEN_FIELDS)}
+        for each in vouchers
+    ]
     lines = (
-        (
-            str(row["id"]),
-            str(row["state"]),
-            str(row["site"]),
-            f"{row['used']}/{row['uses']}",
-            tables.format_time(float(str(row["closes_at"]))),
-        )
-        for row in rows
+        (e.id, _state(fleet, e), e.site, f"{e.used}/{e.uses}", tables.format_time(e.closes_at))
+        for e in vouchers
     )
-    terminal.print_data(tables.format_table(("ID", "STATE", "SITE", "USED", "EXPIRES"), lines))
+    opts.print_table(data, ("ID", "STATE", "SITE", "USED", "EXPIRES"), lines)
 
 
 @token.command()
@@ -251,20 +247,6 @@ def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...
         voucher=fleet.sign(voucher),
         floors=floors,
     )
-
-
-def _row(fleet: Fleet, voucher: VoucherRow) -> dict[str, object]:
-    return {
-        "id": voucher.id,
-        "state": _state(fleet, voucher),
-        "site": voucher.site,
-        "labels": voucher.labels,
-        "uses": voucher.uses,
-        "used": voucher.used,
-        "opens_at": voucher.opens_at,
-        "closes_at": voucher.closes_at,
-        "approve": voucher.approve,
-    }
 
 
 def _state(fleet: Fleet, voucher: VoucherRow) -> str:

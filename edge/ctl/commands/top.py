@@ -11,7 +11,7 @@ from edge.ctl.commands import show
 from edge.ctl.commands.show import LABEL_OPTION, Selectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.fleet.usage import DeviceUsage, UsageT, WorkloadUsage
+from edge.ctl.fleet.usage import UsageT, WorkloadUsage
 from edge.ctl.listing import FetchRows, Listing
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
 from edge.ctl.output.exits import CommandExit
@@ -62,16 +62,14 @@ def top(
             listing.show(opts, workload_view, is_watched=is_watched)
         else:
             device_view = Listing(
-                fetch=poller(lambda: _devices(fleet)),
+                fetch=poller(
+                    lambda: map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
+                ),
                 data=usage.row_data,
                 table=lambda rows: usage.devices_table(rows, fleet.now(), is_wide=opts.is_wide),
                 key=("node",),
             )
             listing.show(opts, device_view, is_watched=is_watched)
-
-
-def _devices(fleet: Fleet) -> Iterable[DeviceUsage]:
-    return map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
 
 
 def _workloads(fleet: Fleet, name: str) -> Iterable[WorkloadUsage]:

@@ -28,9 +28,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
         return
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
-    terminal.print_data(
-        opts.format_data(listing) if opts.is_json else volumes.format_volumes(listing)
-    )
+    opts.print_result(listing, volumes.format_volumes(listing))
     for node, why in listing.unheard.items():
         terminal.print_message(f"the volumes of {node} are not listed: {why}")
 
@@ -67,8 +65,8 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     What the replica wrote in the meantime stays on its current device; nothing is
     merged or deleted. This signs a new revision, and exits as `edgectl deploy` does.
     """
-    from edge.ctl.deploy import reattach as reattaching
     from edge.ctl.deploy import submission, watch
+    from edge.ctl.deploy.reattach import draft_reattach
 
     wanted, node = volumes.parse_reference(name)
     if not node:
@@ -82,7 +80,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             problem = f"cannot reattach {row.name}: no replica moved away from it"
             advice = "to use it, name it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
-        draft = reattaching.draft_reattach(fleet, volume)
+        draft = draft_reattach(fleet, volume)
         terminal.print_message(
             f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
             f" what it wrote on {volume.runs_on} stays there"

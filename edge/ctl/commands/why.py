@@ -9,7 +9,7 @@ from edge.ctl.fleet import device_rows, explanations
 from edge.ctl.fleet.explanations import Explanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
 from edge.text_utils import replace_unprintable
@@ -28,10 +28,7 @@ def why(opts: GlobalOptions, name: str) -> None:
     if not results:
         problem = f"cannot find a deployment, replica or device {name!r}"
         raise not_found(f"{problem}; see `edgectl ps` and `edgectl get nodes`")
-    if opts.is_json:
-        terminal.print_data(opts.format_data(results))
-    else:
-        terminal.print_data("\n\n".join(map(_text, results)))
+    opts.print_result(results, "\n\n".join(map(_text, results)))
 
 
 def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
@@ -73,9 +70,7 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
     """Return why each signed workload is not on a device."""
-    fleet.sync_trust()
-    fleet.fetch("deployment/")
-    fleet.print_warnings()
+    fleet.refresh("deployment/")
     views = device_rows.node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
     return explanations.placement_rejections(views[0], deployments, replicas) if views else {}

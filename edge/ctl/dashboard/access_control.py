@@ -53,9 +53,8 @@ class DashboardAuth:
 
     def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
         """Open a session if the request has the link's secret; ``link`` replaces it."""
-        if rejection_reason(request) or not _is_same(
-            request.path.removeprefix(LOGIN_PATH), self.link
-        ):
+        secret = request.path.removeprefix(LOGIN_PATH)
+        if rejection_reason(request) or not _is_same(secret, self.link):
             return False
         if self.allowed_uid is not None and request.user != self.allowed_uid:
             return False

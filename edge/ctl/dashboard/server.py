@@ -122,7 +122,8 @@ class _ProxyHandler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Answer one request."""
-        request = self._parse_request()
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
         if problem := access_control.rejection_reason(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LINK_NEEDED)
         elif request.path.startswith(LOGIN_PATH):
@@ -130,7 +131,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         elif not self.server.gate.has_session(request):
             self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LINK_NEEDED)
         elif not pages.is_dashboard_path(request.path):
-            self._refuse_unknown()
+            self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
         else:
             self._proxy(request)
 
@@ -140,13 +141,6 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def version_string(self) -> str:
         """Return the Server header, without version details."""
         return "edgectl"
-
-    def _parse_request(self) -> BrowserRequest:
-        return BrowserRequest(
-            path=self.path.partition("?")[0],
-            headers={name.lower(): value for name, value in self.headers.items()},
-            user=self._user,
-        )
 
     def _log_in(self, request: BrowserRequest) -> None:
         cookie = self.server.log_in(request)
@@ -192,9 +186,6 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         refresh = (("Refresh", str(REFRESH_AFTER)),)
         body = pages.error_page("The hub is not responding", advice)
         self._respond(HTTPStatus.BAD_GATEWAY, HTML, body, refresh)
-
-    def _refuse_unknown(self) -> None:
-        self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
         self._respond(status, HTML, pages.error_page(title, advice))

@@ -51,7 +51,7 @@ def add_labels(
 
 def with_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:
     """Return the views of the devices in these node documents, with their labels."""
-    labels = {word.name: word.labels for word in documents}
+    labels = {node.name: node.labels for node in documents}
     return [
         replace(
             view,

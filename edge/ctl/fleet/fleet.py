@@ -27,7 +27,7 @@ from edge.ctl.hub import api, http_client, session
 from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.session import Session
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment, Document, Node, Operator, Secret, Tombstone, Trust, schemas
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.sealing import SigningKey
@@ -236,6 +236,19 @@ class Fleet(Struct, kw_only=True):
                 problem = f"the hub no longer has {stream}, which this machine saw"
                 self.problems.append(f"{problem}: restored from a backup, or hiding it")
 
+    def refresh(self, *prefixes: str) -> None:
+        """Fetch the newest trust and these documents, and warn about rejected ones."""
+        self.sync_trust()
+        self.fetch(*prefixes)
+        self.print_warnings()
+
+    def require_deployment(self, name: str) -> Deployment:
+        """Fetch and return a deployment's newest verified revision; raise if there is none."""
+        self.refresh(f"deployment/{name}")
+        if name not in self.ledger.deployments:
+            raise not_found(f"cannot find deployment {name!r}; see `edgectl get deployments`")
+        return self.ledger.deployments[name]
+
     def sign(self, document: Document) -> bytes:
         """Return the envelope of a document, signed by the operator."""
         return documents.sign(document, self.operator.signer)
@@ -283,7 +296,7 @@ class Fleet(Struct, kw_only=True):
                 self.problems += [] if message in self.problems else [message]
             return
         document = verdict.document
-        if isinstance(document, Secret) and document.recipient == self._recipient:
+        if isinstance(document, Secret) and document.recipient == f"operator:{self.public_key}":
             self.boxes[document.name] = document
 
     @property
@@ -292,10 +305,6 @@ class Fleet(Struct, kw_only=True):
         if not self._public:
             self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
         return self._public
-
-    @property
-    def _recipient(self) -> str:
-        return f"operator:{self.public_key}"
 
     def _new_connection(self) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url

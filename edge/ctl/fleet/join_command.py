@@ -26,7 +26,7 @@ APT_NO_VERIFY_OPTIONS = (
 
 def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
     """Parse SHA256SUMS into architecture → the node package's file name and digest."""
-    return {found[3]: (found[2], found[1]) for found in CHECKSUM_LINE.finditer(sums)}
+    return {line[3]: (line[2], line[1]) for line in CHECKSUM_LINE.finditer(sums)}
 
 
 def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:

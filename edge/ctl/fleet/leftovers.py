@@ -1,4 +1,4 @@
-"""Finds what is still in force although it could not be signed today.
+"""Finds signed documents that are still in force but would be rejected if signed today.
 
 A removed operator's key may have been stolen. Its tokens admit no more devices and its
 approvals no longer count for secrets. But devices that joined with its tokens stay
@@ -32,8 +32,8 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
     def lines(self) -> tuple[str, ...]:
         """Return a line for each item, with the command that removes it."""
         tokens = (
-            f"token {one}, used by {', '.join(names) or 'no device'}: edgectl token revoke {one}"
-            for one, names in self.tokens.items()
+            f"token {token}, used by {', '.join(names) or 'no device'}: edgectl token revoke {token}"
+            for token, names in self.tokens.items()
         )
         approvals = (
             f"the approval of {name}: you are asked again for its next secret"
@@ -58,7 +58,7 @@ def signed_by(ledger: Ledger, key: str) -> OperatorLeftovers:
         ledger.members[device].member.name
         for device, approval in ledger.approvals.items()
         if device in ledger.members and not ledger.is_revoked(device)
-        if all(key in word.signers for word in approval.words)
+        if all(key in entry.signers for entry in approval.words)
     )
     deployments = (
         each.name
@@ -66,7 +66,7 @@ def signed_by(ledger: Ledger, key: str) -> OperatorLeftovers:
         if key in ledger.signed.get(each.stream, ())
     )
     return OperatorLeftovers(
-        tokens={one: _joined(ledger, one) for one in sorted(tokens)},
+        tokens={token: _joined(ledger, token) for token in sorted(tokens)},
         approvals=tuple(sorted(approvals)),
         deployments=tuple(sorted(deployments)),
     )
@@ -85,7 +85,11 @@ def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     """Return the names of the unrevoked devices that joined with a token."""
     devices = ledger.uses.get(token, ())
     return tuple(
-        sorted(ledger.members[one].member.name for one in devices if not ledger.is_revoked(one))
+        sorted(
+            ledger.members[device].member.name
+            for device in devices
+            if not ledger.is_revoked(device)
+        )
     )
 
 

@@ -15,12 +15,12 @@ GetUnlockedKey = Callable[[], OperatorKey | None]
 """Returns the operator's key, or None if that would need a passphrase."""
 
 
-def unseal_logs(stage: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
+def unseal_logs(rollout: RolloutView, unlocked: GetUnlockedKey) -> RolloutView:
     """Add each replica's last log lines to a rollout, or why they are unreadable."""
-    if not any(each.log for each in stage.units):
-        return stage
+    if not any(each.log for each in rollout.units):
+        return rollout
     key = unlocked()
-    return structs.replace(stage, units=tuple(_read(each, key) for each in stage.units))
+    return structs.replace(rollout, units=tuple(_read(each, key) for each in rollout.units))
 
 
 def _read(unit: UnitView, key: OperatorKey | None) -> UnitView:

@@ -14,8 +14,8 @@ from edge.errors import ConfigError
 from edge.text_utils import join_some
 from edge.trust import hubkeys
 from edge.trust.hubkeys import HubKeys
+from edge.units import DAY
 
-DAY = 86400.0
 OPERATOR_LIFETIME = 365 * DAY
 
 

@@ -21,23 +21,6 @@ import msgspec
 from edge.ctl.home import agent, keyring
 from edge.ctl.home.keyring import Keyring
 
-
-def main(arguments: list[str]) -> None:
-    """Fork a child that serves on the inherited socket, and exit at once.
-
-    Nothing else is imported before the fork, because the caller waits for it.
-    """
-    if os.fork():
-        os._exit(0)
-    from edge.ctl.home.agent_process import serve
-
-    serve(int(arguments[0]), Path(arguments[1]))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
-
-
 REQUEST_TIMEOUT = 5.0  # seconds; a silent client blocks the others this long
 FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
 EXPIRY_CHECK_INTERVAL = 60.0  # seconds; timeouts do not count time in suspend
@@ -45,8 +28,11 @@ TIMEOUT_MIN = 0.001  # seconds; a timeout of 0 would not wait at all
 PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
-def serve(descriptor: int, path: Path) -> None:
-    """Serve on an inherited listening socket until no key is left."""
+def main(arguments: list[str]) -> None:
+    """Fork a child that serves on the inherited socket until no key is left; exit at once."""
+    if os.fork():
+        os._exit(0)
+    descriptor, path = int(arguments[0]), Path(arguments[1])
     _disable_dumps()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with socket.socket(fileno=descriptor) as listener:
@@ -88,3 +74,7 @@ def _disable_dumps() -> None:
 
 def _now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

@@ -14,15 +14,15 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files, names
+from edge import files, names, text_utils
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Value
 from edge.registry.access import RegistryAccess
-from edge.text_utils import decode_text as text_utils_decode_text
+from edge.units import MIB
 
 CONTEXTS_FILE = "contexts.json"
-CONTEXTS_MAX = 1024 * 1024  # bytes; some hundred per context
+CONTEXTS_MAX = MIB  # bytes; some hundred per context
 FOLDER = "contexts"
 CONTEXT_VARIABLE = "EDGE_CONTEXT"
 FORMAT = 1
@@ -160,7 +160,7 @@ def remove(name: str, home: Path | None = None) -> None:
     Removing a missing context is no error: `edgectl lab down` runs after crashes too.
     """
     with _editing(home) as stored:
-        remaining = {each: it for each, it in stored.contexts.items() if each != name}
+        remaining = {key: context for key, context in stored.contexts.items() if key != name}
         current = stored.current
         if current == name:
             current = _previous(stored.contexts, name)
@@ -234,6 +234,6 @@ def read_text(path: Path, at_most: int, error: type[EdgeError] = ConfigError) ->
 def decode_text(content: bytes, origin: object, error: type[EdgeError]) -> str:
     """Decode bytes that were read from ``origin``; raise ``error`` if not text."""
     try:
-        return text_utils_decode_text(content)
+        return text_utils.decode_text(content)
     except ValueError as problem:
         raise error(f"cannot read {origin}: {problem}") from problem

@@ -16,9 +16,10 @@ from edge.ctl.home import keys
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import TrustError
 from edge.names import KeyText, Short
+from edge.units import DAY
 
 MESSAGE_MAX = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
-UNLOCK_SECONDS_MAX = 7 * 24 * 3600.0  # seconds; a forgotten unlock ends within a week
+UNLOCK_SECONDS_MAX = 7 * DAY  # seconds; a forgotten unlock ends within a week
 DSSE_PREFIX = b"DSSEv1 "
 TYPE_SEARCH_BYTES = 64  # bytes; the payload type follows its length
 

@@ -26,12 +26,13 @@ from edge import files, sealing
 from edge.errors import ConfigError, KeyMissing, StoreError
 from edge.model import Value
 from edge.names import KeyText, Short
+from edge.units import GIB, KIB, MIB
 
-KEY_FILE_MAX = 16 * 1024  # bytes; ours have under 600
+KEY_FILE_MAX = 16 * KIB  # bytes; ours have under 600
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
 KDF_OPERATIONS = 3
-KDF_MEMORY = 256 * 1024 * 1024
-MEMORY_MAX = 4 * 1024**3  # a tampered file must not exhaust memory
+KDF_MEMORY = 256 * MIB
+MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
 OPERATIONS_MAX = 64
 PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
 PASSPHRASE_MAX = 1024
@@ -202,11 +203,8 @@ def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFi
 def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
     salt = sealing.from_text(key.salt)
     derived = _derive_key(passphrase, salt, key.operations, key.memory)
-    nonce, body = (
-        box[: sodium.crypto_secretbox_NONCEBYTES],
-        box[sodium.crypto_secretbox_NONCEBYTES :],
-    )
-    return sodium.crypto_secretbox_open(body, nonce, derived)
+    nonce_size = sodium.crypto_secretbox_NONCEBYTES
+    return sodium.crypto_secretbox_open(box[nonce_size:], box[:nonce_size], derived)
 
 
 def _derive_key(passphrase: str, salt: bytes, operations: int, memory: int) -> bytes:

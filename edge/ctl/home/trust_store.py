@@ -19,13 +19,14 @@ from edge.documents import Document, Member, Node
 from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
 from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, Word
+from edge.units import MIB
 
 TRUST_FILE = "trust.jsonl"
 HEADS_FILE = "heads.json"
 NAMES_FILE = "names.json"
 LOCK_FILE = "memory.lock"
-TRUST_MAX = 16 * 1024 * 1024  # bytes; a hundred trust documents of the largest kind
-HEADS_MAX = 256 * 1024 * 1024  # bytes; some million streams
+TRUST_MAX = 16 * MIB  # bytes; a hundred trust documents of the largest kind
+HEADS_MAX = 256 * MIB  # bytes; some million streams
 
 
 class StoredHead(Value, frozen=True):

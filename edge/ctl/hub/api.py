@@ -81,7 +81,7 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     floor: float = 0.0
     trust: int = 0
     """``ca``, ``floor`` and ``trust`` are cached with the session (`Session`)."""
-    unseal: Callable[[RolloutView], RolloutView] = lambda stage: stage
+    unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
     """Decrypts the parts of a rollout status that are sealed to this operator."""
 
 
@@ -238,9 +238,9 @@ class HubClient:
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         return self._long_poll(path, RolloutView, "", 0.0)[0]
 
-    def unseal_logs(self, stage: RolloutView) -> RolloutView:
+    def unseal_logs(self, rollout: RolloutView) -> RolloutView:
         """Return a rollout's status with the logs that this operator can decrypt."""
-        return self._credentials.unseal(stage)
+        return self._credentials.unseal(rollout)
 
     def revisions(self, deployment: str) -> tuple[Revision, ...]:
         """Return the revisions of a deployment that the hub keeps, oldest first."""
@@ -314,7 +314,7 @@ class HubClient:
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its broker, which takes some seconds."""
         self.counters()  # renews the session
-        path, signed = "/v1/broker/checks", self._with_auth({})
+        path, signed = "/v1/broker/checks", self._auth_header()
         reply = self._connection.send("POST", path, None, signed, BROKER_CHECKS_TIMEOUT)
         if reply.status == NOT_FOUND:
             raise _too_old("broker checks")
@@ -333,11 +333,11 @@ class HubClient:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply, chunks = self._connection.stream(
-            path, self._with_auth({}), idle_timeout=STREAM_IDLE_TIMEOUT
+            path, self._auth_header(), idle_timeout=STREAM_IDLE_TIMEOUT
         )
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            signed = self._with_auth({})
+            signed = self._auth_header()
             reply, chunks = self._connection.stream(path, signed, idle_timeout=STREAM_IDLE_TIMEOUT)
         _require_ok(reply)
         return chunks
@@ -381,12 +381,7 @@ class HubClient:
         """Send encrypted frames of a remote call to a device."""
         body = msgspec.json.encode(Outbound(frames=tuple(frames)))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
-        self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.post(path, body, self._with_auth(None))
-        if reply.status == UNAUTHORISED:
-            self._token = self._log_in()
-            reply = self._connection.post(path, body, self._with_auth(None))
-        _require_ok(reply)
+        _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 
     def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
         """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
@@ -415,21 +410,27 @@ class HubClient:
     def _get_unchecked(
         self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
     ) -> HttpReply:
-        """Send an authenticated GET; log in again once if the session has expired."""
+        """Send an authenticated GET, and return the reply whatever its status."""
+        return self._authenticated(
+            lambda auth: self._connection.get(path, {**(headers or {}), **auth}, wait=wait)
+        )
+
+    def _authenticated(self, request: Callable[[dict[str, str]], HttpReply]) -> HttpReply:
+        """Send a request with the session header; log in again once if it has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
-        reply = self._connection.get(path, self._with_auth(headers), wait=wait)
+        reply = request(self._auth_header())
         if reply.status == UNAUTHORISED:
             self._token = self._log_in()
-            reply = self._connection.get(path, self._with_auth(headers), wait=wait)
+            reply = request(self._auth_header())
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
         """Send a change that needs a session but no signature."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
-        return _require_ok(self._connection.send(method, path, body, self._with_auth({})))
+        return _require_ok(self._connection.send(method, path, body, self._auth_header()))
 
-    def _with_auth(self, headers: dict[str, str] | None) -> dict[str, str]:
-        return {**(headers or {}), "Authorization": f"Bearer {self._token}"}
+    def _auth_header(self) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self._token}"}
 
     def _cached_token(self) -> str:
         """Return the cached session token; "" if it expired or is for another hub."""

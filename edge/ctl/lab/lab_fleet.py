@@ -78,12 +78,12 @@ LogStep = Callable[[str], None]
 class LabFleet:
     """Starts, stops and inspects the programs of one lab."""
 
-    def __init__(self, substrate: LabController, say: LogStep) -> None:
-        """Start nothing yet; ``say`` is called with a message for each step."""
+    def __init__(self, substrate: LabController, log: LogStep) -> None:
+        """Start nothing yet; ``log`` is called with a message for each step."""
         self.substrate = substrate
         self.faults = FaultInjector(substrate)
         self.lab: LabLayout = substrate.lab
-        self._log = say
+        self._log = log
 
     @property
     def context(self) -> str:
@@ -144,8 +144,8 @@ class LabFleet:
             return postgresql.server_command(machine.state, machine.address), {}
         if self.program_of(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
-        is_hub = name.startswith(HUB)
-        argv = self._hub_argv(machine) if is_hub else self._node_argv(machine)
+        hub_argv = (sys.executable, "-Pm", "hub.cli", "run", "--state", str(machine.state))
+        argv = hub_argv if name.startswith(HUB) else self._node_argv(machine)
         return argv, self._environment(machine)
 
     def program_of(self, name: str) -> str:
@@ -185,7 +185,7 @@ class LabFleet:
         self.start(name)
 
     def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
-        """Return the command line that runs ``words`` on a machine."""
+        """Return the command line that runs ``argv`` on a machine."""
         machine = self.lab.machine(name)
         path = f"{machine.etc / 'bin'}:{os.environ.get('PATH', programs.SEARCH_PATH)}"
         return (*self.substrate.command_prefix(name), "env", f"PATH={path}", *argv)
@@ -319,10 +319,6 @@ class LabFleet:
                 return
         log = self.substrate.log_path(name, program)
         raise LabError(f"cannot start the {name} of lab {self.lab.name}: see {log}")
-
-    def _hub_argv(self, machine: LabMachine) -> tuple[str, ...]:
-        state = str(machine.state)
-        return (sys.executable, "-Pm", "hub.cli", "run", "--state", state)
 
     def _node_argv(self, machine: LabMachine) -> tuple[str, ...]:
         return (

@@ -32,7 +32,7 @@ class LogFormatter(Struct, kw_only=True):
             text = f"{format_timestamp(line.at)} {text}"
         if not self.has_names:
             return text
-        name = f"{source_name(line)} {line.node}"
+        name = f"{line.slot or DEVICE_SOURCE} {line.node}"
         self.width = max(self.width, len(name))
         return f"{self._coloured(name)}{SEPARATOR}{text}"
 
@@ -42,11 +42,6 @@ class LogFormatter(Struct, kw_only=True):
             return padded
         colour = COLOURS[zlib.crc32(name.encode()) % len(COLOURS)]
         return f"\x1b[{colour}m{padded}\x1b[0m"
-
-
-def source_name(line: LogLine) -> str:
-    """Return the name of a line's source, as `edgectl ps` shows it."""
-    return line.slot or DEVICE_SOURCE
 
 
 def format_timestamp(at: int) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from msgspec import Struct, field
 
 from edge.ctl.logs.lines import LogLine, LogTarget
+from node.logs.records import NANOS_PER_SECOND
 
 REORDER_DELAY = 0.3
 """Seconds that a line is buffered; a device polls for new lines every 0.1 s."""
@@ -17,7 +18,6 @@ BACKLOG_TIMEOUT = 2.0
 """Seconds that the first lines wait for sources that have sent nothing."""
 CLOCK_SKEW_MIN = 5.0
 """Seconds; a smaller offset may just be the latency of the response."""
-BILLION = 1_000_000_000
 
 
 class LogMerger(Struct, kw_only=True):
@@ -44,7 +44,7 @@ class LogMerger(Struct, kw_only=True):
     def set_clock_offset(self, node: str, behind: float) -> None:
         """Note how many seconds a device's clock is behind this machine's."""
         if abs(behind) > CLOCK_SKEW_MIN:
-            self._behind[node] = int(behind * BILLION)
+            self._behind[node] = int(behind * NANOS_PER_SECOND)
 
     def pop_due(self, now: float, *, is_over: bool = False) -> list[LogLine]:
         """Return the lines that are due, oldest first; at the end all of them."""

@@ -55,7 +55,7 @@ def _named(
 def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
     from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
-    plain_labels = {key: word for key, word in labels.items() if key not in BUILTIN_SELECTORS}
+    plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTORS}
     matches = (
         row
         for row in rows

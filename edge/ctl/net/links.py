@@ -1,6 +1,6 @@
 """The tunnels between a site's devices, as each end reports them."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 from msgspec import Struct
@@ -9,7 +9,7 @@ from edge import units
 from edge.ctl.output import tables
 
 
-class LinkRow(Struct, frozen=True, kw_only=True):
+class TunnelRow(Struct, frozen=True, kw_only=True):
     """One end of a tunnel: a row of `edgectl net links -o json`."""
 
     node: str
@@ -17,8 +17,7 @@ class LinkRow(Struct, frozen=True, kw_only=True):
     endpoint: str = ""
     """The address from which ``node`` last heard ``peer``, "" for never."""
     heard_ago: float | None = None
-    """Seconds since the last handshake, which repeats every two minutes under traffic.
-    """
+    """Seconds since the last handshake, which repeats every two minutes under traffic."""
     received: int = 0
     """Bytes."""
     sent: int = 0
@@ -40,26 +39,17 @@ class _TunnelReport(Struct, frozen=True, kw_only=True):
     tunnels: tuple[_Tunnel, ...] = ()
 
 
-def link_rows(responses: Mapping[str, object]) -> tuple[LinkRow, ...]:
+def link_rows(responses: Mapping[str, object]) -> tuple[TunnelRow, ...]:
     """Return the tunnel ends of the devices that responded, sorted by name."""
-    return tuple(_rows(responses))
+    return tuple(
+        TunnelRow(**msgspec.structs.asdict(tunnel) | {"node": node, "peer": tunnel.node})
+        for node, response in sorted(responses.items())
+        for tunnel in _read(response).tunnels
+    )
 
 
 def _ago(seconds: float | None) -> str:
     return "never" if seconds is None else f"{units.format_duration(seconds)} ago"
-
-
-def _rows(responses: Mapping[str, object]) -> Iterator[LinkRow]:
-    for node, answer in sorted(responses.items()):
-        for tunnel in _read(answer).tunnels:
-            yield LinkRow(
-                node=node,
-                peer=tunnel.node,
-                endpoint=tunnel.endpoint,
-                heard_ago=tunnel.heard_ago,
-                received=tunnel.received,
-                sent=tunnel.sent,
-            )
 
 
 def _read(answer: object) -> _TunnelReport:
@@ -70,19 +60,12 @@ def _read(answer: object) -> _TunnelReport:
         return _TunnelReport()
 
 
-def format_links(links: Iterable[LinkRow]) -> str:
+def format_links(links: Iterable[TunnelRow]) -> str:
     """Format the table of `edgectl net links`."""
-    return tables.format_table(
-        ("NODE", "PEER", "ENDPOINT", "LAST HANDSHAKE", "RECEIVED", "SENT"),
-        (
-            (
-                row.node,
-                row.peer,
-                row.endpoint,
-                _ago(row.heard_ago),
-                units.format_size(row.received),
-                units.format_size(row.sent),
-            )
-            for row in links
-        ),
+    size = units.format_size
+    rows = (
+        (row.node, row.peer, row.endpoint, _ago(row.heard_ago), size(row.received), size(row.sent))
+        for row in links
     )
+    titles = ("NODE", "PEER", "ENDPOINT", "LAST HANDSHAKE", "RECEIVED", "SENT")
+    return tables.format_table(titles, rows)

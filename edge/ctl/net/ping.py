@@ -23,7 +23,7 @@ CALLERS_MAX = 20
 CONCURRENCY = 5
 RESPONSE_TIMEOUT = 15.0
 """Seconds to wait for a device's response."""
-RESPONSE_MAX = 1 << 20
+RESPONSE_MAX = units.MIB
 """Bytes; a hundred replicas need about a hundredth of it."""
 REFUSED = "refused"
 NO_TARGETS = "nothing to test: no reachable healthy replica, or only UDP ports"
@@ -102,18 +102,16 @@ def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> Connection
 
 def format_results(results: Iterable[PingResult]) -> str:
     """Format the table of `edgectl net ping`."""
-    return tables.format_table(
-        ("FROM", "TO", "ADDRESS", "RESULT"),
+    rows = (
         (
-            (
-                f"{each.replica} on {each.node}",
-                each.to_node or ("another site" if each.address else ""),
-                f"{each.address}:{each.port}" if each.address else "",
-                each.problem if each.seconds is None else _format_latency(each.seconds),
-            )
-            for each in results
-        ),
+            f"{each.replica} on {each.node}",
+            each.to_node or ("another site" if each.address else ""),
+            f"{each.address}:{each.port}" if each.address else "",
+            each.problem if each.seconds is None else _format_latency(each.seconds),
+        )
+        for each in results
     )
+    return tables.format_table(("FROM", "TO", "ADDRESS", "RESULT"), rows)
 
 
 def to_finding(results: Sequence[PingResult], service: str) -> Finding:

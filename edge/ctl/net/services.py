@@ -57,13 +57,8 @@ def service_rows(
             nameless = Service(deployment=owner, workload=service.name, address="", serves=())
             services.setdefault(name, nameless)
     return tuple(
-        _row(
-            service,
-            copies.get(service.name, ()),
-            callers.get(service.name, ()),
-            lan.get(service.name, ()),
-        )
-        for service in sorted(services.values(), key=lambda e: (e.deployment, e.workload))
+        _row(each, copies.get(each.name, ()), callers.get(each.name, ()), lan.get(each.name, ()))
+        for each in sorted(services.values(), key=lambda e: (e.deployment, e.workload))
     )
 
 

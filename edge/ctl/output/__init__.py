@@ -1,1 +1,1 @@
-"""Terminal output of edgectl: tables, progress, units and exit codes."""
+"""Terminal output of edgectl: tables, progress, redaction and exit codes."""

@@ -23,8 +23,8 @@ class LiveView(Protocol):
     def is_live(self) -> bool:
         """Return whether the view is redrawn as time passes."""
 
-    def show(self, picture: Sequence[str], news: Sequence[str]) -> None:
-        """Display the state: a terminal draws ``picture``, a log prints ``news``."""
+    def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:
+        """Display the state: a terminal draws ``frame``, a log prints the new ``messages``."""
 
 
 class LogView:
@@ -37,12 +37,12 @@ class LogView:
         self._print_line = print_line
         self._printed: frozenset[str] = frozenset()
 
-    def show(self, picture: Sequence[str], news: Sequence[str]) -> None:  # noqa: ARG002
+    def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:  # noqa: ARG002
         """Print the lines that were not there the last time."""
-        for line in news:
+        for line in messages:
             if line not in self._printed:
                 self._print_line(f"  {line}")
-        self._printed = frozenset(news)
+        self._printed = frozenset(messages)
 
 
 class TerminalView:
@@ -56,12 +56,12 @@ class TerminalView:
         self._size = size
         self._drawn = 0
 
-    def show(self, picture: Sequence[str], news: Sequence[str]) -> None:  # noqa: ARG002
+    def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:  # noqa: ARG002
         """Draw the new frame over the previous one."""
         columns, rows = self._size()
         lines = [
             _truncate(replace_unprintable(line), columns)
-            for line in fit_lines(picture, rows - MARGIN)
+            for line in fit_lines(frame, rows - MARGIN)
         ]
         up = UP.format(self._drawn) if self._drawn else ""
         self._out.write(f"{up}{CLEAR}" + "".join(f"{line}\n" for line in lines))

@@ -72,16 +72,17 @@ def run_simulation(
 ) -> SimulationResult:
     """Run a scenario; ``tick`` is called with the simulated seconds of each step."""
     world = Simulation(scenario)
-    _run(world, tick)
+    while (before := world.kernel.now) < scenario.duration:
+        world.run(min(scenario.duration, before + PROGRESS_INTERVAL))
+        tick(world.kernel.now - before)
+    entries = (_entry(line) for line in world.trace.lines if line.at > WARMUP_SECONDS)
     unmatched = world.hub.state.placement.unmatched
     return SimulationResult(
         seed=scenario.seed,
         seconds=scenario.duration - WARMUP_SECONDS,
         devices=dict(scenario.sites),
-        timeline=(*_initial_entries(world), *_lines(world)),
-        replicas=tuple(
-            _replica(each) for each in availability.summarise_replicas(world, WARMUP_SECONDS)
-        ),
+        timeline=(*_initial_entries(world), *entries),
+        replicas=tuple(map(_replica, availability.summarise_replicas(world, WARMUP_SECONDS))),
         unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
         digest=world.trace.digest,
     )
@@ -96,14 +97,6 @@ def format_result(result: SimulationResult) -> str:
     return "\n".join([*lines, "", tables.format_table(titles, rows), *unmatched])
 
 
-def _run(world: Simulation, tick: Callable[[float], None]) -> None:
-    end = world.scenario.duration
-    while world.kernel.now < end:
-        before = world.kernel.now
-        world.run(min(end, before + PROGRESS_INTERVAL))
-        tick(world.kernel.now - before)
-
-
 def _initial_entries(world: Simulation) -> list[TimelineEntry]:
     """Return an entry for each replica that is running at second 0."""
     ran = availability.running_at(world.container_runs, WARMUP_SECONDS)
@@ -111,10 +104,6 @@ def _initial_entries(world: Simulation) -> list[TimelineEntry]:
         TimelineEntry(at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term)
         for each in ran
     ]
-
-
-def _lines(world: Simulation) -> list[TimelineEntry]:
-    return [_entry(each) for each in world.trace.lines if each.at > WARMUP_SECONDS]
 
 
 def _entry(line: TraceEntry) -> TimelineEntry:
@@ -128,17 +117,17 @@ def _entry(line: TraceEntry) -> TimelineEntry:
     )
 
 
-def _replica(fate: ReplicaSummary) -> ReplicaOutcome:
-    gaps = ((a - WARMUP_SECONDS, b - WARMUP_SECONDS) for a, b in fate.gaps if b - a >= GAP_MIN)
+def _replica(summary: ReplicaSummary) -> ReplicaOutcome:
+    gaps = ((a - WARMUP_SECONDS, b - WARMUP_SECONDS) for a, b in summary.gaps if b - a >= GAP_MIN)
     return ReplicaOutcome(
-        replica=fate.slot,
-        nodes=fate.nodes,
-        term=fate.term,
+        replica=summary.slot,
+        nodes=summary.nodes,
+        term=summary.term,
         gaps=tuple((round(a, 3), round(b, 3)) for a, b in gaps),
-        takeovers=fate.takeovers,
-        doubled_seconds=round(fate.duplicate_seconds, 3),
-        why=fate.down_reason,
-        job=fate.job,
+        takeovers=summary.takeovers,
+        doubled_seconds=round(summary.duplicate_seconds, 3),
+        why=summary.down_reason,
+        job=summary.job,
     )
 
 

@@ -16,7 +16,6 @@ from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
 from edge.events.query import happened_at
-from edge.model import MIB
 from edge.text_utils import pluralise, replace_unprintable
 from node.device import disk_space
 
@@ -120,7 +119,8 @@ def format_hardware(row: NodeRow) -> str:
     if facts is None:
         return ""
     parts = (facts.model, facts.architecture, pluralise(facts.cpus, "cpu"))
-    memory, disk = f"{facts.memory // MIB} MiB", f"{facts.disk // MIB} MiB free disk"
+    memory = f"{facts.memory // units.MIB} MiB"
+    disk = f"{facts.disk // units.MIB} MiB free disk"
     return ", ".join(part for part in (*parts, memory, disk) if part)
 
 

@@ -31,9 +31,11 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
     """
     member = verified_member(fleet, node)
     call_id, ephemeral = (os.urandom(frames.ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
-    wire = FrameTransport(node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client())
-    wire.send(frames.GREETING, handshake.encode_greeting(ephemeral))
-    answer = _await_handshake(wire)
+    transport = FrameTransport(
+        node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
+    )
+    transport.send(frames.GREETING, handshake.encode_greeting(ephemeral))
+    answer = _await_handshake(transport)
     device_key = handshake.verify_introduction(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
         fleet=fleet.context.fleet,
@@ -44,9 +46,9 @@ def call(fleet: Fleet, node: str, name: str, body: Value) -> CallStream:
         issued_at=fleet.now(),
         body=msgspec.json.encode(body).decode(),
     )
-    sealed = CallChannel(key=ephemeral.shared_key(device_key), is_device=False)
-    wire.send(frames.SEALED, sealed.seal(fleet.sign(command)))
-    return CallStream(sealed, wire)
+    channel = CallChannel(key=ephemeral.shared_key(device_key), is_device=False)
+    transport.send(frames.SEALED, channel.seal(fleet.sign(command)))
+    return CallStream(channel, transport)
 
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
@@ -71,11 +73,13 @@ def verified_member(fleet: Fleet, node: str) -> Member:
     return enrolled.member
 
 
-def _await_handshake(wire: FrameTransport) -> bytes:
+def _await_handshake(transport: FrameTransport) -> bytes:
     deadline = time.monotonic() + HANDSHAKE_TIMEOUT
     while (left := deadline - time.monotonic()) > 0:
-        for frame in wire.receive(left):
+        for frame in transport.receive(left):
             if frame.kind == frames.INTRODUCTION:
                 return frame.content
-    problem = f"cannot connect to {wire.node}: it does not answer"
-    raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {wire.node}`")
+    problem = f"cannot connect to {transport.node}: it does not answer"
+    raise CommandExit(
+        ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {transport.node}`"
+    )

@@ -103,7 +103,9 @@ def print_output(stream: CallStream, *, is_raw: bool) -> int:
     """
     outputs = {exec_stream.STDOUT: sys.stdout.buffer, exec_stream.STDERR: sys.stderr.buffer}
     sanitizers = {
-        kind: OutputSanitizer() for kind, place in outputs.items() if place.isatty() and not is_raw
+        kind: OutputSanitizer()
+        for kind, output in outputs.items()
+        if output.isatty() and not is_raw
     }
     code = 0
     while (piece := stream.take()) is not None:

@@ -10,8 +10,9 @@ from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import call_client
 from edge.errors import EdgeError, WireError
-from edge.model import MIB, Value
+from edge.model import Value
 from edge.remote.bodies import DescribeRequest
+from edge.units import MIB
 
 DEVICES_MAX = 20
 """Devices queried when none is named, to keep the report readable."""

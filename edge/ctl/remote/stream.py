@@ -7,7 +7,9 @@ wait on it. All encryption and decryption happens on this machine.
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Self
 
 from edge.ctl.hub.api import HubClient
@@ -59,11 +61,11 @@ class FrameTransport:
 class CallStream:
     """A two-way byte stream to a device; leaving its ``with`` block closes it."""
 
-    def __init__(self, sealed: CallChannel, wire: FrameTransport) -> None:
+    def __init__(self, sealed: CallChannel, transport: FrameTransport) -> None:
         """Start the receiving thread."""
-        self._line = sealed
-        self._wire = wire
-        self._pieces: deque[bytes] = deque()
+        self._channel = sealed
+        self._transport = transport
+        self._chunks: deque[bytes] = deque()
         self._end: CallEnd | None = None
         self._failure: EdgeError | None = None
         self._send_lock = threading.Lock()  # numbered frames must be sent in order
@@ -87,11 +89,11 @@ class CallStream:
 
     def send(self, content: bytes) -> None:
         """Send bytes once the device has room for them; raise if the call is over."""
-        for piece in channel.split_chunks(content):
-            while not self._try_send(piece):
+        for chunk in channel.split_chunks(content):
+            while not self._encode_and_send(partial(self._encode_chunk, chunk)):
                 with self._changed:
                     self._changed.wait_for(
-                        lambda each=piece: self.is_over or self._line.can_send(each)  # type: ignore[misc]
+                        lambda each=chunk: self.is_over or self._channel.can_send(each)  # type: ignore[misc]
                     )
                 if self.is_over:
                     self._raise_error()
@@ -104,47 +106,46 @@ class CallStream:
         seconds.
         """
         with self._changed:
-            is_ready = self._changed.wait_for(lambda: self._pieces or self.is_over, within)
+            is_ready = self._changed.wait_for(lambda: self._chunks or self.is_over, within)
             if not is_ready:
                 raise TimeoutError
-            piece = self._pieces.popleft() if self._pieces else None
-        if piece is None:
+            chunk = self._chunks.popleft() if self._chunks else None
+        if chunk is None:
             self._raise_error()
             return None
-        with self._send_lock:
-            with self._changed:
-                credit = self._line.consume(piece)
-            if credit:
-                self._send_frame(credit)
-        return piece
+        self._encode_and_send(lambda: self._channel.consume(chunk))  # flow control credit, if due
+        return chunk
+
+    def wait_for_end(self) -> None:
+        """Discard the remaining input until the call ends; raise if it fails."""
+        while self.take() is not None:
+            pass
 
     def finish(self) -> None:
         """Signal the end of input to the device."""
-        with self._send_lock:
-            with self._changed:
-                part = self._line.encode_end_of_stream()
-            self._send_frame(part)
+        self._encode_and_send(self._channel.encode_end_of_stream)
 
     def close(self) -> None:
         """End the call here and on the device."""
         if not self.is_over:
-            with self._send_lock, suppress(EdgeError):  # the device times out by itself
-                with self._changed:
-                    part = self._line.encode_end(CallEnd())
-                self._send_frame(part)
+            with suppress(EdgeError):  # the device times out by itself
+                self._encode_and_send(lambda: self._channel.encode_end(CallEnd()))
         self._receiver.join(CLOSE_TIMEOUT)
 
-    def _try_send(self, piece: bytes) -> bool:
+    def _encode_chunk(self, chunk: bytes) -> bytes | None:
+        """Encode a chunk; return None if the call is over or the device has no room."""
+        if self.is_over or not self._channel.can_send(chunk):
+            return None
+        return self._channel.encode_chunk(chunk)
+
+    def _encode_and_send(self, encode: Callable[[], bytes | None]) -> bool:
+        """Encode a frame under the locks and send it; return whether there was one."""
         with self._send_lock:
             with self._changed:
-                if self.is_over or not self._line.can_send(piece):
-                    return False
-                part = self._line.encode_chunk(piece)
-            self._send_frame(part)
-            return True
-
-    def _send_frame(self, part: bytes) -> None:
-        self._wire.send(frames.SEALED, part)
+                frame = encode()
+            if frame:
+                self._transport.send(frames.SEALED, frame)
+            return bool(frame)
 
     def _raise_error(self) -> None:
         """Raise the error that ended the call, if there was one."""
@@ -153,7 +154,7 @@ class CallStream:
         if self._end is not None and self._end.reason:
             is_refusal = self._end.reason in PERMISSION_REASONS
             code = ExitCode.NOT_ALLOWED if is_refusal else ExitCode.FAILURE
-            raise CommandExit(code, f"{self._wire.node}: {self._end.problem}")
+            raise CommandExit(code, f"{self._transport.node}: {self._end.problem}")
 
     def _receive(self) -> None:
         """Receive frames until the call ends."""
@@ -161,8 +162,9 @@ class CallStream:
             while not self.is_over:
                 left = self._keepalive_at - time.monotonic()
                 if left <= 0:
-                    self._send_keepalive()
-                for frame in self._wire.receive(min(max(left, 0.0), POLL_TIMEOUT)):
+                    self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
+                    self._encode_and_send(self._channel.encode_credit)
+                for frame in self._transport.receive(min(max(left, 0.0), POLL_TIMEOUT)):
                     self._handle_frame(frame)
         except EdgeError as error:
             self._failure = error
@@ -172,23 +174,16 @@ class CallStream:
                     self._failure = WireError("cannot continue: a bug in edgectl")
                 self._changed.notify_all()
 
-    def _send_keepalive(self) -> None:
-        self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
-        with self._send_lock:
-            with self._changed:
-                part = self._line.encode_credit()
-            self._send_frame(part)
-
     def _handle_frame(self, frame: CallFrame) -> None:
         if frame.kind == frames.UNKNOWN:
-            problem = f"{self._wire.node} lost the connection; try again"
+            problem = f"{self._transport.node} lost the connection; try again"
             self._failure = CommandExit(ExitCode.UNREACHABLE, problem)
         if frame.kind != frames.SEALED:
             return
         with self._changed:
-            message = self._line.receive(frame.content)
+            message = self._channel.receive(frame.content)
             if isinstance(message, DataChunk):
-                self._pieces.append(message.content)
+                self._chunks.append(message.content)
             elif isinstance(message, CallEnd):
                 self._end = message
             self._changed.notify_all()

@@ -1,6 +1,6 @@
 """Resolves a name to replicas: ``web``, ``web/web``, ``web/web.2`` or ``web.2``."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from edge import names
 from edge.api.nodes import ReplicaRow
@@ -8,6 +8,13 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.text_utils import join_some
 
 ReplicaRows = tuple[ReplicaRow, ...]
+NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (
+    lambda row: (row.slot, names.replica_of(row.slot)),
+    lambda row: (f"{row.deployment}/{row.workload}",),
+    lambda row: (row.deployment,),
+    lambda row: (row.workload,),
+)
+"""The names that refer to a replica, most specific first."""
 
 
 def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
@@ -16,8 +23,8 @@ def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
     The name is tried as a replica, a workload and a deployment; the first match wins.
     """
     placed = [each for each in rows if each.node]
-    for is_match in (_is_replica, _is_full_name, _is_deployment, _is_workload):
-        matches = tuple(each for each in placed if is_match(each, text))
+    for name_of in NAME_FORMS:
+        matches = tuple(each for each in placed if text in name_of(each))
         if matches:
             return tuple(sorted(matches, key=lambda each: names.slot_order(each.slot)))
     raise not_found(f"cannot find a replica {text!r} on any device; see `edgectl ps`")
@@ -34,19 +41,3 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
         problem = f"cannot choose: {text!r} matches {join_some(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))
-
-
-def _is_replica(row: ReplicaRow, text: str) -> bool:
-    return text in {row.slot, names.replica_of(row.slot)}
-
-
-def _is_full_name(row: ReplicaRow, text: str) -> bool:
-    return text == f"{row.deployment}/{row.workload}"
-
-
-def _is_deployment(row: ReplicaRow, text: str) -> bool:
-    return text == row.deployment
-
-
-def _is_workload(row: ReplicaRow, text: str) -> bool:
-    return text == row.workload

@@ -15,8 +15,7 @@ from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
 from edge.placement.left_behind import LeftBehindVolume, detached_volumes
-from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeRequest
-from edge.remote.bodies import VolumeListing as BodiesVolumeListing
+from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.text_utils import join_some
 from edge.trust import Ledger, authority
 
@@ -49,7 +48,7 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
         return f"{self.deployment}/{self.volume}@{self.node}"
 
 
-class VolumeListing(Struct, frozen=True, kw_only=True):
+class FleetVolumes(Struct, frozen=True, kw_only=True):
     """The devices' volumes, and the error of each device that could not list them."""
 
     volumes: tuple[VolumeRow, ...]
@@ -65,11 +64,9 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
     return VolumeRequest(deployment=match["of"], volume=match["volume"]), match["node"] or ""
 
 
-def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> VolumeListing:
+def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
     """Return the volumes of these devices, or of all in the operator's scope."""
-    fleet.sync_trust()
-    fleet.fetch("deployment/")
-    fleet.print_warnings()
+    fleet.refresh("deployment/")
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
         raise not_found(f"cannot find a device {join_some(unknown)}; see `edgectl get nodes`")
@@ -90,8 +87,8 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Vo
 
 
 def with_left_behind(
-    listing: VolumeListing, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
-) -> VolumeListing:
+    listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
+) -> FleetVolumes:
     """Mark the unused volumes whose replica moved away as ``left-behind``."""
     left = {each.name for each in left_behind(listing, nodes, replicas, ledger)}
     left.update(detached_volumes(ledger.deployments, device_rows.node_views(nodes, ledger)))
@@ -103,7 +100,7 @@ def with_left_behind(
 
 
 def left_behind(
-    listing: VolumeListing, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+    listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica moved; older devices only list their volumes."""
     by_node: dict[str, list[VolumeStatusRow]] = {}
@@ -119,7 +116,7 @@ def left_behind(
 
 def build_listing(
     result: fanout.FanoutResult, offline: Collection[str], ledger: Ledger
-) -> VolumeListing:
+) -> FleetVolumes:
     """Combine the devices' responses into one listing."""
     errors = dict.fromkeys(offline, "it is offline")
     for node, why in result.errors.items():
@@ -127,13 +124,13 @@ def build_listing(
     rows: list[VolumeRow] = []
     for node, response in result.responses.items():
         try:
-            volumes = msgspec.convert(response, BodiesVolumeListing).volumes
+            volumes = msgspec.convert(response, VolumeListing).volumes
         except msgspec.ValidationError as error:
             errors[node] = f"cannot parse the response: {error}"
         else:
             rows += [_row(each, node, ledger) for each in volumes]
     rows.sort(key=lambda each: each.name)
-    return VolumeListing(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
+    return FleetVolumes(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
 
 
 def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
@@ -149,7 +146,7 @@ def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
     )
 
 
-def find_volume(listing: VolumeListing, wanted: VolumeRequest) -> VolumeRow:
+def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
     """Return the only volume with a name; raise if another device may have one too."""
     key = (wanted.deployment, wanted.volume)
     rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
@@ -172,7 +169,7 @@ def format_volume_size(row: VolumeRow) -> str:
     return f"{text}B" if text.isdecimal() else text
 
 
-def format_volumes(listing: VolumeListing) -> str:
+def format_volumes(listing: FleetVolumes) -> str:
     """Format the table of `edgectl volumes`."""
     rows = (
         (

@@ -9,10 +9,8 @@ from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.text_utils import join_some
 from edge.trust import host_access
-from node.containers import podman_api
+from node.containers import podman_api, stored_volumes
 from node.containers.podman_api import PodmanCall
-from node.containers.stored_volumes import ImageVolume
-from node.containers.stored_volumes import VolumeListing as StoredVolumesVolumeListing
 from node.remote import call as calls
 from node.remote.call import CallContext, RemoteCall
 from node.remote.stream import CallStream
@@ -63,7 +61,7 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
 
 
 def _slots(
-    context: CallContext, volume: VolumeRequest, inventory: StoredVolumesVolumeListing
+    context: CallContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
 ) -> tuple[str, ...]:
     slots: set[str] = {each.slot for each in calls.volume_users(context, volume)}
     image_volume = inventory.find(volume.deployment, volume.volume)
@@ -73,7 +71,9 @@ def _slots(
 
 
 def _is_in_use(
-    context: CallContext, volume: ImageVolume, inventory: StoredVolumesVolumeListing
+    context: CallContext,
+    volume: stored_volumes.ImageVolume,
+    inventory: stored_volumes.VolumeListing,
 ) -> bool:
     """Return whether the slot's container mounts it, or the slot's next one will."""
     containers = [e for e in context.agent.observed.containers if e.slot == volume.slot]

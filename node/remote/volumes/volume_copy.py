@@ -39,8 +39,8 @@ async def copy_in(call: RemoteCall, stream: CallStream) -> None:
     ):
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
         staging = ContainerFiles(context.podman, other.name, request.title)
-        landing, folder = await files.resolve_target(request.path)
-        await stream.send(msgspec.json.encode(landing))
+        target, folder = await files.resolve_target(request.path)
+        await stream.send(msgspec.json.encode(target))
         size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
         path = await helper_containers.volume_path(context, request)
         if path and shutil.disk_usage(path).free < size:
