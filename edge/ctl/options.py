@@ -1,6 +1,6 @@
 """Global options and the parameter types that commands share.
 
-``-o json`` and ``--context`` may come before or after the command name.
+``-o json``, ``--context`` and ``--log-level`` may come before or after the command name.
 """
 
 import functools
@@ -10,6 +10,7 @@ from typing import Any, Concatenate, NamedTuple, ParamSpec
 
 import click
 
+from edge import debug_log
 from edge.ctl.output import terminal
 
 Arguments = ParamSpec("Arguments")
@@ -146,6 +147,14 @@ output_option = click.option(
     type=click.Choice([TABLE, WIDE, JSON, YAML]),
     help="Output format.",
 )
+log_level_option = click.option(
+    "--log-level",
+    type=click.Choice(debug_log.LEVELS),
+    expose_value=False,
+    callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
+    help=debug_log.OPTION_HELP,
+)
+"""Takes effect as soon as it is parsed."""
 context_option = click.option(
     "--context",
     "context_name",
@@ -165,6 +174,7 @@ def with_global_options(
 
     @output_option
     @context_option
+    @log_level_option
     @click.pass_context
     @functools.wraps(command)
     def run(ctx: click.Context, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> int | None:
