@@ -194,8 +194,7 @@ def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices that cannot run containers, each with its own reason."""
     not_ready = [row for row in fleet.nodes if row.state == "not ready"]
     for row in not_ready[:LISTED_MAX]:
-        text = f"{row.name} is not ready: {row.reason}"
-        yield problem("devices", text, "fix this on the device")
+        yield problem("devices", f"{row.name} is not ready: {row.reason}", "fix this on the device")
 
 
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
@@ -220,8 +219,7 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
         yield warning("alerts", text, alert.advice)
     if len(alerts) > LISTED_MAX:
-        text = f"and {len(alerts) - LISTED_MAX} more"
-        yield warning("alerts", text, "edgectl alerts")
+        yield warning("alerts", f"and {len(alerts) - LISTED_MAX} more", "edgectl alerts")
     for site, until in sorted(fleet.maintenance.items()):
         text = f"silenced at site {site} until {tables.format_time(until)}"
         yield warning("alerts", text, f"edgectl maintenance {site} --end")

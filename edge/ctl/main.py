@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable
 
 import click
+from click.exceptions import NoSuchCommand
 
 from edge import __version__, debug_log
 from edge.ctl import options
@@ -21,62 +22,62 @@ from edge.ctl.output.exits import ExitCode, exit_code_for, help_epilog
 from edge.errors import EdgeError, ManifestError, Unreachable
 from edge.install import extras
 
-COMMANDS_PACKAGE = "edge.ctl.commands"
+PACKAGE = "edge.ctl.commands"
 # Command name → its "module:attribute" and its summary in `--help`.
 COMMANDS = {
-    "fleet": (f"{COMMANDS_PACKAGE}.fleet:fleet", "Create a fleet or show its details."),
-    "hub": (f"{COMMANDS_PACKAGE}.hub:hub", "Add a hub to the fleet, or restore one."),
-    "token": (f"{COMMANDS_PACKAGE}.token:token", "Manage join tokens for new devices."),
-    "get": (f"{COMMANDS_PACKAGE}.show:get", "List devices or deployments."),
-    "describe": (f"{COMMANDS_PACKAGE}.describe:describe", "Show a device or deployment in detail."),
-    "ps": (f"{COMMANDS_PACKAGE}.show:ps", "List replicas."),
-    "plan": (f"{COMMANDS_PACKAGE}.plan:plan", "Preview what deploying a manifest would do."),
-    "diff": (f"{COMMANDS_PACKAGE}.plan:diff", "Compare a manifest with what is deployed."),
-    "apply": (f"{COMMANDS_PACKAGE}.apply:apply", "Deploy the changed manifests in a folder."),
-    "pin": (f"{COMMANDS_PACKAGE}.apply:pin", "Promote images from one folder to another."),
-    "show": (f"{COMMANDS_PACKAGE}.apply:show", "Print the manifest of a deployment."),
-    "convert": (f"{COMMANDS_PACKAGE}.convert:convert", "Convert a Compose file to a manifest."),
-    "deploy": (f"{COMMANDS_PACKAGE}.deploy:deploy", "Sign and deploy a manifest."),
-    "rollout": (f"{COMMANDS_PACKAGE}.rollout:rollout", "Watch, pause or roll back a rollout."),
-    "delete": (f"{COMMANDS_PACKAGE}.deploy:delete", "Delete a deployment."),
-    "secret": (f"{COMMANDS_PACKAGE}.secret:secret", "Manage encrypted secrets."),
-    "registry": (f"{COMMANDS_PACKAGE}.registry:registry", "Manage registry logins and mirrors."),
-    "node": (f"{COMMANDS_PACKAGE}.node:node", "Approve, label, cordon, drain or revoke devices."),
-    "site": (f"{COMMANDS_PACKAGE}.site:site", "Manage a site's voters and DNS."),
-    "dashboard": (f"{COMMANDS_PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
-    "logs": (f"{COMMANDS_PACKAGE}.logs:logs", "Print container logs."),
-    "exec": (f"{COMMANDS_PACKAGE}.exec:execute", "Run a command in a container."),
-    "cp": (f"{COMMANDS_PACKAGE}.cp:cp", "Copy files to or from a container or volume."),
-    "volumes": (f"{COMMANDS_PACKAGE}.volumes:manage_volumes", "List, remove or reattach volumes."),
+    "fleet": (f"{PACKAGE}.fleet:fleet", "Create a fleet or show its details."),
+    "hub": (f"{PACKAGE}.hub:hub", "Add a hub to the fleet, or restore one."),
+    "token": (f"{PACKAGE}.token:token", "Manage join tokens for new devices."),
+    "get": (f"{PACKAGE}.show:get", "List devices or deployments."),
+    "describe": (f"{PACKAGE}.describe:describe", "Show a device or deployment in detail."),
+    "ps": (f"{PACKAGE}.show:ps", "List replicas."),
+    "plan": (f"{PACKAGE}.plan:plan", "Preview what deploying a manifest would do."),
+    "diff": (f"{PACKAGE}.plan:diff", "Compare a manifest with what is deployed."),
+    "apply": (f"{PACKAGE}.apply:apply", "Deploy the changed manifests in a folder."),
+    "pin": (f"{PACKAGE}.apply:pin", "Promote images from one folder to another."),
+    "show": (f"{PACKAGE}.apply:show", "Print the manifest of a deployment."),
+    "convert": (f"{PACKAGE}.convert:convert", "Convert a Compose file to a manifest."),
+    "deploy": (f"{PACKAGE}.deploy:deploy", "Sign and deploy a manifest."),
+    "rollout": (f"{PACKAGE}.rollout:rollout", "Watch, pause or roll back a rollout."),
+    "delete": (f"{PACKAGE}.deploy:delete", "Delete a deployment."),
+    "secret": (f"{PACKAGE}.secret:secret", "Manage encrypted secrets."),
+    "registry": (f"{PACKAGE}.registry:registry", "Manage registry logins and mirrors."),
+    "node": (f"{PACKAGE}.node:node", "Approve, label, cordon, drain or revoke devices."),
+    "site": (f"{PACKAGE}.site:site", "Manage a site's voters and DNS."),
+    "dashboard": (f"{PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
+    "logs": (f"{PACKAGE}.logs:logs", "Print container logs."),
+    "exec": (f"{PACKAGE}.exec:execute", "Run a command in a container."),
+    "cp": (f"{PACKAGE}.cp:cp", "Copy files to or from a container or volume."),
+    "volumes": (f"{PACKAGE}.volumes:manage_volumes", "List, remove or reattach volumes."),
     "port-forward": (
-        f"{COMMANDS_PACKAGE}.port_forward:port_forward",
+        f"{PACKAGE}.port_forward:port_forward",
         "Forward a local port to a container.",
     ),
-    "top": (f"{COMMANDS_PACKAGE}.top:top", "Show resource usage of devices or replicas."),
-    "restart": (f"{COMMANDS_PACKAGE}.restart:restart", "Restart containers."),
-    "run": (f"{COMMANDS_PACKAGE}.run:run", "Run a job now."),
-    "runs": (f"{COMMANDS_PACKAGE}.run:runs", "List job runs and their results."),
-    "events": (f"{COMMANDS_PACKAGE}.events:events", "List events from the hub and devices."),
-    "alerts": (f"{COMMANDS_PACKAGE}.alerts:alerts", "List active alerts."),
-    "maintenance": (f"{COMMANDS_PACKAGE}.maintenance:maintenance", "Silence a site's alerts."),
-    "why": (f"{COMMANDS_PACKAGE}.why:why", "Explain why a replica runs where it does."),
-    "net": (f"{COMMANDS_PACKAGE}.net:net", "List services and test connectivity."),
-    "cost": (f"{COMMANDS_PACKAGE}.cost:cost", "Show network traffic and disk writes."),
-    "doctor": (f"{COMMANDS_PACKAGE}.doctor:doctor", "Diagnose problems and suggest fixes."),
-    "bundle": (f"{COMMANDS_PACKAGE}.bundle:bundle", "Create a support bundle for a bug report."),
-    "context": (f"{COMMANDS_PACKAGE}.context:context", "Manage and switch between fleets."),
-    "key": (f"{COMMANDS_PACKAGE}.key:key", "Create, unlock or lock your operator key."),
-    "operator": (f"{COMMANDS_PACKAGE}.operator:operator", "Manage operators and their access."),
-    "trust": (f"{COMMANDS_PACKAGE}.fleet:trust", "Show the keys that the fleet trusts."),
-    "mqtt": (f"{COMMANDS_PACKAGE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
+    "top": (f"{PACKAGE}.top:top", "Show resource usage of devices or replicas."),
+    "restart": (f"{PACKAGE}.restart:restart", "Restart containers."),
+    "run": (f"{PACKAGE}.run:run", "Run a job now."),
+    "runs": (f"{PACKAGE}.run:runs", "List job runs and their results."),
+    "events": (f"{PACKAGE}.events:events", "List events from the hub and devices."),
+    "alerts": (f"{PACKAGE}.alerts:alerts", "List active alerts."),
+    "maintenance": (f"{PACKAGE}.maintenance:maintenance", "Silence a site's alerts."),
+    "why": (f"{PACKAGE}.why:why", "Explain why a replica runs where it does."),
+    "net": (f"{PACKAGE}.net:net", "List services and test connectivity."),
+    "cost": (f"{PACKAGE}.cost:cost", "Show network traffic and disk writes."),
+    "doctor": (f"{PACKAGE}.doctor:doctor", "Diagnose problems and suggest fixes."),
+    "bundle": (f"{PACKAGE}.bundle:bundle", "Create a support bundle for a bug report."),
+    "context": (f"{PACKAGE}.context:context", "Manage and switch between fleets."),
+    "key": (f"{PACKAGE}.key:key", "Create, unlock or lock your operator key."),
+    "operator": (f"{PACKAGE}.operator:operator", "Manage operators and their access."),
+    "trust": (f"{PACKAGE}.fleet:trust", "Show the keys that the fleet trusts."),
+    "mqtt": (f"{PACKAGE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
     "integrations": (
-        f"{COMMANDS_PACKAGE}.integrations:integrations",
+        f"{PACKAGE}.integrations:integrations",
         "Connect Prometheus or Home Assistant.",
     ),
-    "image": (f"{COMMANDS_PACKAGE}.image:image", "Build and flash bootable device images."),
-    "simulate": (f"{COMMANDS_PACKAGE}.simulate:simulate", "Test a manifest against failures."),
-    "lab": (f"{COMMANDS_PACKAGE}.lab:lab", "Run a test fleet on this machine."),
-    "completion": (f"{COMMANDS_PACKAGE}.completion:completion", "Print a shell completion script."),
+    "image": (f"{PACKAGE}.image:image", "Build and flash bootable device images."),
+    "simulate": (f"{PACKAGE}.simulate:simulate", "Test a manifest against failures."),
+    "lab": (f"{PACKAGE}.lab:lab", "Run a test fleet on this machine."),
+    "completion": (f"{PACKAGE}.completion:completion", "Print a shell completion script."),
 }
 
 
@@ -96,17 +97,10 @@ class LazyGroup(click.Group):
         """Return the requested command; suggest a similar name if it is unknown."""
         try:
             return super().resolve_command(ctx, args)
-        except click.exceptions.NoSuchCommand as error:
-            unknown = error.command_name
-            raise click.exceptions.NoSuchCommand(
-                unknown, possibilities=COMMANDS, ctx=ctx
-            ) from error
+        except NoSuchCommand as error:
+            raise NoSuchCommand(error.command_name, possibilities=COMMANDS, ctx=ctx) from error
 
-    def get_command(
-        self,
-        ctx: click.Context,  # noqa: ARG002
-        cmd_name: str,
-    ) -> click.Command | None:
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
         """Return a command, importing its module; None for an unknown name."""
         if cmd_name not in COMMANDS:
             return None
@@ -120,11 +114,7 @@ class LazyGroup(click.Group):
         assert isinstance(command, click.Command)  # noqa: S101 - a typo in COMMANDS
         return command
 
-    def format_commands(
-        self,
-        ctx: click.Context,  # noqa: ARG002
-        formatter: click.HelpFormatter,
-    ) -> None:
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         """Write the list of commands without importing any."""
         with formatter.section("Commands"):
             formatter.write_dl([(name, text) for name, (_, text) in COMMANDS.items()])

@@ -40,8 +40,7 @@ class GlobalOptions(NamedTuple):
         """Format a value as JSON or YAML."""
         from edge.ctl.output import tables
 
-        is_yaml = self.output == YAML
-        return tables.to_yaml(value) if is_yaml else tables.to_json(value)
+        return tables.to_yaml(value) if self.output == YAML else tables.to_json(value)
 
     def print_result(self, data: object, text: str) -> None:
         """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else ``text``."""
@@ -79,8 +78,7 @@ class DurationParam(click.ParamType[float]):
             return float(value)
         match = re.fullmatch(DURATION_PATTERN, str(value))
         if match is None:
-            problem = f"{value!r} is not a duration; use 90s, 15m, 24h or 365d"
-            self.fail(problem, param, ctx)
+            self.fail(f"{value!r} is not a duration; use 90s, 15m, 24h or 365d", param, ctx)
         seconds = float(match[1]) * SECONDS_PER_UNIT[match[2]]
         if self._is_lifetime and not seconds:
             self.fail(f"{value!r} must be more than zero, such as 24h", param, ctx)
@@ -166,7 +164,7 @@ context_option = click.option(
 
 def with_global_options(
     command: Callable[Concatenate[GlobalOptions, Arguments], int | None],
-) -> Callable[..., None]:
+) -> Callable[..., int | None]:
     """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
 
     If the command returns a number, that is the exit code of `edgectl`.
@@ -189,7 +187,7 @@ def with_global_options(
 
 
 def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add ``--profile``, ``--without`` and ``--on``, passed as ``picked``."""
+    """Add ``--profile``, ``--without`` and ``--on``, passed as ``compose``."""
 
     @click.option(
         "--profile",
@@ -224,6 +222,6 @@ def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         selection = ComposeOptions(
             profiles=frozenset(profiles), without=frozenset(without), node=node
         )
-        return command(*args, picked=selection, **kwargs)
+        return command(*args, compose=selection, **kwargs)
 
     return run

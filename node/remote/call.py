@@ -103,8 +103,7 @@ def container_subject(context: CallContext, container: Container) -> CallTarget 
     for replica in replicas:
         if container_spec.spec_digest(replica, context.host) == container.spec:
             return CallTarget(deployment=replica.deployment, workload=replica.workload)
-    key = (container.deployment, container.version)
-    revision = context.agent.revisions.get(key)
+    revision = context.agent.revisions.get((container.deployment, container.version))
     for workload in revision.workloads if revision else ():
         if workload.name == container.workload:
             return CallTarget(deployment=container.deployment, workload=workload)

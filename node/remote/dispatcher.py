@@ -202,8 +202,7 @@ class CallDispatcher:
         command, context = allowed.command, self.context
         handler = HANDLERS.get(command.call)
         if handler is None:
-            problem = f"cannot {command.call[:32]}: this device's edge-node is too old"
-            raise ConfigError(problem)
+            raise ConfigError(f"cannot {command.call[:32]}: this device's edge-node is too old")
         container = target = None
         if handler.targets_container:
             container = calls.find_container(context, bodies.slot_of(command.body))

@@ -9,7 +9,7 @@ device's own programs are stricter.
 import asyncio
 import os
 import socket
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
@@ -37,7 +37,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     service = allowed_service(context.agent.ledger, view.endpoint, request.service)
     if view.endpoint and view.endpoint.address:
         await asyncio.to_thread(check_firewall, view.endpoint, service)
-    attempts = await connect_all(connection_targets(view.table, service, view.devices))
+    targets = connection_targets(view.table, service, view.devices)
+    attempts = tuple(await asyncio.gather(*map(_connect, targets)))
     await stream.send(msgspec.json.encode(ConnectionAttempts(tried=attempts)))
 
 
@@ -89,13 +90,7 @@ def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
         arguments = ("get", "element", *TABLE_NAME.split(), "may_call", f"{{ {element} }}")
         if commands.run("nft", *arguments).returncode:
             problem = f"this device does not allow calls to {service.name} yet"
-            advice = "is its edge-node up to date with the manifests?"
-            raise ConfigError(f"{problem}; {advice}")
-
-
-async def connect_all(attempts: Iterable[ConnectionAttempt]) -> tuple[ConnectionAttempt, ...]:
-    """Try all connections concurrently and return their results."""
-    return tuple(await asyncio.gather(*map(_connect, attempts)))
+            raise ConfigError(f"{problem}; is its edge-node up to date with the manifests?")
 
 
 async def _connect(attempt: ConnectionAttempt) -> ConnectionAttempt:

@@ -31,8 +31,7 @@ async def serve(call: RemoteCall, _stream: CallStream) -> None:
                 await asyncio.sleep(POLL_INTERVAL)
     except TimeoutError as error:
         why = stop_error or _state(context, before)
-        problem = f"cannot confirm that {before.slot} restarted: {why}"
-        raise RuntimeFailure(problem) from error
+        raise RuntimeFailure(f"cannot confirm that {before.slot} restarted: {why}") from error
 
 
 async def _stop(call: RemoteCall) -> str:

@@ -38,7 +38,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
-    is_test: bool,
+    exit_code: bool,
 ) -> None:
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
@@ -47,7 +47,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     longer in FOLDER are deleted.
     """
     manifest_folder = read_folder(folder)
-    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
+    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
         fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))
@@ -69,7 +69,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         changeset.watch_deployments(
             fleet, change.changed_drafts, timeout, allow_unplaced=allow_unplaced
         )
-    exit_if_changed(is_test=is_test, is_changed=bool(change.count))
+    exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
 
 @click.command()

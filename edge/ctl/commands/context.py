@@ -67,12 +67,9 @@ def show(opts: GlobalOptions) -> None:
         "insecure_registries": current.insecure_registries,
         "folder": str(folder),
     }
-    if opts.is_json:
-        terminal.print_data(opts.format_data(row))
-        return
-    for key, value in row.items():
-        text = ", ".join(value) if isinstance(value, tuple) else value
-        terminal.print_data(f"{key:20} {text or tables.EMPTY_CELL}")
+    texts = {**row, "insecure_registries": ", ".join(current.insecure_registries)}
+    lines = (f"{key:20} {text or tables.EMPTY_CELL}" for key, text in texts.items())
+    opts.print_result(row, "\n".join(lines))
 
 
 @context.command()

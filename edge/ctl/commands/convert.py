@@ -15,13 +15,13 @@ from edge.ctl.output import terminal, toml
 @click.argument("file", type=click.Path(path_type=Path))
 @with_compose_options
 @with_global_options
-def convert(opts: GlobalOptions, *, file: Path, picked: ComposeOptions) -> None:
+def convert(opts: GlobalOptions, *, file: Path, compose: ComposeOptions) -> None:
     """Convert the Compose file FILE and print the manifest.
 
     Ignored keys and differences in behaviour are reported on stderr. No fleet is
     needed.
     """
-    result = manifests.convert_compose(file, picked)
+    result = manifests.convert_compose(file, compose)
     if opts.is_json:
         terminal.print_data(opts.format_data(result.content))
     else:

@@ -89,8 +89,7 @@ def revoke(opts: GlobalOptions, name: str) -> None:
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a link on the hub and print it."""
-    request = LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts)
-    link = fleet.hub.create_link(request)
+    link = fleet.hub.create_link(LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts))
     opts.print_result(link, link.url)
     if opts.is_json:
         return
@@ -112,7 +111,7 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
     proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
     with proxy, suppress(KeyboardInterrupt):
         if not (opens and webbrowser.open(proxy.link)):
-            proxy.gate.allowed_uid = None  # any user who reads the link here may use it
+            proxy.auth.allowed_uid = None  # any user who reads the link here may use it
             terminal.print_data(proxy.link)
         terminal.print_message("serving the dashboard; press Ctrl-C to stop")
         proxy.serve_forever()

@@ -40,7 +40,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
     file: Path,
-    picked: "ComposeOptions",
+    compose: "ComposeOptions",
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
@@ -54,18 +54,18 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    begun = prefetch.start_for_deploy(opts.context)
+    prefetched = prefetch.start_for_deploy(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version), begun=begun)
+        fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version), prefetched=prefetched)
         from edge.ctl.deploy import manifests, submission
 
         if file.is_file() and file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder
 
             folder.check_single_deploy(file, fleet.context.fleet)
-        draft = manifests.draft_from_file(fleet, file, picked, is_dry=False, is_yes=yes)
+        draft = manifests.draft_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)

@@ -15,7 +15,7 @@ from edge.ctl.options import (
     GlobalOptions,
     with_global_options,
 )
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.documents import Deployment
 from edge.model import Workload
@@ -51,13 +51,13 @@ def deployment(opts: GlobalOptions, name: str) -> None:
         assert status is not None  # noqa: S101 - None needs an ETag
         keys = fleet.ledger.signed.get(signed.stream, frozenset())
         signers = sorted(fleet.ledger.operators[key].name for key in keys)
-    if opts.is_json:
-        runs = [tables.replica_data(row) for row in status.replicas]
-        unplaced = [each.problem for each in status.unplaced]
-        summary = {"deployment": signed, "operators": signers, "replicas": runs}
-        terminal.print_data(opts.format_data({**summary, "unplaced": unplaced}))
-    else:
-        terminal.print_data(_format_deployment(signed, signers, status, time.time()))
+    data = {
+        "deployment": signed,
+        "operators": signers,
+        "replicas": [tables.replica_data(row) for row in status.replicas],
+        "unplaced": [each.problem for each in status.unplaced],
+    }
+    opts.print_result(data, _format_deployment(signed, signers, status, time.time()))
 
 
 def _format_deployment(

@@ -53,7 +53,10 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     With --hub, --fingerprint and --site, this also runs `hub adopt` and `token create
     --print-join-command`, so that the first devices can join at once.
     """
-    _check_together(opts, hub, fingerprint, site)
+    if bool(hub) != bool(fingerprint) or (site and not hub):
+        raise click.UsageError("use --hub with --fingerprint; --site needs both")
+    if hub and opts.is_json:
+        raise click.UsageError("-o json cannot be combined with --hub")
     context = opts.context or name
     creation.check_name_available(context)
     passphrase = None if no_passphrase else keys.new_passphrase("the root and operator keys")
@@ -79,16 +82,6 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     terminal.print_message("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
     summary = {"fleet": name, "context": context, "root": created.anchor, "folder": str(folder)}
     opts.print_result(summary, created.anchor)
-
-
-def _check_together(
-    opts: GlobalOptions, hub: str | None, fingerprint: str | None, site: str | None
-) -> None:
-    """Reject incomplete hub options before any key is created."""
-    if bool(hub) != bool(fingerprint) or (site and not hub):
-        raise click.UsageError("use --hub with --fingerprint; --site needs both")
-    if hub and opts.is_json:
-        raise click.UsageError("-o json cannot be combined with --hub")
 
 
 def _adopt_and_invite(

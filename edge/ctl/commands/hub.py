@@ -162,8 +162,7 @@ def _await_start(fleet: Fleet, addr: http_client.ServerAddress) -> None:
 
 
 def _save_hub_address(fleet: Fleet, addr: http_client.ServerAddress) -> None:
-    changed = msgspec.structs.replace(fleet.context, hub=str(addr))
-    contexts.update(fleet.name, changed)
+    contexts.update(fleet.name, msgspec.structs.replace(fleet.context, hub=str(addr)))
 
 
 def _show(opts: GlobalOptions, site: HubSite, version: int) -> None:

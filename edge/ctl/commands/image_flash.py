@@ -52,8 +52,7 @@ def _confirm(drive: BlockDevice, device: Path, yes_erase: str | None) -> None:
         terminal.print_message(f"  contains {line}")
     if yes_erase is not None:
         if yes_erase != str(device):
-            problem = f"--yes-erase names {yes_erase}"
-            raise click.UsageError(f"cannot write to {device}: {problem}")
+            raise click.UsageError(f"cannot write to {device}: --yes-erase names {yes_erase}")
         return
     click.confirm(f"Erase all of {drive.title}?", abort=True, err=True)
     typed = click.prompt("Type the name of the device to continue", err=True)

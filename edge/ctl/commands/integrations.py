@@ -135,8 +135,7 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     files.write(folder / prometheus.TOKEN_FILE, token.encode())
     files.write(folder / prometheus.CONFIG_FILE, config.encode(), mode=PUBLIC_FILE_MODE)
     for name in (prometheus.RULES, prometheus.DASHBOARD):
-        content = (ASSETS_FOLDER / name).read_bytes()
-        files.write(folder / name, content, mode=PUBLIC_FILE_MODE)
+        files.write(folder / name, (ASSETS_FOLDER / name).read_bytes(), mode=PUBLIC_FILE_MODE)
     terminal.print_message(
         f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
     )

@@ -98,8 +98,7 @@ def down(name: str) -> None:
     it removes the lab called `lab`.
     """
     others = [each for each in state.list_labs(_home()) if each != name]
-    recovered = state.recover(name, _home())
-    LabFleet(LabController(recovered), _log).down()
+    LabFleet(LabController(state.recover(name, _home())), _log).down()
     remaining = f"; others stay: {', '.join(others)} (see --name)" if others else ""
     _log(f"lab {name} is removed{remaining}")
 

@@ -46,8 +46,7 @@ def describe_windows(windows: Mapping[str, float]) -> tuple[str, ...]:
 
 def _sign(fleet: Fleet, site: str, duration: float) -> None:
     if not any(row.site == site for row in fleet.hub.nodes()):
-        problem = f"cannot find site {site!r}: no device is there"
-        raise not_found(f"{problem}; see `edgectl get nodes`")
+        raise not_found(f"cannot find site {site!r}: no device is there; see `edgectl get nodes`")
     now = fleet.now()
     document = Maintenance(
         fleet=fleet.context.fleet,

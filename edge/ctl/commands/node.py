@@ -261,8 +261,7 @@ def _is_approved(fleet: Fleet, device: MemberDevice) -> bool:
 
 
 def _warn_if_suspicious(fleet: Fleet, device: MemberDevice) -> None:
-    seen = fleet.store.first_seen
-    why = approval.bulk_rejection_reason(device, fleet.ledger, seen, fleet.now())
+    why = approval.bulk_rejection_reason(device, fleet.ledger, fleet.store.first_seen, fleet.now())
     if why is None:
         return
     terminal.print_message(f"warning: {device.name} ({device.id}): {why}")

@@ -24,7 +24,7 @@ EXIT_HAS_CHANGES = 2
 FILE_ARGUMENT = click.argument("file", type=click.Path(path_type=Path))
 EXIT_CODE_OPTION = click.option(
     "--exit-code",
-    "is_test",
+    "exit_code",
     is_flag=True,
     help="Exit with 0 for no changes, 2 for changes, 1 for an error.",
 )
@@ -35,23 +35,23 @@ EXIT_CODE_OPTION = click.option(
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def plan(opts: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
+def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
     """Show what deploying FILE would change, and any problems.
 
     If FILE is a folder, show the plan for each manifest that `edgectl apply` would
     deploy.
     """
-    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
+    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
-        drafts, settings = _plan_drafts(fleet, file, picked)
+        drafts, settings = _plan_drafts(fleet, file, compose)
         plans = [manifests.plan_with_pull_sizes(fleet, each) for each in drafts]
-    as_data, as_text = plan_text.plan_to_json, plan_text.format_plan
-    _show(opts, file, [as_data(e) if opts.is_json else as_text(e) for e in plans])
+    render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
+    _show(opts, file, [render(each) for each in plans])
     for draft in drafts:
         if warning := data_warnings.replacement_warning(draft.before, draft.deployment):
             terminal.print_message(warning)
-    _finish(opts, plans, settings, is_test=is_test)
+    _finish(opts, plans, settings, exit_code=exit_code)
 
 
 @click.command()
@@ -59,20 +59,20 @@ def plan(opts: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bo
 @EXIT_CODE_OPTION
 @with_compose_options
 @with_global_options
-def diff(opts: GlobalOptions, file: Path, *, picked: ComposeOptions, is_test: bool) -> None:
+def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
     """Show the fields in which FILE, or a folder, differs from what is deployed."""
-    with errors_exit_with_1(is_test=is_test), open_fleet(opts.context) as fleet:
+    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import plan_text
 
-        drafts, settings = _plan_drafts(fleet, file, picked)
+        drafts, settings = _plan_drafts(fleet, file, compose)
         plans = [each.plan for each in drafts]
-    as_data, as_text = plan_text.diff_to_json, plan_text.format_diff
-    _show(opts, file, [as_data(e) if opts.is_json else as_text(e) for e in plans])
-    _finish(opts, plans, settings, is_test=is_test)
+    render = plan_text.diff_to_json if opts.is_json else plan_text.format_diff
+    _show(opts, file, [render(each) for each in plans])
+    _finish(opts, plans, settings, exit_code=exit_code)
 
 
 def _plan_drafts(
-    fleet: Fleet, file: Path, picked: ComposeOptions
+    fleet: Fleet, file: Path, compose: ComposeOptions
 ) -> "tuple[Sequence[DeployDraft], Sequence[str]]":
     """Return the drafts for a manifest or folder, and its other changes as text."""
     fleet.prefetch(*paths.deploy_prefetch_paths(fleet.trust.version))
@@ -88,7 +88,7 @@ def _plan_drafts(
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    drafts = (manifests.draft_from_file(fleet, file, picked, is_dry=True),)
+    drafts = (manifests.draft_from_file(fleet, file, compose, is_dry=True),)
     return drafts, _secret_changes(drafts)
 
 
@@ -97,36 +97,33 @@ def _secret_changes(drafts: "Sequence[DeployDraft]") -> list[str]:
 
 
 def _finish(
-    opts: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, is_test: bool
+    opts: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, exit_code: bool
 ) -> None:
     """Print the changes outside deployments, then apply ``--exit-code``."""
     emit = terminal.print_message if opts.is_json else terminal.print_data
     for line in settings:
         emit(line)
     is_changed = bool(settings) or any(each.is_new_version or each.voters for each in plans)
-    exit_if_changed(is_test=is_test, is_changed=is_changed)
+    exit_if_changed(exit_code=exit_code, is_changed=is_changed)
 
 
 def _show(opts: GlobalOptions, file: Path, results: Sequence[object]) -> None:
     """Print the result for one manifest, or the results for a folder."""
-    if opts.is_json:
-        terminal.print_data(opts.format_data(results if file.is_dir() else results[0]))
-    else:
-        terminal.print_data("\n".join(map(str, results)))
+    opts.print_result(results if file.is_dir() else results[0], "\n".join(map(str, results)))
 
 
 @contextmanager
-def errors_exit_with_1(*, is_test: bool) -> Iterator[None]:
+def errors_exit_with_1(*, exit_code: bool) -> Iterator[None]:
     """With ``--exit-code``, make every error exit with 1, so 2 only means changes."""
     try:
         yield
     except EdgeError as error:
-        if is_test:
+        if exit_code:
             raise CommandExit(ExitCode.FAILURE, str(error)) from error
         raise
 
 
-def exit_if_changed(*, is_test: bool, is_changed: bool) -> None:
+def exit_if_changed(*, exit_code: bool, is_changed: bool) -> None:
     """With ``--exit-code``, exit with `EXIT_HAS_CHANGES` if there are changes."""
-    if is_test and is_changed:
+    if exit_code and is_changed:
         click.get_current_context().exit(EXIT_HAS_CHANGES)

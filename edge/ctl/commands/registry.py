@@ -190,9 +190,8 @@ def list_registries(opts: GlobalOptions) -> None:
         )
         for row in rows
     )
-    terminal.print_data(
-        tables.format_table(("REGISTRY", "USERNAME", "TLS", "MIRROR", "NODES"), lines)
-    )
+    titles = ("REGISTRY", "USERNAME", "TLS", "MIRROR", "NODES")
+    terminal.print_data(tables.format_table(titles, lines))
 
 
 @registry.command()
@@ -293,8 +292,7 @@ def _certificate(path: Path) -> str:
     try:
         ssl.create_default_context(cadata=text)
     except (ssl.SSLError, ValueError) as error:
-        problem = f"cannot use {path}: it holds no certificate"
-        raise ConfigError(problem) from error
+        raise ConfigError(f"cannot use {path}: it holds no certificate") from error
     return text
 
 
@@ -322,5 +320,4 @@ def _password(*, from_stdin: bool) -> str:
 
 def _require_terminal(option: str) -> None:
     if not sys.stdin.isatty():
-        problem = "cannot ask for the login: there is no terminal"
-        raise ConfigError(f"{problem}; use {option}")
+        raise ConfigError(f"cannot ask for the login: there is no terminal; use {option}")

@@ -87,12 +87,9 @@ def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
             for row in history.runs_from_events(_events(fleet, name))
             if (row.has_failed or not is_failed) and _matches(row, name)
         ]
-    if opts.is_json:
-        terminal.print_data(opts.format_data([structs.asdict(row) for row in rows]))
-        return
-    if not rows:
+    if not rows and not opts.is_json:
         terminal.print_message("no runs found; `edgectl ps` shows when jobs are due")
-    terminal.print_data(format_runs(rows, time.time()))
+    opts.print_result([structs.asdict(row) for row in rows], format_runs(rows, time.time()))
 
 
 def format_runs(rows: Iterable[RunRow], now: float) -> str:
@@ -117,8 +114,7 @@ def format_runs(rows: Iterable[RunRow], now: float) -> str:
 def _read(message: BinaryIO) -> bytes:
     content = message.read(MESSAGE_MAX + 1)
     if len(content) > MESSAGE_MAX:
-        problem = f"cannot send {message.name}: a message has at most {MESSAGE_MAX}"
-        raise ConfigError(f"{problem} bytes")
+        raise ConfigError(f"cannot send {message.name}: a message has at most {MESSAGE_MAX} bytes")
     return content
 
 

@@ -61,7 +61,7 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
             distributor.holders.prompt_for_recipients(deployment, (short,))
             devices = distributor.holders.recipients_of(deployment, short)
         scope = deployment.scope if deployment else fleet.own_operator.scope.name
-        streams = (f"secret/{name}/{one}" for one in distributor.recipient_keys(devices, scope))
+        streams = (f"secret/{name}/{key}" for key in distributor.recipient_keys(devices, scope))
         version = max(fleet.store.next_version(stream) for stream in streams)
         value = PlainSecret(
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope

@@ -46,7 +46,7 @@ def nodes(opts: GlobalOptions, *, labels: Selectors, is_watched: bool) -> None:
     prefetched = prefetch.start_for_nodes(opts.context)
     prefetch.start_for_nodes.cache_clear()  # a lab runs this repeatedly in one process
     with open_fleet(opts.context) as fleet:
-        fleet.prefetch(begun=prefetched)
+        fleet.prefetch(prefetched=prefetched)
         fleet.sync_trust()
 
         def fetch(since: str, wait: float) -> tuple[Sequence[NodeRow] | None, str]:
@@ -165,11 +165,7 @@ def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[di
 
 
 def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
-    images = {
-        f"{image.reference}:{image.tag}".rstrip(":")
-        for each in signed.workloads
-        for image in each.images
-    }
+    images = (image for workload in signed.workloads for image in workload.images)
     return {
         "name": signed.name,
         "version": signed.version,
@@ -177,7 +173,7 @@ def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, 
         "workloads": [workload.name for workload in signed.workloads],
         "healthy": row.healthy if row else 0,
         "replicas": row.expected + row.unplaced if row else 0,
-        "images": sorted(images),
+        "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
     }
 
 

@@ -135,13 +135,10 @@ def _format_voters(status: VoterStatus) -> str:
         return voter_status.describe_quorum(status)
     rows = [(name, _state(name, status)) for name in status.voters]
     listed = tables.format_table(("VOTER", f"VERSION {status.version}"), rows)
-    return "\n".join((listed, voter_status.describe_quorum(status), *_even_count_warning(status)))
-
-
-def _even_count_warning(status: VoterStatus) -> tuple[str, ...]:
-    """Return the warning for an even number of voters; two has its own already."""
     count = len(status.voters)
-    return voters.quorum_notes(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
+    # Warn about an even number of voters; two voters already have their own warning.
+    notes = voters.quorum_notes(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
+    return "\n".join((listed, voter_status.describe_quorum(status), *notes))
 
 
 def _state(name: str, status: VoterStatus) -> str:

@@ -39,15 +39,17 @@ def top(
     orders = usage.WORKLOAD_SORT_KEYS if name else usage.DEVICE_SORT_KEYS
     if order and order not in orders:
         what = "replicas" if name else "devices"
-        problem = f"cannot sort {what} by {order}; use {', '.join(orders)}"
-        raise click.UsageError(problem)
+        raise click.UsageError(f"cannot sort {what} by {order}; use {', '.join(orders)}")
     with open_fleet(opts.context) as fleet:
 
         def poller(find: Callable[[], Iterable[UsageT]]) -> FetchRows[UsageT]:
             def fetch(last_etag: str, _wait: float) -> tuple[list[UsageT], str]:
                 if last_etag:
                     time.sleep(WATCH_INTERVAL)
-                rows = _labelled(fleet, labels, find())
+                rows = list(find())
+                if labels:
+                    nodes = {e.name for e in show.filter_by_labels(fleet.hub.nodes(), labels)}
+                    rows = [row for row in rows if row.node in nodes]
                 return usage.sort_rows(rows, order), "seen"
 
             return fetch
@@ -86,11 +88,3 @@ def _replicas(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
         if on_node or any(row.name == name for row in fleet.hub.nodes()):
             return on_node
         raise
-
-
-def _labelled(fleet: Fleet, labels: Selectors, rows: Iterable[UsageT]) -> list[UsageT]:
-    usages = list(rows)
-    if not labels:
-        return usages
-    nodes = {each.name for each in show.filter_by_labels(fleet.hub.nodes(), labels)}
-    return [row for row in usages if row.node in nodes]

@@ -48,7 +48,11 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             advice = f"take it out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         if not yes:
-            _confirm(f"{row.name} ({volumes.format_volume_size(row)})")
+            what = f"{row.name} ({volumes.format_volume_size(row)})"
+            if not sys.stdin.isatty():
+                problem = f"cannot remove {what} without confirmation: confirm with --yes"
+                raise CommandExit(ExitCode.FAILURE, problem)
+            click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
         with call_client.call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
     terminal.print_message(f"removed {row.name}")
@@ -89,10 +93,3 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             click.confirm("Move it?", abort=True, err=True)
         submission.submit_draft(fleet, draft)
         watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=False)
-
-
-def _confirm(what: str) -> None:
-    if not sys.stdin.isatty():
-        problem = f"cannot remove {what} without confirmation"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
-    click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)

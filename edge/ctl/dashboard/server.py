@@ -58,7 +58,7 @@ class DashboardServer(ThreadingHTTPServer):
         """
         super().__init__((HOST, port), _ProxyHandler)
         self.hub = hub
-        self.gate = DashboardAuth(link=_secret(), allowed_uid=allowed_uid)
+        self.auth = DashboardAuth(link=_secret(), allowed_uid=allowed_uid)
         self.lock = Lock()
         self.connection_slots = BoundedSemaphore(CONNECTIONS_MAX)
         self._on_link = on_link
@@ -67,13 +67,13 @@ class DashboardServer(ThreadingHTTPServer):
     @property
     def link(self) -> str:
         """Return the current one-time login link."""
-        return f"http://{HOST}:{self.server_port}{LOGIN_PATH}{self.gate.link}"
+        return f"http://{HOST}:{self.server_port}{LOGIN_PATH}{self.auth.link}"
 
     def log_in(self, request: BrowserRequest) -> str:
         """Return a new session cookie if the request has the login link, else ""."""
         cookie = _secret()
         with self.lock:
-            is_valid = self.gate.log_in(request, cookie, _secret())
+            is_valid = self.auth.log_in(request, cookie, _secret())
             if is_valid:
                 self._on_link(self.link)
         return cookie if is_valid else ""
@@ -128,7 +128,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LINK_NEEDED)
         elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
-        elif not self.server.gate.has_session(request):
+        elif not self.server.auth.has_session(request):
             self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LINK_NEEDED)
         elif not pages.is_dashboard_path(request.path):
             self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')

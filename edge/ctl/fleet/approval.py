@@ -45,12 +45,8 @@ class MemberDevice(msgspec.Struct, frozen=True, kw_only=True):
 
 def devices(ledger: Ledger) -> tuple[MemberDevice, ...]:
     """Return the members that were not revoked, sorted by name."""
-    members = (
-        _device(ledger, each)
-        for each in ledger.members.values()
-        if not ledger.is_revoked(each.member.device)
-    )
-    return tuple(sorted(members, key=lambda device: device.name))
+    members = (e for e in ledger.members.values() if not ledger.is_revoked(e.member.device))
+    return tuple(sorted((_device(ledger, e) for e in members), key=lambda device: device.name))
 
 
 def bulk_rejection_reason(

@@ -35,8 +35,7 @@ class NewFleet:
 def create(settings: NewFleet, now: float, home: Path | None = None) -> Context:
     """Make the fleet and its context, and make that current; return the context."""
     if not names.is_name(settings.fleet):
-        problem = f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}"
-        raise ConfigError(problem)
+        raise ConfigError(f"cannot name a fleet {settings.fleet!r}: use {names.NAME_RULE}")
     check_name_available(settings.context, home)
     base = home or contexts.home_folder()
     try:

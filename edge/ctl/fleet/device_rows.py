@@ -24,11 +24,8 @@ def node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
     """Return the scheduler's view of each unrevoked device, sorted by name."""
     known = {device.name: device for device in approval.devices(ledger)}
     held = _secrets_by_device(ledger)
-    views = (
-        _view(row, known.get(row.name), held.get(row.id, ()))
-        for row in rows
-        if row.state != "revoked"
-    )
+    members = (row for row in rows if row.state != "revoked")
+    views = (_view(row, known.get(row.name), held.get(row.id, ())) for row in members)
     return tuple(sorted(views, key=lambda view: view.name))
 
 
@@ -104,11 +101,7 @@ def running_workloads(
 
 def free_disk_space(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
     """Return the free bytes for images on each device that reported them."""
-    return {
-        NodeName(row.name): row.facts.disk
-        for row in rows
-        if row.facts is not None and row.facts.disk
-    }
+    return {NodeName(row.name): row.facts.disk for row in rows if row.facts and row.facts.disk}
 
 
 def _labels(row: NodeRow) -> dict[str, str]:

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.output.tables import format_state
 from edge.documents import Deployment, schemas
 from edge.events.query import happened_at, sort_chronologically
 from edge.model import WELL
@@ -78,22 +79,18 @@ def _explain_replica(
     is_healthy = row.healthy and row.state in WELL
     return Explanation(
         subject=row.slot,
-        now=f"{_state(row)} {where}, revision {row.revision}",
+        now=f"{format_state(row)} {where}, revision {row.revision}",
         waits_for="" if is_healthy else row.reason,
         elsewhere=tuple(_describe_copy(row, other) for other in others),
         steps=_steps(_history(row, sort_chronologically(events))),
     )
 
 
-def _state(row: ReplicaRow) -> str:
-    return "healthy" if row.healthy and row.state == "running" else row.state
-
-
 def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
     """Describe another copy: its device was lost, or it is starting or stopping."""
     if other.state == "unknown" and other.term < serving.term:
         return f"no longer on {other.node}: {other.reason}"
-    return f"also on {other.node}: {_state(other)}, revision {other.revision}"
+    return f"also on {other.node}: {format_state(other)}, revision {other.revision}"
 
 
 def explain_device(
@@ -150,7 +147,9 @@ def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
 
     The history starts at its assignment, with the deploy and the causes behind it.
     """
-    own = [event for event in events if event.slot == row.slot and not _is_echo(event)]
+    # The hub duplicates a device's takeover event.
+    unique = (e for e in events if e.kind != "takeover" or _is_from_device(e))
+    own = [event for event in unique if event.slot == row.slot]
     given = [(at, e.term) for at, e in enumerate(own) if e.kind in ASSIGNMENT_KINDS]
     # Include the previous holder, to show why it lost the replica.
     terms = sorted({term for _, term in given})[-2:]
@@ -165,11 +164,6 @@ def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
         if (event.slot, event.node, event.deployment, event.version) == order
     }
     yield from (event for event in events if event.id in ids)
-
-
-def _is_echo(event: Event) -> bool:
-    """Return whether an event is the hub's duplicate of a device's takeover event."""
-    return event.kind == "takeover" and not _is_from_device(event)
 
 
 def _is_from_device(event: Event) -> bool:
@@ -213,8 +207,8 @@ def _steps(events: Iterable[Event]) -> tuple[DecisionStep, ...]:
 
 def _event_text(event: Event) -> str:
     """Format an event's kind, peer, text and operator, without repeating any."""
-    whom = event.peer if event.peer not in event.text else ""
-    what = f"{event.kind} {whom}".rstrip()
+    peer = event.peer if event.peer not in event.text else ""
+    what = f"{event.kind} {peer}".rstrip()
     if event.text.startswith(what):
         what = ""
     text = ": ".join(part for part in (what, event.text) if part)

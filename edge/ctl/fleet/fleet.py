@@ -25,7 +25,7 @@ from edge.ctl.home.keys import OperatorKey
 from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub import api, http_client, session
 from edge.ctl.hub.api import HubClient
-from edge.ctl.hub.session import Session
+from edge.ctl.hub.session import CachedSession
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment, Document, Node, Operator, Secret, Tombstone, Trust, schemas
@@ -104,16 +104,16 @@ class Fleet(Struct, kw_only=True):
         return HubClient(self._new_connection(), self._credentials())
 
     def prefetch(
-        self, *paths: str, calls: int = 0, begun: PrefetchedRequests | None = None
+        self, *paths: str, calls: int = 0, prefetched: PrefetchedRequests | None = None
     ) -> None:
         """Start the hub requests that are needed soon, while imports continue.
 
-        Requests in ``begun`` are reused if they went to the same hub. Two connections
+        Requests in ``prefetched`` are reused if they went to the same hub. Two connections
         are opened for each of ``calls`` remote calls.
         """
         with suppress(ConfigError):  # raised again when the hub is used
-            if begun and self._matches_hub(begun.session) and self._connection:
-                self._connection.use_prefetch(begun.ahead)
+            if prefetched and self._matches_hub(prefetched.session) and self._connection:
+                self._connection.use_prefetch(prefetched.thread)
             else:
                 self.hub.prefetch(*paths)
             for _ in range(2 * calls):
@@ -121,7 +121,7 @@ class Fleet(Struct, kw_only=True):
                 hub.prefetch()
                 self._spare.append(hub)
 
-    def _matches_hub(self, cached: Session) -> bool:
+    def _matches_hub(self, cached: CachedSession) -> bool:
         """Return whether a session is with the hub and CA that root now names."""
         return (cached.hub, cached.ca) == (self.hub.address, self.trust.ca)
 
@@ -369,5 +369,4 @@ def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> No
     verdict = trust.judge(data, ledger, now)
     if isinstance(verdict, Refused):
         subject = document.stream or documents.kind_of(type(document))
-        problem = f"cannot sign {subject}: {verdict.problem}"
-        raise TrustError(verdict.reason, problem)
+        raise TrustError(verdict.reason, f"cannot sign {subject}: {verdict.problem}")

@@ -32,7 +32,8 @@ class OperatorLeftovers(msgspec.Struct, frozen=True, kw_only=True):
     def lines(self) -> tuple[str, ...]:
         """Return a line for each item, with the command that removes it."""
         tokens = (
-            f"token {token}, used by {', '.join(names) or 'no device'}: edgectl token revoke {token}"
+            f"token {token}, used by {', '.join(names) or 'no device'}: "
+            f"edgectl token revoke {token}"
             for token, names in self.tokens.items()
         )
         approvals = (

@@ -15,15 +15,15 @@ from edge import tls
 from edge.ctl.home import contexts
 from edge.ctl.hub import http_client, paths, session
 from edge.ctl.hub.http_client import Prefetch
-from edge.ctl.hub.session import Session
+from edge.ctl.hub.session import CachedSession
 from edge.errors import EdgeError
 
 
 class PrefetchedRequests(Struct, frozen=True, kw_only=True):
     """Requests in flight, and the cached session that they were sent with."""
 
-    session: Session
-    ahead: Prefetch
+    session: CachedSession
+    thread: Prefetch
 
 
 @cache
@@ -36,8 +36,8 @@ def start_for_deploy(context: str | None) -> PrefetchedRequests | None:
         return None
     saved, connection = cached
     headers = {"Authorization": f"Bearer {saved.token}", "Tutti-Deploying": "yes"}
-    ahead = Prefetch(connection, paths.deploy_prefetch_paths(saved.trust), headers)
-    return PrefetchedRequests(session=saved, ahead=ahead)
+    thread = Prefetch(connection, paths.deploy_prefetch_paths(saved.trust), headers)
+    return PrefetchedRequests(session=saved, thread=thread)
 
 
 @cache
@@ -47,8 +47,8 @@ def start_for_nodes(context: str | None) -> PrefetchedRequests | None:
         return None
     saved, connection = cached
     headers = {"Authorization": f"Bearer {saved.token}"}
-    ahead = Prefetch(connection, (paths.NODES_PATH,), headers, _next_page)
-    return PrefetchedRequests(session=saved, ahead=ahead)
+    thread = Prefetch(connection, (paths.NODES_PATH,), headers, _next_page)
+    return PrefetchedRequests(session=saved, thread=thread)
 
 
 class _Page(Struct, frozen=True):
@@ -63,11 +63,10 @@ def _next_page(reply: http_client.HttpReply) -> str:
     return paths.nodes_path_after(name) if name else ""
 
 
-def _connection(context: str | None) -> tuple[Session, http_client.HubConnection] | None:
+def _connection(context: str | None) -> tuple[CachedSession, http_client.HubConnection] | None:
     try:
         name, _ = contexts.get(context)
-        path = contexts.context_folder(name) / session.FILE
-        saved = session.read(path, time.time())
+        saved = session.read(contexts.context_folder(name) / session.FILE, time.time())
         if saved is None or not saved.ca:
             return None
         tls_context = tls.client_context(saved.ca.encode())

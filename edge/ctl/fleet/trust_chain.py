@@ -47,8 +47,7 @@ def with_operator(trust: Trust, operator: Operator, version: int, now: float) ->
     """Return the next document, with an operator added, or renewed by name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
-        problem = f"cannot add operator {operator.name!r}: {taken[0]!r} has that key"
-        raise ConfigError(problem)
+        raise ConfigError(f"cannot add operator {operator.name!r}: {taken[0]!r} has that key")
     others = tuple(each for each in trust.operators if each.name != operator.name)
     operators = sorted((*others, operator), key=lambda each: each.name)
     return _next(trust, version, now, operators=tuple(operators))

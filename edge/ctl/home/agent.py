@@ -112,8 +112,7 @@ def is_listening(address: Path) -> bool:
 
 def is_same_user(peer: socket.socket) -> bool:
     """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
-    size = CREDENTIALS.size
-    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, size)
+    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
     _, uid, _ = CREDENTIALS.unpack(credentials)
     return bool(uid == os.getuid())
 

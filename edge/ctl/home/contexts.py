@@ -8,7 +8,7 @@ commands cannot corrupt it.
 
 import fcntl
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -119,8 +119,7 @@ def install_context(name: str, context: Context, prepared: Path, home: Path | No
     with _editing(home) as stored:
         target = context_folder(name, home)
         if name in stored.contexts or target.exists():
-            problem = f"cannot create context {name!r}: it already exists"
-            raise ConfigError(f"{problem} in {target}")
+            raise ConfigError(f"cannot create context {name!r}: it already exists in {target}")
         try:
             target.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             prepared.rename(target)
@@ -163,18 +162,13 @@ def remove(name: str, home: Path | None = None) -> None:
         remaining = {key: context for key, context in stored.contexts.items() if key != name}
         current = stored.current
         if current == name:
-            current = _previous(stored.contexts, name)
+            before = stored.contexts[name].before if name in stored.contexts else ""
+            current = before if before in remaining else ""
         _save(Contexts(current=current, contexts=remaining), home)
     check_name(name)
     import shutil
 
     shutil.rmtree(context_folder(name, home), ignore_errors=True)
-
-
-def _previous(contexts: Mapping[str, Context], name: str) -> str:
-    """Return the context that was current before ``name``, "" if it is gone too."""
-    before = contexts[name].before if name in contexts else ""
-    return before if before in contexts and before != name else ""
 
 
 def _require(stored: Contexts, name: str, variable: str = "") -> Context:

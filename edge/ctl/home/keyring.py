@@ -145,8 +145,7 @@ class Keyring(Struct):
 
     def _open(self, request: OpenRequest) -> AgentResponse:
         key = self._key(request.key)
-        content = key.opener.open(sealing.from_text(request.box))
-        return AgentResponse(value=sealing.to_text(content))
+        return AgentResponse(value=sealing.to_text(key.opener.open(sealing.from_text(request.box))))
 
     def _key(self, public: str) -> OperatorKey:
         if public not in self.held:

@@ -36,8 +36,8 @@ MEMORY_MAX = 4 * GIB  # a tampered file must not exhaust memory
 OPERATIONS_MAX = 64
 PASSPHRASE_MIN = 8  # characters; fewer are guessed in hours, argon2id or not
 PASSPHRASE_MAX = 1024
-PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"
-NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"
+PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
+NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # noqa: S105
 
 KeyKind = Literal["root", "operator"]
 MISSING_KEY_HINTS: dict[KeyKind, str] = {
@@ -97,8 +97,7 @@ def generate(kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF
 
 def write(path: Path, key: KeyFile) -> None:
     """Write a key file, 0600."""
-    content = msgspec.json.format(msgspec.json.encode(key), indent=2)
-    files.write(path, content)
+    files.write(path, msgspec.json.format(msgspec.json.encode(key), indent=2))
 
 
 def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
@@ -201,8 +200,7 @@ def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFi
 
 
 def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
-    salt = sealing.from_text(key.salt)
-    derived = _derive_key(passphrase, salt, key.operations, key.memory)
+    derived = _derive_key(passphrase, sealing.from_text(key.salt), key.operations, key.memory)
     nonce_size = sodium.crypto_secretbox_NONCEBYTES
     return sodium.crypto_secretbox_open(box[nonce_size:], box[:nonce_size], derived)
 

@@ -165,7 +165,8 @@ def load_completion_names(folder: Path) -> CompletionNames:
 def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     """Load a context's trust store; raise `StoreError` if it is damaged."""
     ledger = Ledger(fleet=fleet, anchor=anchor)
-    chain = _chain(folder)
+    content = files.read(folder / TRUST_FILE, at_most=TRUST_MAX)
+    chain = content.split(b"\n") if content else []  # one envelope on each line
     for data in chain:
         verdict = trust.judge(data, ledger, None)
         if not isinstance(verdict, Accepted):
@@ -175,10 +176,12 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     head, seen = ledger.head("trust"), stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
         raise _damaged(folder / TRUST_FILE, "it is older than what this machine saw")
-    store = TrustStore(folder=folder, ledger=ledger, chain=chain)
-    ledger.heads.update(_heads(stored))
+    for stream, each in stored.heads.items():
+        if stream != "trust":
+            ledger.heads[stream] = Head(counter=each.counter, digest=each.digest, scope=each.scope)
     ledger.names.update(stored.names)
     ledger.approvals.update(stored.approvals)
+    store = TrustStore(folder=folder, ledger=ledger, chain=chain)
     store.signed.update(stored.signed)
     store.first_seen.update(stored.first_seen)
     return store
@@ -187,8 +190,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
 def require_valid(verdict: Accepted | Known | Refused, subject: str) -> None:
     """Raise `TrustError` if the verdict rejects a required document."""
     if isinstance(verdict, Refused):
-        problem = f"cannot trust {subject}: {verdict.problem}"
-        raise TrustError(verdict.reason, problem)
+        raise TrustError(verdict.reason, f"cannot trust {subject}: {verdict.problem}")
 
 
 def _updated_names(
@@ -207,12 +209,6 @@ def _updated_names(
     return CompletionNames(nodes=tuple(sorted(nodes)), deployments=tuple(sorted(deployments)))
 
 
-def _chain(folder: Path) -> list[bytes]:
-    """Return the envelopes in the trust file, which has one on each line."""
-    content = files.read(folder / TRUST_FILE, at_most=TRUST_MAX)
-    return content.split(b"\n") if content else []
-
-
 def _read(folder: Path) -> HeadsFile:
     content = files.read(folder / HEADS_FILE, at_most=HEADS_MAX)
     try:
@@ -223,14 +219,6 @@ def _read(folder: Path) -> HeadsFile:
 
 def _damaged(path: Path, why: str) -> StoreError:
     return StoreError(f"cannot use {path}: {why}; restore it from a backup")
-
-
-def _heads(stored: HeadsFile) -> dict[str, Head]:
-    return {
-        stream: Head(counter=seen.counter, digest=seen.digest, scope=seen.scope)
-        for stream, seen in stored.heads.items()
-        if stream != "trust"
-    }
 
 
 def _merged(store: TrustStore, stored: HeadsFile) -> HeadsFile:

@@ -47,8 +47,7 @@ from edge.ctl.hub.paths import (
     trust_path,
 )
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.hub.session import Session
-from edge.documents import Session as SessionDocument
+from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
 
@@ -80,7 +79,7 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     ca: str = ""
     floor: float = 0.0
     trust: int = 0
-    """``ca``, ``floor`` and ``trust`` are cached with the session (`Session`)."""
+    """``ca``, ``floor`` and ``trust`` are cached with the session (`CachedSession`)."""
     unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
     """Decrypts the parts of a rollout status that are sealed to this operator."""
 
@@ -207,8 +206,7 @@ class HubClient:
         self, deployment: str, etag: str, wait: float
     ) -> tuple[tuple[ReplicaRow, ...] | None, str]:
         """Return replicas and their ETag, None if nothing changed."""
-        path = replicas_path(deployment)
-        response, etag = self._long_poll(path, Replicas, etag, wait)
+        response, etag = self._long_poll(replicas_path(deployment), Replicas, etag, wait)
         return (response.replicas if response else None), etag
 
     def deployments_since(
@@ -222,8 +220,7 @@ class HubClient:
         self, deployment: str, etag: str = "", wait: float = 0.0
     ) -> tuple[Status | None, str]:
         """Return a deployment's status and its ETag, None if nothing changed."""
-        path = f"/v1/deployments/{quote(deployment, safe='')}"
-        return self._long_poll(path, Status, etag, wait)
+        return self._long_poll(f"/v1/deployments/{quote(deployment, safe='')}", Status, etag, wait)
 
     def rollout(
         self, deployment: str, etag: str = "", wait: float = 0.0
@@ -249,8 +246,7 @@ class HubClient:
 
     def revision(self, deployment: str, version: int) -> bytes:
         """Return the signed envelope of one revision."""
-        path = f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}"
-        return self._get(path).body
+        return self._get(f"/v1/deployments/{quote(deployment, safe='')}/revisions/{version}").body
 
     def events(
         self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = NO_FILTERS
@@ -260,7 +256,7 @@ class HubClient:
         ``about`` filters by site, node, deployment and since; an older hub ignores it.
         """
         params = {"after": after, **({"wait": f"{wait:g}"} if wait else {}), **about}
-        query = "&".join(f"{key}={quote(it, safe='')}" for key, it in params.items())
+        query = "&".join(f"{key}={quote(value, safe='')}" for key, value in params.items())
         return _decode(self._get(f"/v1/events?{query}", wait=wait), Events)
 
     def last_events(self) -> tuple[Event, ...]:
@@ -292,8 +288,7 @@ class HubClient:
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
         after = ""
         for _ in range(PAGES_MAX):
-            path = f"/v1/telemetry?{query}&after={quote(after, safe='')}"
-            reply = self._get_unchecked(path)
+            reply = self._get_unchecked(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
             if reply.status == NOT_FOUND:
                 raise _too_old("metrics")
             page = _decode(reply, Figures)
@@ -344,8 +339,7 @@ class HubClient:
 
     def create_link(self, request: LinkWish) -> LinkMade:
         """Create a dashboard link for a wall display or a phone."""
-        body = msgspec.json.encode(request)
-        return _decode(self._send("POST", "/v1/links", body), LinkMade)
+        return _decode(self._send("POST", "/v1/links", msgspec.json.encode(request)), LinkMade)
 
     def links(self) -> tuple[LinkRow, ...]:
         """Return the dashboard links that are still valid."""
@@ -386,8 +380,7 @@ class HubClient:
     def receive_frames(self, node: str, call: bytes, after: int, wait: float) -> Inbound:
         """Return a device's frames of a remote call, waiting up to ``wait`` seconds."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
-        query = f"after={after}&wait={wait:g}"
-        return _decode(self._get(f"{path}?{query}", wait=wait), Inbound)
+        return _decode(self._get(f"{path}?after={after}&wait={wait:g}", wait=wait), Inbound)
 
     def _long_poll(
         self, path: str, model: type[ResponseT], etag: str, wait: float
@@ -443,13 +436,13 @@ class HubClient:
         if challenge.hub not in self._credentials.hubs:
             problem = f"cannot log in at {self.address}: root adopted a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
-        answer = SessionDocument(
+        answer = documents.Session(
             fleet=self._credentials.fleet, nonce=challenge.nonce, hub=challenge.hub
         )
         sealed = documents.sign(answer, self._credentials.signer())
         token = _decode(self._connection.post("/v1/sessions", sealed), Token)
         expires_at = self._credentials.now() + token.expires_in - SESSION_MARGIN
-        cached = Session(
+        cached = CachedSession(
             hub=self.address,
             token=token.token,
             expires_at=expires_at,

@@ -71,8 +71,7 @@ def parse_address(url: str, *, port: int = 0) -> ServerAddress:
         raise ConfigError(f"cannot use the address {url!r}: {error}") from error
     is_bare = parts.path in {"", "/"} and not parts.query and not parts.fragment
     if parts.scheme not in client.DEFAULT_PORTS or not parts.hostname or not is_bare:
-        problem = f"cannot use the address {url!r}: write https://host:port"
-        raise ConfigError(problem)
+        raise ConfigError(f"cannot use the address {url!r}: write https://host:port")
     return ServerAddress(scheme=parts.scheme, host=parts.hostname, port=number)
 
 
@@ -286,7 +285,7 @@ class Prefetch(threading.Thread):
 
         ``next_path`` returns a follow-up path for a response, or "" for none.
         """
-        super().__init__(name="ahead", daemon=True)
+        super().__init__(name="prefetch", daemon=True)
         self.connection = connection
         self.replies: dict[str, HttpReply] = {}
         """By path. Error responses are omitted: the caller may retry differently."""

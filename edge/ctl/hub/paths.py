@@ -29,8 +29,7 @@ def trust_path(version: int) -> str:
 
 def documents_path(prefix: str, after: str = "") -> str:
     """Return the path of the newest documents of the streams with a prefix."""
-    query = f"prefix={quote(prefix, safe='')}&after={quote(after, safe='')}"
-    return f"/v1/documents?{query}"
+    return f"/v1/documents?prefix={quote(prefix, safe='')}&after={quote(after, safe='')}"
 
 
 def replicas_path(deployment: str = "") -> str:

@@ -44,7 +44,7 @@ EXECUTABLE = 0o755
 ROOT = Path(__file__).parents[3]
 HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
-TOKEN_LIFETIME = "24h"
+JOIN_LIFETIME = "24h"
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
 """Registries that the lab's registry mirrors, each in a folder of its name."""
 SPARE_USES = 10
@@ -175,8 +175,7 @@ class LabFleet:
         return self.faults.describe(self._programs())
 
     def _programs(self) -> dict[str, str]:
-        names = (machine.name for machine in self.lab.machines)
-        return {name: self.program_of(name) for name in names}
+        return {machine.name: self.program_of(machine.name) for machine in self.lab.machines}
 
     def boot(self, name: str) -> None:
         """Power a machine on and start its daemon, as init would."""
@@ -230,8 +229,8 @@ class LabFleet:
         self._edgectl("fleet", "init", self.context, "--no-passphrase", bare=True)
         contexts.use(self.context)
         context = contexts.get(self.context)[1]
-        changed = {"insecure_registries": (self.lab.registry,)}
-        contexts.update(self.context, msgspec.structs.replace(context, **changed))
+        changed = msgspec.structs.replace(context, insecure_registries=(self.lab.registry,))
+        contexts.update(self.context, changed)
         shared = [
             f"--database={postgresql.url(each.state, each.address)}"
             for each in self.lab.machines_of_kind(DATABASE)
@@ -301,7 +300,7 @@ class LabFleet:
             self._edgectl("registry", "mirror", name, f"{self.lab.registry}/{name}")
         for site in sorted({node.site for node in self.lab.nodes}):
             count = sum(node.site == site for node in self.lab.nodes)
-            arguments = ("token", "create", "--site", site, "--expires", TOKEN_LIFETIME)
+            arguments = ("token", "create", "--site", site, "--expires", JOIN_LIFETIME)
             uses = str(count + SPARE_USES)
             token = self._edgectl(*arguments, "--uses", uses)
             files.write(self._token(site), token.encode())
@@ -351,16 +350,14 @@ class LabFleet:
             self._write(hub, HUB_PROGRAM, script)
         for node in self.lab.nodes:
             command = " ".join(podman.command(node))
-            script = PODMAN_SCRIPT.format(command=command)
-            self._write(node, "podman", script)
+            self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
             script = NODE_SCRIPT.format(
                 root=root, python=python, state=node.state, run=_run_folder(node)
             )
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
-        path = node.etc / "bin" / name
-        files.write(path, script.encode(), mode=EXECUTABLE)
+        files.write(node.etc / "bin" / name, script.encode(), mode=EXECUTABLE)
 
     def _environment(self, machine: LabMachine) -> dict[str, str]:
         return {

@@ -78,8 +78,7 @@ class LogPrinter(Struct, kw_only=True):
     def _call(self, target: LogTarget, request: DeviceLogsRequest) -> LogStream:
         if not target.slot:
             return call_client.call(self.fleet, target.node, "logs", request)
-        fields = structs.asdict(request)
-        body = ReplicaLogsRequest(slot=target.slot, **fields)
+        body = ReplicaLogsRequest(slot=target.slot, **structs.asdict(request))
         return call_client.call(self.fleet, target.node, "log", body)
 
     def _watch(self) -> None:
@@ -112,8 +111,8 @@ class LogPrinter(Struct, kw_only=True):
         if update.clock is not None:
             merger.set_clock_offset(update.target.node, self.fleet.now() - update.clock)
             merger.mark_caught_up(update.target)
-        if update.remark:
-            terminal.print_message(f"edgectl: {update.remark}")
+        if update.notice:
+            terminal.print_message(f"edgectl: {update.notice}")
             merger.mark_caught_up(update.target)
         if update.is_over:
             merger.mark_caught_up(update.target)

@@ -35,7 +35,7 @@ class LogUpdate(Struct, frozen=True, kw_only=True):
     lines: tuple[LogLine, ...] = ()
     clock: float | None = None
     """The device's current time; set once the backlog has been sent."""
-    remark: str = ""
+    notice: str = ""
     """A notice to print for the user."""
     end: EdgeError | None = None
     """The error that ended the stream."""
@@ -71,7 +71,7 @@ class LogReader:
                     self._emit(end=error, is_over=True)
                     return
                 if not self._tries:
-                    self._emit(remark=f"{error}; retrying")
+                    self._emit(notice=f"{error}; retrying")
             else:
                 self._emit(lines=tuple(self._lines.flush()), is_over=True)
                 return
@@ -100,7 +100,7 @@ class LogReader:
             self._emit(clock=message.now)
             return
         if message.has_gap:
-            self._emit(remark=f"{message.slot or self._target.node}: {GAP_NOTICE}")
+            self._emit(notice=f"{message.slot or self._target.node}: {GAP_NOTICE}")
         if lines := self._lines.add(message):
             self._emit(lines=tuple(lines))
 

@@ -29,8 +29,7 @@ def find_targets(
         selected = {row.name for row in _labelled(nodes(), selector)}
         replicas = [row for row in replicas if row.node in selected]
         if not selected:
-            problem = "cannot find a device with these labels"
-            raise not_found(f"{problem}; see `edgectl get nodes`")
+            raise not_found("cannot find a device with these labels; see `edgectl get nodes`")
     if name:
         matches = _named(name, replicas, nodes)
     else:

@@ -87,13 +87,9 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
 
 
 def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> ConnectionAttempts:
-    response = b""
     body = PingServiceRequest(slot=row.slot, service=service)
     with call_client.call(fleet, row.node, "reach", body) as stream:
-        while (piece := stream.take(RESPONSE_TIMEOUT)) is not None:
-            response += piece
-            if len(response) > RESPONSE_MAX:
-                raise WireError("the response is too large")
+        response = stream.read_all(RESPONSE_MAX, RESPONSE_TIMEOUT)
     try:
         return msgspec.json.decode(response, type=ConnectionAttempts)
     except (msgspec.MsgspecError, RecursionError) as error:

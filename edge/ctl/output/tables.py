@@ -88,7 +88,7 @@ def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = F
         **({"TERM": lambda row: str(row.term or "")} if has_terms else {}),
         "NODE": lambda row: row.node,
         "SITE": lambda row: row.site,
-        "STATE": _state,
+        "STATE": format_state,
         "SINCE": lambda row: format_age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
@@ -104,7 +104,13 @@ def format_nodes(rows: Iterable[NodeRow], now: float, *, is_wide: bool = False) 
     more = ("VERSION", "HARDWARE", "ID") if is_wide else ()
     lines = (
         (
-            *_node_cells(row, now),
+            row.name,
+            row.state,
+            row.site,
+            format_labels(row.labels),
+            ",".join(f"{name}:{number}" for name, number in row.revisions.items()),
+            format_age(row.last_seen, now),
+            row.address,
             *((row.version, format_hardware(row), row.id) if is_wide else ()),
             row.reason or disk_warning(row),
         )
@@ -177,21 +183,9 @@ def _replica_note(row: ReplicaRow) -> str:
     return "; ".join(filter(None, (note, left)))
 
 
-def _state(row: ReplicaRow) -> str:
+def format_state(row: ReplicaRow) -> str:
+    """Return a replica's state; ``healthy`` if it runs and passes its health check."""
     return "healthy" if row.healthy and row.state == "running" else row.state
-
-
-def _node_cells(row: NodeRow, now: float) -> tuple[str, ...]:
-    revisions = ",".join(f"{name}:{number}" for name, number in row.revisions.items())
-    return (
-        row.name,
-        row.state,
-        row.site,
-        format_labels(row.labels),
-        revisions,
-        format_age(row.last_seen, now),
-        row.address,
-    )
 
 
 def format_scope(limits: Scope) -> str:

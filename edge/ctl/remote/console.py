@@ -127,5 +127,4 @@ def _write(output: BinaryIO, content: bytes) -> None:
     except BrokenPipeError:
         raise
     except OSError as error:
-        problem = f"cannot write the program's output: {error.strerror}"
-        raise StoreError(problem) from error
+        raise StoreError(f"cannot write the program's output: {error.strerror}") from error

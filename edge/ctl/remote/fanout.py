@@ -45,9 +45,8 @@ def describe_devices(fleet: Fleet, named: Collection[str]) -> FanoutResult:
     if not named and (more := len(names) - DEVICES_MAX) > 0:
         names = names[:DEVICES_MAX]
         skipped["the others"] = f"{more} were not queried; name the ones you need"
-    result = call_devices(
-        fleet, names, "describe", DescribeRequest(events=EVENTS_PER_DEVICE), TIMEOUT
-    )
+    request = DescribeRequest(events=EVENTS_PER_DEVICE)
+    result = call_devices(fleet, names, "describe", request, TIMEOUT)
     return FanoutResult(responses=result.responses, errors={**skipped, **result.errors})
 
 
@@ -81,14 +80,9 @@ def call_devices(
 
 
 def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
-    response = b""
     try:
         with call_client.call(fleet, name, call, body) as stream:
-            while (piece := stream.take(TIMEOUT)) is not None:
-                response += piece
-                if len(response) > RESPONSE_MAX:
-                    raise WireError(f"the response exceeds {RESPONSE_MAX // MIB} MiB")
-        return msgspec.json.decode(response)
+            return msgspec.json.decode(stream.read_all(RESPONSE_MAX, TIMEOUT))
     except TimeoutError as error:
         raise WireError(f"the response stalled for {TIMEOUT:g} s") from error
     except (msgspec.MsgspecError, RecursionError) as error:

@@ -18,6 +18,7 @@ from edge.errors import EdgeError, RequestError, WireError
 from edge.remote import channel, frames
 from edge.remote.channel import CallChannel, CallEnd, DataChunk
 from edge.remote.frames import CallFrame
+from edge.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
 FIRST_KEEPALIVE, KEEPALIVE_INTERVAL = 5.0, 45.0
@@ -115,6 +116,15 @@ class CallStream:
             return None
         self._encode_and_send(lambda: self._channel.consume(chunk))  # flow control credit, if due
         return chunk
+
+    def read_all(self, limit: int, idle_timeout: float) -> bytes:
+        """Return the whole response; raise `WireError` if it exceeds ``limit`` bytes."""
+        response = b""
+        while (chunk := self.take(idle_timeout)) is not None:
+            response += chunk
+            if len(response) > limit:
+                raise WireError(f"the response exceeds {limit // MIB} MiB")
+        return response
 
     def wait_for_end(self) -> None:
         """Discard the remaining input until the call ends; raise if it fails."""

@@ -58,8 +58,7 @@ class PodmanStream:
         try:
             head = await self.reader.readuntil(HEAD_END)
         except (OSError, asyncio.IncompleteReadError) as error:
-            problem = f"cannot {action}: Podman closed the connection"
-            raise Unreachable(problem) from error
+            raise Unreachable(f"cannot {action}: Podman closed the connection") from error
         first, *lines = head.decode("latin-1").split("\r\n")
         pairs = (each.partition(":") for each in lines)
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
@@ -93,8 +92,7 @@ async def send_request(podman: str, request: StreamingRequest) -> PodmanStream:
     }
     # An HTTP/1.0 response ends with its connection and is never chunked.
     version = "1.0" if request.verb in {"GET", "HEAD"} else "1.1"
-    first = f"{request.verb} {path} HTTP/{version}"
-    lines = [first, *map(": ".join, headers.items())]
+    lines = [f"{request.verb} {path} HTTP/{version}", *map(": ".join, headers.items())]
     debug("podman", "%s %s (stream)", request.verb, request.path)
     loop = asyncio.get_running_loop()
     reader = _ResetTolerantReader(CHUNK_SIZE, loop)

@@ -31,19 +31,16 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     }
     can_count = bool(existing) and not context.helper_containers  # copies would block Podman
     sizes = await _sizes(context) if can_count and request.has_sizes else {}
+    known = sorted(existing | _declared_volumes(context), key=lambda e: (e.deployment, e.volume))
     volumes = tuple(
         ListedVolume(
-            deployment=each.deployment,
-            volume=each.volume,
-            size=sizes.get(inventory.data_name(each.deployment, each.volume))
-            if each in existing
-            else 0,
-            used_by=_slots(context, each, inventory),
+            deployment=e.deployment,
+            volume=e.volume,
+            size=sizes.get(inventory.data_name(e.deployment, e.volume)) if e in existing else 0,
+            used_by=_slots(context, e, inventory),
         )
-        for each in sorted(
-            existing | _declared_volumes(context), key=lambda e: (e.deployment, e.volume)
-        )
-        if call.may_access(calls.volume_subject(context, each))
+        for e in known
+        if call.may_access(calls.volume_subject(context, e))
     )
     await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
 
