@@ -1,4 +1,4 @@
-"""What a shell completes, asked as the scripts of `edgectl completion` ask."""
+"""Shell completion, invoked the way the scripts of `edgectl completion` do."""
 
 import os
 import subprocess
@@ -20,7 +20,7 @@ KNOWN = {
 
 @pytest.fixture
 def home(tmp_path):
-    """A home with two fleets whose keys are locked and whose hubs are away."""
+    """A home with two contexts that have cached names, but no keys and no hubs."""
     for name, known in KNOWN.items():
         folder = contexts.create_context(name, SHOP, tmp_path)
         (folder / trust_store.NAMES_FILE).write_bytes(msgspec.json.encode(known))
@@ -28,10 +28,10 @@ def home(tmp_path):
     return tmp_path
 
 
-def edgectl(home, *words, **environment):
-    """Run it as a shell does, and return what it prints."""
+def edgectl(home, *arguments, **environment):
+    """Run edgectl and return its stdout."""
     done = subprocess.run(
-        [sys.executable, "-m", "edge.ctl.main", *words],
+        [sys.executable, "-m", "edge.ctl.main", *arguments],
         env={**os.environ, "EDGE_HOME": str(home), **environment},
         capture_output=True,
         check=True,
@@ -42,7 +42,7 @@ def edgectl(home, *words, **environment):
 
 
 @pytest.mark.parametrize(
-    ("typed", "found"),
+    ("typed", "expected"),
     [
         ("edgectl node cordon ", ["till-1", "till-2"]),
         ("edgectl node cordon till-1 t", ["till-1", "till-2"]),
@@ -54,21 +54,23 @@ def edgectl(home, *words, **environment):
         ("edgectl compl", ["completion"]),
     ],
 )
-def test_names_are_completed_without_asking_anybody(home, typed, found):
-    """Neither hub nor passphrase; what is not known is nothing, not an error."""
-    words = typed.split(" ")
-    said = edgectl(
-        home, COMP_WORDS=typed, COMP_CWORD=str(len(words) - 1), _EDGECTL_COMPLETE="bash_complete"
+def test_completes_names_without_hub_or_passphrase(home, typed, expected):
+    """An unknown context gives no completions, not an error."""
+    arguments = typed.split(" ")
+    output = edgectl(
+        home,
+        COMP_WORDS=typed,
+        COMP_CWORD=str(len(arguments) - 1),
+        _EDGECTL_COMPLETE="bash_complete",
     )
-    assert said.split() == [f"plain,{name}" for name in found]
+    assert output.split() == [f"plain,{name}" for name in expected]
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_each_shell_gets_a_script_that_asks_edgectl(home, shell):
-    """Bash reads it here; what it asks is the test above."""
+def test_prints_a_completion_script_for_each_shell(home, shell):
     script = edgectl(home, "completion", shell)
     assert f"_EDGECTL_COMPLETE={shell}_complete" in script
     if shell == "bash":
-        asked = f"{script}\ncomplete -p edgectl"
-        done = subprocess.run(["bash", "-ec", asked], capture_output=True, check=True)
+        command = f"{script}\ncomplete -p edgectl"
+        done = subprocess.run(["bash", "-ec", command], capture_output=True, check=True)
         assert b"_edgectl_completion edgectl" in done.stdout

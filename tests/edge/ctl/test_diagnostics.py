@@ -1,4 +1,4 @@
-"""What is wrong, and what to do about it."""
+"""The findings and advice of `edgectl doctor`."""
 
 import pytest
 from msgspec import structs
@@ -17,11 +17,11 @@ from tests.support import builders as a
 
 def node(**changes):
     """Return a device that is ready."""
-    parts = {"name": "n1", "id": "d-1", "site": "home", "labels": {}, "state": "ready"}
-    return NodeRow(**{**parts, **changes})
+    fields = {"name": "n1", "id": "d-1", "site": "home", "labels": {}, "state": "ready"}
+    return NodeRow(**{**fields, **changes})
 
 
-WELL = DoctorInput(
+HEALTHY = DoctorInput(
     now=a.NOW,
     operator="anna",
     key_ends_at=a.NOW + 300 * a.DAY,
@@ -32,8 +32,8 @@ WELL = DoctorInput(
 
 
 def replica(**changes):
-    """Return a replica that is ill."""
-    parts = {
+    """Return an unhealthy replica."""
+    fields = {
         "deployment": "web",
         "workload": "web",
         "replica": "web.1",
@@ -44,50 +44,49 @@ def replica(**changes):
         "healthy": False,
         "reason": "500",
     }
-    return ReplicaRow(**{**parts, **changes})
+    return ReplicaRow(**{**fields, **changes})
 
 
-def trouble(**changes):
-    """Return the findings that are not fine."""
-    found = diagnostics.run_checks(structs.replace(WELL, **changes))
-    return [each for each in found if each.level != "ok"]
+def issues(**changes):
+    """Return the warnings and problems of a healthy fleet with these changes."""
+    result = diagnostics.run_checks(structs.replace(HEALTHY, **changes))
+    return [each for each in result if each.level != "ok"]
 
 
-def test_a_healthy_fleet_has_no_trouble():
-    """Every check still says what it looked at."""
-    assert trouble() == []
-    assert {each.level for each in diagnostics.run_checks(WELL)} == {"ok"}
+def test_healthy_fleet_passes_every_check():
+    assert issues() == []
+    assert {each.level for each in diagnostics.run_checks(HEALTHY)} == {"ok"}
 
 
-def test_a_hub_that_nobody_could_bring_back_is_a_warning():
-    """An older release adopted it, and root has not signed its keys."""
-    (found,) = trouble(are_hub_keys_backed_up=False)
-    assert (found.level, found.subject) == ("warning", "hub")
-    assert found.advice.startswith("edgectl hub adopt")
+def test_warns_if_hub_keys_are_not_backed_up():
+    """An older release adopted the hub without backing up its keys."""
+    (result,) = issues(are_hub_keys_backed_up=False)
+    assert (result.level, result.subject) == ("warning", "hub")
+    assert result.advice.startswith("edgectl hub adopt")
 
 
-def test_a_firewall_that_cuts_containers_off_is_named_with_the_cure():
-    """Everything looks healthy from the device itself."""
-    (found,) = trouble(nodes=(node(firewall="ufw"),))
-    assert (found.level, found.text[:8]) == ("problem", "n1: ufw ")
-    assert found.advice.startswith("on it: ufw route allow from")
+def test_reports_a_blocking_firewall_with_its_fix():
+    """On the device itself, everything looks healthy."""
+    (result,) = issues(nodes=(node(firewall="ufw"),))
+    assert (result.level, result.text[:8]) == ("problem", "n1: ufw ")
+    assert result.advice.startswith("on it: ufw route allow from")
 
 
 @pytest.mark.parametrize(
-    ("count", "old", "said", "step"),
+    ("count", "old", "text", "advice"),
     [
         (251, 0, "1 of 251 devices", "another site: 250 devices"),
         (101, 1, "1 of 101 devices", "upgrade edge-node on n0: it supports 100"),
     ],
 )
-def test_a_site_that_is_too_large_is_named_with_what_to_do(count, old, said, step):
-    """Work is lost with its device there, and nothing else tells before."""
+def test_warns_about_a_site_with_too_many_devices(count, old, text, advice):
+    """Replicas on the excess devices cannot fail over, and nothing else reports that."""
     rows = [node(name=f"n{n}", schema=1 if n < old else 2) for n in range(count)]
-    (found,) = trouble(nodes=tuple(rows))
-    assert (found.level, found.subject) == ("warning", "sites")
-    assert said in found.text
-    assert step in found.advice
-    assert trouble(nodes=tuple(rows[1:])) == []
+    (result,) = issues(nodes=tuple(rows))
+    assert (result.level, result.subject) == ("warning", "sites")
+    assert text in result.text
+    assert advice in result.advice
+    assert issues(nodes=tuple(rows[1:])) == []
 
 
 @pytest.mark.parametrize(
@@ -110,172 +109,155 @@ def test_a_site_that_is_too_large_is_named_with_what_to_do(count, old, said, ste
         ({"replicas": (replica(),)}, "problem", "replicas"),
         ({"missing_secrets": ("web/token",)}, "problem", "secrets"),
         ({"voters": (VoterStatus(site="home"),)}, "problem", "voters"),
-        ({"lacking_secrets": {"web/token": ("n1",)}}, "problem", "secrets"),
+        ({"unsealed_secrets": {"web/token": ("n1",)}}, "problem", "secrets"),
         ({"counters": {"member: not-authorised": 3}}, "warning", "refusals"),
     ],
 )
-def test_each_trouble_is_named_with_what_to_do(changes, level, subject):
-    """A finding without advice helps nobody at three in the morning."""
-    (found,) = trouble(**changes)
-    assert (found.level, found.subject) == (level, subject)
-    assert found.advice
+def test_every_finding_has_a_level_a_subject_and_advice(changes, level, subject):
+    (result,) = issues(**changes)
+    assert (result.level, result.subject) == (level, subject)
+    assert result.advice
 
 
-def test_a_device_without_a_working_podman_says_what_it_lacks():
-    """It cannot run anything, and nobody is to look for the reason."""
+def test_reports_why_a_device_is_not_ready():
     row = node(state="not ready", reason="install the package podman")
-    (found,) = trouble(nodes=(row,))
-    assert found.level == "problem"
-    assert found.text == "n1 is not ready: install the package podman"
+    (result,) = issues(nodes=(row,))
+    assert result.level == "problem"
+    assert result.text == "n1 is not ready: install the package podman"
 
 
-def test_a_missing_secret_comes_with_the_command_to_type():
-    """Copied, not looked up."""
-    (found,) = trouble(missing_secrets=("web/token",))
-    assert found.advice == "edgectl secret set web/token --from-file FILE"
+def test_missing_secret_advice_is_the_command_that_sets_it():
+    (result,) = issues(missing_secrets=("web/token",))
+    assert result.advice == "edgectl secret set web/token --from-file FILE"
 
 
-def test_a_full_disk_is_named():
-    """Its containers fail when they write, and each for a reason of its own."""
+def test_reports_a_full_disk():
     facts = FactsRow(architecture="arm64", memory=1, cpus=1, disk=3 * MIB)
-    assert trouble(nodes=(node(facts=facts),)) == []  # it does not know its disk
+    assert issues(nodes=(node(facts=facts),)) == []  # its disk size is unknown
     facts = replace(facts, disk_total=10_000 * MIB)
-    (found,) = trouble(nodes=(node(facts=facts), node(name="n2")))
-    assert found.text == "n1: its disk is full (3 MiB free), so it cannot pull images"
-    assert "podman system df" in found.advice
+    (result,) = issues(nodes=(node(facts=facts), node(name="n2")))
+    assert result.text == "n1: its disk is full (3 MiB free), so it cannot pull images"
+    assert "podman system df" in result.advice
 
 
-def test_many_ill_replicas_are_counted():
-    """A wall of text would hide the rest."""
-    found = trouble(replicas=tuple(replica(replica=f"web.{n}") for n in range(9)))
-    assert len(found) == diagnostics.LISTED_MAX + 1
-    assert found[-1].text == "and 4 more that are not healthy"
+def test_truncates_a_long_list_of_unhealthy_replicas():
+    result = issues(replicas=tuple(replica(replica=f"web.{n}") for n in range(9)))
+    assert len(result) == diagnostics.LISTED_MAX + 1
+    assert result[-1].text == "and 4 more that are not healthy"
 
 
-def test_many_offline_devices_are_counted():
-    """Five names, then a number."""
+def test_truncates_a_long_list_of_offline_devices():
     nodes = tuple(node(name=f"n{n}", state="offline") for n in range(1, 8))
-    (found,) = trouble(nodes=nodes)
-    assert found.text == "n1, n2, n3, n4, n5 and 2 more offline"
+    (result,) = issues(nodes=nodes)
+    assert result.text == "n1, n2, n3, n4, n5 and 2 more offline"
 
 
-def test_devices_that_an_operator_set_aside_come_with_the_way_back():
-    """A cordon that was forgotten looks like a full fleet."""
+def test_suggests_uncordon_for_cordoned_devices():
+    """A forgotten cordon looks like a fleet without capacity."""
     nodes = tuple(node(name=name, state="cordoned") for name in ("n1", "n2"))
-    (found,) = trouble(nodes=nodes)
-    assert found.text == "n1, n2 cordoned"
-    assert found.advice.startswith("edgectl node uncordon n1 n2, when")
+    (result,) = issues(nodes=nodes)
+    assert result.text == "n1, n2 cordoned"
+    assert result.advice.startswith("edgectl node uncordon n1 n2, when")
 
 
-def test_who_was_revoked_is_missed_by_nobody():
-    """Or a fleet would never be whole again."""
+def test_does_not_count_revoked_devices():
     gone = node(name="n2", state="revoked")
-    found = diagnostics.run_checks(structs.replace(WELL, nodes=(node(), gone)))
-    assert "1 of 1 are ready" in [each.text for each in found]
+    result = diagnostics.run_checks(structs.replace(HEALTHY, nodes=(node(), gone)))
+    assert "1 of 1 are ready" in [each.text for each in result]
 
 
-def test_a_hub_that_no_device_joined_is_no_healthy_fleet():
-    """So it looks when a hub was begun anew, and its devices trust the old one."""
-    (found,) = trouble(nodes=())
-    assert found.text == "no device has joined this hub"
+def test_warns_if_no_device_has_joined():
+    """This happens when a hub was recreated and its devices trust the old one."""
+    (result,) = issues(nodes=())
+    assert result.text == "no device has joined this hub"
 
 
-def test_events_that_were_too_many_are_no_refusals():
-    """Their device did nothing wrong; the list of events says what is missing."""
-    assert trouble(counters={"event: too-many": 390}) == []
+def test_ignores_the_counter_of_dropped_events():
+    assert issues(counters={"event: too-many": 390}) == []
 
 
-def test_a_revoked_device_that_still_calls_is_no_trouble():
-    """It does so until somebody switches it off, and is refused."""
+def test_ignores_messages_from_a_revoked_device():
+    """It keeps sending until it is switched off."""
     late = Event(id=2, at=a.NOW, kind="refused", subject="report", text="revoked: n3")
-    assert trouble(counters={"report: revoked": 9}, events=(late,)) == []
+    assert issues(counters={"report: revoked": 9}, events=(late,)) == []
     first = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
     counters = {"report: revoked": 9, "member: unsigned": 1}
-    (found,) = trouble(counters=counters, events=(first, late))
-    assert found.text == "1 since the hub started (member: unsigned), the last: forged"
+    (result,) = issues(counters=counters, events=(first, late))
+    assert result.text == "1 since the hub started (member: unsigned), the last: forged"
 
 
-def test_who_has_no_fleet_is_told_how_to_begin():
-    """The sentence names it already; a list of no contexts helps nobody."""
-    said = "there is no context yet; begin with `edgectl fleet init NAME`"
-    assert diagnostics.extract_advice(said, "edgectl context list") == "edgectl fleet init NAME"
+def test_extracts_the_quoted_command_as_advice():
+    text = "there is no context yet; begin with `edgectl fleet init NAME`"
+    assert diagnostics.extract_advice(text, "edgectl context list") == "edgectl fleet init NAME"
 
 
-def test_a_replica_without_a_device_is_told_as_such():
-    """There is no device to describe."""
-    (found,) = trouble(replicas=(replica(node="", state="waiting"),))
-    assert " on " not in found.text
-    assert "excludes these devices" in found.advice
+def test_reports_an_unscheduled_replica_without_a_device():
+    (result,) = issues(replicas=(replica(node="", state="waiting"),))
+    assert " on " not in result.text
+    assert "excludes these devices" in result.advice
 
 
-def test_what_a_device_advises_is_the_advice():
-    """A login that is missing there is given here."""
-    said = "cannot fetch web: log in with `edgectl registry login quay.io`"
-    (found,) = trouble(replicas=(replica(reason=said),))
-    assert found.advice == "edgectl registry login quay.io"
+def test_uses_the_command_in_a_replicas_reason_as_advice():
+    text = "cannot fetch web: log in with `edgectl registry login quay.io`"
+    (result,) = issues(replicas=(replica(reason=text),))
+    assert result.advice == "edgectl registry login quay.io"
 
 
-def test_a_login_that_a_registry_refuses_is_named():
-    """Before the next device needs it."""
-    (found,) = trouble(refused_logins={"quay.io": "it refuses our account"})
-    assert found.advice == "edgectl registry login quay.io"
+def test_reports_a_rejected_registry_login():
+    (result,) = issues(refused_logins={"quay.io": "it refuses our account"})
+    assert result.advice == "edgectl registry login quay.io"
 
 
-def test_the_last_refusal_is_quoted():
-    """It is the quickest way to see what is going on."""
+def test_quotes_the_last_rejection():
     event = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
-    (found,) = trouble(counters={"member: unsigned": 2}, events=(event,))
-    assert found.text == "2 since the hub started (member: unsigned), the last: forged"
+    (result,) = issues(counters={"member: unsigned": 2}, events=(event,))
+    assert result.text == "2 since the hub started (member: unsigned), the last: forged"
 
 
 def voters(**changes):
-    """Return the troubles of a site whose voters are n1, n2 and n3."""
-    parts = {"version": 1, "voters": ("n1", "n2", "n3"), "majority": 2, **changes}
+    """Return the issues of a site whose voters are n1, n2 and n3."""
+    fields = {"version": 1, "voters": ("n1", "n2", "n3"), "majority": 2, **changes}
     nodes = tuple(node(name=name) for name in ("n1", "n2"))
-    return trouble(voters=(VoterStatus(site="home", **parts),), nodes=nodes)
+    return issues(voters=(VoterStatus(site="home", **fields),), nodes=nodes)
 
 
-def test_a_minority_of_silent_voters_is_no_trouble():
-    """That is what the others are for."""
+def test_accepts_an_offline_minority_of_voters():
     assert voters() == []
 
 
-def test_too_many_silent_voters_are_named():
-    """No lease comes about without them."""
-    (found,) = voters(voters=("n2", "n3", "n4"))
-    assert found.text == "site home: n3, n4 unreachable, 2 needed for a lease"
+def test_warns_if_too_few_voters_are_online_for_a_lease():
+    (result,) = voters(voters=("n2", "n3", "n4"))
+    assert result.text == "site home: n3, n4 unreachable, 2 needed for a lease"
 
 
-def test_a_voter_that_is_gone_comes_with_the_command_that_removes_it():
-    """By its id: nobody of that name is there."""
-    (found,) = voters(voters=("n1", "n2", "d-9"), gone=("d-9",))
-    assert found.advice == "edgectl site voters home --remove d-9"
+def test_suggests_removing_a_voter_that_left_the_site():
+    """The voter is identified by its id, because it no longer has a name."""
+    (result,) = voters(voters=("n1", "n2", "d-9"), gone=("d-9",))
+    assert result.advice == "edgectl site voters home --remove d-9"
 
 
-def test_what_would_be_refused_today_is_named_before_its_next_version():
-    """A few with their reason, the others by name."""
-    (one,) = trouble(would_be_refused={"peek": "workload.peek.volumes asks for '/srv'"})
-    assert (one.level, one.subject) == ("warning", "deployments")
-    assert "asks for '/srv'" in one.text
-    many = trouble(would_be_refused={f"d{n}": "no" for n in range(7)})
+def test_warns_if_a_deployments_next_revision_would_be_refused():
+    (item,) = issues(would_be_refused={"peek": "workload.peek.volumes asks for '/srv'"})
+    assert (item.level, item.subject) == ("warning", "deployments")
+    assert "asks for '/srv'" in item.text
+    many = issues(would_be_refused={f"d{n}": "no" for n in range(7)})
     assert "d5, d6" in many[-1].text
 
 
-def test_what_the_hub_calls_wrong_is_passed_on():
-    """With its command; a few of many, and where nobody would be told."""
-    one = AlertRow(id="1", kind="device-gone", text="n1 is dead", advice="look", began_at=a.NOW)
-    (found,) = trouble(alerts=(one,))
-    assert found.text == "n1 is dead, since 2027-01-15 08:00:00"
-    assert found.advice == "look"
-    assert len(trouble(alerts=(one,) * 50)) == 6
-    (quiet,) = trouble(maintenance={"home": a.NOW + 60})
+def test_includes_hub_alerts_and_maintenance_windows():
+    item = AlertRow(id="1", kind="device-gone", text="n1 is dead", advice="look", began_at=a.NOW)
+    (result,) = issues(alerts=(item,))
+    assert result.text == "n1 is dead, since 2027-01-15 08:00:00"
+    assert result.advice == "look"
+    assert len(issues(alerts=(item,) * 50)) == 6
+    (quiet,) = issues(maintenance={"home": a.NOW + 60})
     assert quiet.advice == "edgectl maintenance home --end"
 
 
-def test_a_broker_without_mqtt_5_is_a_problem_until_the_hub_is_connected():
-    """It answers TLS like any other: only the hub finds out."""
+def test_reports_a_broker_without_mqtt_5_until_the_hub_connects():
+    """Its TLS handshake succeeds, so only the hub notices."""
     old = Event(at=a.NOW, kind="disconnected", subject="broker", text=MQTT5_REQUIRED_MESSAGE)
     new = Event(at=a.NOW, kind="connected", subject="broker", text="publishing")
     for events, level in (((old,), "problem"), ((old, new), "ok")):
-        found = diagnostics.run_checks(replace(WELL, events=events))
-        assert [each.level for each in found if each.subject == "broker"] == [level]
+        result = diagnostics.run_checks(replace(HEALTHY, events=events))
+        assert [each.level for each in result if each.subject == "broker"] == [level]

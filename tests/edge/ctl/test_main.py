@@ -1,4 +1,4 @@
-"""The words edgectl knows, and how each command ends."""
+"""edgectl's command table, error handling and startup imports."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ from edge.errors import ConfigError
 SHOP = Context(fleet="shop", anchor="sha256:" + "a" * 64)
 
 
-def end(error):
+def exit_code(error):
     """Return the exit code of a command that raises."""
 
     def command():
@@ -26,78 +26,70 @@ def end(error):
     return main.run(command)
 
 
-def test_a_command_that_returns_is_fine():
-    """0, or what click says of --help."""
+def test_successful_command_exits_with_0():
     assert main.run(lambda: None) == ExitCode.OK
     assert main.run(lambda: 0) == 0
 
 
-def test_an_error_is_one_sentence_on_stderr(capsys):
-    """No traceback, nothing on stdout."""
-    assert end(not_found("cannot find node 'n9'")) == 3
+def test_prints_an_error_as_one_line_on_stderr(capsys):
+    assert exit_code(not_found("cannot find node 'n9'")) == 3
     captured = capsys.readouterr()
     assert captured.out == ""
     assert captured.err == "edgectl: cannot find node 'n9'\n"
 
 
-def test_a_debugger_sees_where_it_came_from(monkeypatch, capsys):
-    """EDGE_DEBUG=1."""
+def test_edge_debug_adds_a_traceback(monkeypatch, capsys):
     monkeypatch.setenv("EDGE_DEBUG", "1")
-    assert end(ConfigError("cannot")) == 1
+    assert exit_code(ConfigError("cannot")) == 1
     assert "Traceback" in capsys.readouterr().err
 
 
-def test_a_defect_of_ours_is_a_sentence_too(capsys):
-    """Whoever sees it learns how to report it."""
-    assert end(KeyError("x")) == 1
+def test_unexpected_exception_mentions_edge_debug(capsys):
+    assert exit_code(KeyError("x")) == 1
     assert "EDGE_DEBUG=1 for a traceback" in capsys.readouterr().err
 
 
-def test_wrong_usage_and_interruption_have_their_numbers():
-    """2 is click's, 130 the shell's."""
-    assert end(click.UsageError("x")) == 2
-    assert end(KeyboardInterrupt()) == 130
+def test_usage_error_exits_with_2_and_ctrl_c_with_130():
+    assert exit_code(click.UsageError("x")) == 2
+    assert exit_code(KeyboardInterrupt()) == 130
 
 
-def test_a_question_that_nobody_can_answer_names_yes(monkeypatch, capfd, tmp_path):
-    """A script learns more from that than from 130, and its stdout stays data."""
+def test_prompt_without_a_terminal_fails_and_suggests_yes(monkeypatch, capfd, tmp_path):
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
     contexts.create_context("shop", SHOP, tmp_path)
-    with Path(os.devnull).open() as nobody:
-        monkeypatch.setattr(sys, "stdin", nobody)
-        words = ["context", "remove", "shop"]
-        code = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
+    with Path(os.devnull).open() as devnull:
+        monkeypatch.setattr(sys, "stdin", devnull)
+        arguments = ["context", "remove", "shop"]
+        code = main.run(lambda: main.cli.main(arguments, "edgectl", standalone_mode=False))
     captured = capfd.readouterr()
     assert (code, captured.out) == (ExitCode.FAILURE, "")
     assert "confirm with --yes" in captured.err
 
 
 @pytest.mark.parametrize("name", sorted(set(main.COMMANDS) - {"lab"}))
-def test_every_word_leads_to_a_command_of_that_name(name):
-    """A slip in the table would show only when somebody types it."""
+def test_every_table_entry_resolves_to_its_command(name):
+    """A typo in the table would otherwise show only when the command is run."""
     context = click.Context(main.cli)
-    found = main.cli.get_command(context, name)
-    assert found is not None
-    assert found.name == name
-    assert found.help
+    command = main.cli.get_command(context, name)
+    assert command is not None
+    assert command.name == name
+    assert command.help
 
 
-def test_an_unknown_word_is_none():
-    """Click then says which words there are."""
+def test_unknown_command_resolves_to_none():
     assert main.cli.get_command(click.Context(main.cli), "frobnicate") is None
 
 
 @pytest.mark.parametrize(("typed", "meant"), [("deply", "deploy"), ("nodes", "node")])
-def test_a_slip_is_told_what_was_meant(typed, meant, capsys):
-    """At the first level as below it, where no command was imported yet."""
-    words = [typed]
-    code = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
+def test_suggests_a_similar_command_for_a_typo(typed, meant, capsys):
+    arguments = [typed]
+    code = main.run(lambda: main.cli.main(arguments, "edgectl", standalone_mode=False))
     assert code == ExitCode.USAGE
     assert f"'{meant}'" in capsys.readouterr().err
 
 
 def test_help_imports_no_command():
-    """150 ms are click's import and little else."""
+    """The 150 ms budget allows little more than importing click."""
     code = (
         "import sys; from edge.ctl import main\n"
         "try: main.main(['--help'])\n"
@@ -111,52 +103,46 @@ def test_help_imports_no_command():
     assert "Exit codes: 0 success" in done.stdout.replace("\n  ", " ")
 
 
-BESIDE_THE_HUB = {"edge.manifest", "edge.placement", "edge.ctl.logs", "edge.ctl.remote"}
-BESIDE_THE_DEVICES = {"edge.ctl.deploy.watch", "edge.ctl.output.live"}
-SELDOM = {"_strptime", "logging", "subprocess", "typing_extensions"}
+LOADED_DURING_PREFETCH = {"edge.manifest", "edge.placement", "edge.ctl.logs", "edge.ctl.remote"}
+LOADED_AFTER_SUBMIT = {"edge.ctl.deploy.watch", "edge.ctl.output.live"}
+RARELY_NEEDED = {"_strptime", "logging", "subprocess", "typing_extensions"}
 PLANNING = ("edge.ctl.deploy.manifests", "edge.ctl.deploy.submission")
 
 
 @pytest.mark.parametrize(
-    ("words", "later"),
+    ("arguments", "later"),
     [
-        (("deploy",), BESIDE_THE_HUB),
-        (("logs",), BESIDE_THE_HUB),
-        (("deploy", *PLANNING), BESIDE_THE_DEVICES),
+        (("deploy",), LOADED_DURING_PREFETCH),
+        (("logs",), LOADED_DURING_PREFETCH),
+        (("deploy", *PLANNING), LOADED_AFTER_SUBMIT),
     ],
 )
-def test_nobody_waits_for_modules_that_are_not_needed_yet(words, later):
-    """Most of the time from Enter to the hub is Python loading them.
-
-    The rest is loaded while the hub answers, or the devices begin.
-    """
+def test_commands_defer_imports_that_are_not_needed_yet(arguments, later):
+    """Imports dominate the time to the first request, so the rest load while waiting."""
     code = (
         "import importlib, sys, click; from edge.ctl import main\n"
         "main.cli.get_command(click.Context(main.cli), sys.argv[1])\n"
         "for each in sys.argv[2:]: importlib.import_module(each)\n"
         "print(*sys.modules)"
     )
-    said = subprocess.check_output([sys.executable, "-c", code, *words], text=True)
-    loaded = set(said.split())
-    assert loaded & (later | SELDOM) == set()
+    output = subprocess.check_output([sys.executable, "-c", code, *arguments], text=True)
+    loaded = set(output.split())
+    assert loaded & (later | RARELY_NEEDED) == set()
 
 
-def test_whoever_stands_by_has_loaded_all_that_a_deploy_needs():
-    """Each copy would load the rest anew, which takes a tenth of a deploy's time."""
+def test_command_server_preloads_the_deploy_modules():
+    """Otherwise each fork imports them again, which takes a tenth of a deploy's time."""
     code = (
         "import importlib, sys; from edge.ctl.command_server import server\n"
-        "for each in server.LOADED: importlib.import_module(each)\n"
+        "for each in server.PRELOADED_MODULES: importlib.import_module(each)\n"
         "print(*sys.modules)"
     )
-    said = subprocess.check_output([sys.executable, "-c", code], text=True)
-    assert {*PLANNING, *BESIDE_THE_DEVICES, "edge.ctl.fleet.prefetch"} <= {*said.split()}
+    output = subprocess.check_output([sys.executable, "-c", code], text=True)
+    assert {*PLANNING, *LOADED_AFTER_SUBMIT, "edge.ctl.fleet.prefetch"} <= {*output.split()}
 
 
-def test_the_program_ends_without_what_a_thread_still_uses():
-    """OpenSSL frees its memory at `exit`: whoever asks a registry then would crash.
-
-    That is a race, so here something stands in for it that always crashes.
-    """
+def test_exits_without_running_c_exit_handlers():
+    """OpenSSL's handler can crash a running thread; `abort` stands in for that race."""
     code = (
         "import ctypes, sys; from edge.ctl import main\n"
         "libc = ctypes.CDLL(None)\n"
@@ -169,13 +155,12 @@ def test_the_program_ends_without_what_a_thread_still_uses():
     assert "frobnicate" in done.stderr
 
 
-@pytest.mark.parametrize(("word", "code"), [("list", 1), ("nonsense", 2)])
-def test_a_full_disk_is_said_to_be(tmp_path, word, code):
-    """Half an answer is no success, and no defect of ours."""
+@pytest.mark.parametrize(("subcommand", "code"), [("list", 1), ("nonsense", 2)])
+def test_reports_a_full_disk_on_stdout_without_a_traceback(tmp_path, subcommand, code):
     contexts.create_context("shop", SHOP, tmp_path)
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
-            [sys.executable, "-m", "edge.ctl.main", "context", word],
+            [sys.executable, "-m", "edge.ctl.main", "context", subcommand],
             env={**os.environ, "EDGE_HOME": str(tmp_path)},
             stdout=full,
             stderr=subprocess.PIPE,
@@ -184,4 +169,4 @@ def test_a_full_disk_is_said_to_be(tmp_path, word, code):
         )
     assert done.returncode == code
     assert "Traceback" not in done.stderr
-    assert ("cannot write the output: No space" in done.stderr) is (word == "list")
+    assert ("cannot write the output: No space" in done.stderr) is (subcommand == "list")

@@ -1,4 +1,4 @@
-"""What every command understands."""
+"""Global options and shared parameter types."""
 
 import json
 
@@ -23,12 +23,12 @@ def cli(ctx, context_name, output_as):
 @cli.command()
 @click.argument("name", default="")
 @options.with_global_options
-def show(chosen, name):
-    """Print what was chosen."""
-    click.echo(f"{chosen.context} {chosen.output} {name}".rstrip())
+def show(opts, name):
+    """Print the global options."""
+    click.echo(f"{opts.context} {opts.output} {name}".rstrip())
 
 
-def said(*arguments):
+def invoke(*arguments):
     """Return what the command printed."""
     result = CliRunner().invoke(cli, arguments)
     assert result.exit_code == 0, result.output
@@ -43,49 +43,44 @@ def said(*arguments):
         ("-o", "table", "--context", "x", "show", "-o", "json", "--context=lab", "n1"),
     ],
 )
-def test_they_stand_before_or_after_the_name(arguments):
+def test_global_options_work_before_and_after_the_command(arguments):
     """The later one wins."""
-    assert said(*arguments) == "lab json n1"
+    assert invoke(*arguments) == "lab json n1"
 
 
-def test_without_them_it_is_a_table_of_the_current_fleet():
-    """The usual case needs no options."""
-    assert said("show") == "None table"
+def test_defaults_to_a_table_and_the_current_context():
+    assert invoke("show") == "None table"
 
 
 @pytest.mark.parametrize(
     ("text", "seconds"), [("90s", 90.0), ("15m", 900.0), ("24h", 86400.0), ("365d", 31536000.0)]
 )
-def test_a_duration_is_seconds(text, seconds):
-    """A unit is always written."""
+def test_converts_a_duration_to_seconds(text, seconds):
     assert DURATION.convert(text, None, None) == seconds
 
 
 @pytest.mark.parametrize("text", ["90", "-1s", "1y", "1e9s", "", "9999999999999s"])
-def test_what_is_no_duration_is_wrong_usage(text):
-    """Exit 2, with an example."""
+def test_rejects_an_invalid_duration_with_an_example(text):
     with pytest.raises(click.BadParameter, match="use 90s"):
         DURATION.convert(text, None, None)
 
 
-def test_nothing_lives_for_no_time():
-    """A token that is over at once was a slip; a deploy may well not be watched."""
+def test_lifetime_rejects_zero_but_duration_accepts_it():
     assert DURATION.convert("0s", None, None) == 0.0
     assert LIFETIME.convert("1s", None, None) == 1.0
     with pytest.raises(click.BadParameter, match="more than zero, such as 24h"):
         LIFETIME.convert("0s", None, None)
 
 
-def test_labels_select_devices():
-    """As `kubectl -l` has them; a bare key was a slip."""
+def test_parses_a_label_selector_and_rejects_a_bare_key():
     assert SELECTOR.convert("a=1,b=", None, None) == {"a": "1", "b": ""}
-    for slip in ("role", "=x", "a=1,,b=2", ""):
+    for invalid in ("role", "=x", "a=1,,b=2", ""):
         with pytest.raises(click.BadParameter, match="such as role=sensor"):
-            SELECTOR.convert(slip, None, None)
+            SELECTOR.convert(invalid, None, None)
 
 
-def test_a_program_reads_yaml_as_it_reads_json():
-    """With the same fields, and words that YAML would take for something else."""
+def test_yaml_output_matches_json_output():
+    """This includes strings that YAML would read as another type."""
     value = {"b": ("on", "1"), "a": None, "text": "x: y\nz"}
     text = GlobalOptions(output="yaml").format_data(value)
     assert yaml.safe_load(text) == json.loads(GlobalOptions(output="json").format_data(value))
@@ -94,8 +89,7 @@ def test_a_program_reads_yaml_as_it_reads_json():
     assert yaml.safe_load("\n".join(lines))[1] == {"a": 1}
 
 
-def test_what_is_no_name_is_wrong_usage():
-    """The rule is told in words, not as a pattern."""
+def test_rejects_an_invalid_name_with_the_naming_rule():
     assert NAME.convert("store-7", None, None) == "store-7"
     with pytest.raises(click.BadParameter, match="'Store 7' is not a valid name; use"):
         NAME.convert("Store 7", None, None)

@@ -1,4 +1,4 @@
-"""What a device tells for a bug report."""
+"""A device's report for a support bundle."""
 
 from collections import deque
 from types import SimpleNamespace
@@ -11,36 +11,33 @@ from node.remote import describe_handler
 from node.remote.call import RemoteCall
 
 
-class Stream:
-    """The operator's end, in the same process."""
+class FakeStream:
+    """Collects what the handler sends."""
 
-    said = b""
+    content = b""
 
     async def send(self, content):
-        """Hear something."""
-        self.said += content
+        self.content += content
 
 
 async def _tunnels():
-    """What it says of its neighbours."""
     return [{"node": "n2"}]
 
 
-async def test_a_device_without_podman_tells_the_rest(tmp_path):
-    """That may be what the report is about; of its decisions it has the newest."""
+async def test_reports_status_and_newest_events_when_podman_is_down(tmp_path):
     events = [Event(seq=n, at=1.0, kind="failed", subject="x", text="y") for n in range(5)]
-    place = SimpleNamespace(
+    fake_context = SimpleNamespace(
         agent=SimpleNamespace(journal=SimpleNamespace(events=deque(events))),
         podman=f"unix://{tmp_path}/podman.sock",
         status=lambda: {"name": "n1", "bad": [{"version": 2, "log": "output"}]},
-        traffic=SimpleNamespace(tunnels=_tunnels),
+        traffic=SimpleNamespace(tunnel_status=_tunnels),
     )
     body = msgspec.json.encode(DescribeRequest(events=2)).decode()
-    call = RemoteCall(name="describe", body=body, operators="me", context=place)
-    stream = Stream()
+    call = RemoteCall(name="describe", body=body, operators="me", context=fake_context)
+    stream = FakeStream()
     await describe_handler.serve(call, stream)
-    told = msgspec.json.decode(stream.said)
-    assert told["status"] == {"name": "n1", "bad": [{"version": 2, "log": ""}]}
-    assert told["tunnels"] == [{"node": "n2"}]
-    assert [each["seq"] for each in told["events"]] == [3, 4]
-    assert "cannot reach Podman" in told["podman"]["trouble"]
+    report = msgspec.json.decode(stream.content)
+    assert report["status"] == {"name": "n1", "bad": [{"version": 2, "log": ""}]}
+    assert report["tunnels"] == [{"node": "n2"}]
+    assert [each["seq"] for each in report["events"]] == [3, 4]
+    assert "cannot reach Podman" in report["podman"]["trouble"]

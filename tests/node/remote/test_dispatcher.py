@@ -1,4 +1,4 @@
-"""A device answers anybody's greeting, and obeys operators, once."""
+"""A device answers any handshake, but runs only operators' commands, and each only once."""
 
 import asyncio
 import os
@@ -17,8 +17,8 @@ from edge.remote.handshake import EphemeralKey
 from node.containers.actions import Stop
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
-from node.device import device as devices
 from node.device import identity, journal
+from node.device.device import open_device
 from node.remote.call import CallContext
 from node.remote.dispatcher import COMMAND_TIMEOUT, PENDING_MAX, CallDispatcher
 from node.settings import Settings
@@ -31,22 +31,22 @@ CONTAINER = replicas.a_container(replicas.a_replica(SLOT))
 RESTART = msgspec.json.encode(RestartRequest(slot=SLOT)).decode()
 
 
-async def _dismiss(_container):
-    """Nobody calls it."""
+async def _drain(_container):
+    """Do nothing: the container has no connections."""
 
 
-def _welcome(_container):
-    """Nor then."""
+def _cancel_drain(_container):
+    """Do nothing."""
 
 
-class Site:
-    """One device, and what it answered."""
+class FakeDevice:
+    """A device with a fake runtime; records the frames that it publishes."""
 
     def __init__(self, folder):
         (folder / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
         self.keys = identity.create(folder / "keys.json", os.urandom)
         settings = Settings(state=folder)
-        device = devices.open_device(settings, None, os.urandom, lambda: a.NOW)
+        device = open_device(settings, None, os.urandom, lambda: a.NOW)
         member = documents.Member(
             fleet=a.FLEET,
             device=self.keys.device,
@@ -66,18 +66,18 @@ class Site:
         self.now = 0.0
         self.answers = asyncio.Queue()
 
-    def board(self, tasks):
-        place = CallContext(
+    def dispatcher(self, tasks):
+        call_context = CallContext(
             agent=self.agent,
             runtime=self.runtime,
             host=replicas.HOST,
             podman="unix:///nowhere",
             status=dict,
-            traffic=SimpleNamespace(dismiss=_dismiss, welcome=_welcome),
-            runs=SimpleNamespace,  # asked by a call for a job only
+            traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
+            runs=SimpleNamespace,  # used only by job calls
         )
         return CallDispatcher(
-            context=place, tasks=tasks, publish=self.publish, clock=lambda: self.now
+            context=call_context, tasks=tasks, publish=self.publish, clock=lambda: self.now
         )
 
     async def publish(self, payload):
@@ -91,114 +91,115 @@ class Site:
 
 
 class Caller:
-    """An operator's program."""
+    """The operator's end of a call."""
 
-    def __init__(self, site, board, number=1):
-        self.site, self.board = site, board
+    def __init__(self, target, dispatcher, number=1):
+        self.target, self.dispatcher = target, dispatcher
         self.call = number.to_bytes(16, "big")
-        self.fresh = EphemeralKey(os.urandom(32))
-        self.line = None
+        self.ephemeral = EphemeralKey(os.urandom(32))
+        self.channel = None
 
-    def say(self, kind, content):
+    def send(self, kind, content):
         frame = CallFrame(call=self.call, kind=kind, content=content)
-        self.board.receive(frames.encode(frame))
+        self.dispatcher.receive(frames.encode(frame))
 
     async def receive(self):
         async with asyncio.timeout(30):
-            frame = await self.site.answers.get()
+            frame = await self.target.answers.get()
         assert frame.call == self.call
         return frame
 
-    async def greet(self):
-        self.say(frames.GREETING, handshake.encode_greeting(self.fresh))
+    async def shake_hands(self):
+        self.send(frames.GREETING, handshake.encode_greeting(self.ephemeral))
         content = (await self.receive()).content
-        sign = self.site.keys.public.sign
-        self.theirs = handshake.verify_introduction(self.call, self.fresh, content, sign)
-        self.line = CallChannel(key=self.fresh.shared_key(self.theirs), is_device=False)
+        sign = self.target.keys.public.sign
+        self.device_key = handshake.verify_introduction(self.call, self.ephemeral, content, sign)
+        self.channel = CallChannel(key=self.ephemeral.shared_key(self.device_key), is_device=False)
 
     def command(self, signer=a.OPERATOR, **changes):
-        made = Command(
+        result = Command(
             fleet=a.FLEET,
-            device=self.site.keys.device,
-            nonce=self.theirs,
-            key=self.fresh.public,
+            device=self.target.keys.device,
+            nonce=self.device_key,
+            key=self.ephemeral.public,
             call="restart",
             issued_at=a.NOW,
             body=RESTART,
         )
-        return documents.sign(msgspec.structs.replace(made, **changes), signer)
+        return documents.sign(msgspec.structs.replace(result, **changes), signer)
 
-    def order(self, *args, **changes):
-        self.sealed = self.line.seal(self.command(*args, **changes))
-        self.say(frames.SEALED, self.sealed)
+    def send_command(self, *args, **changes):
+        self.sealed = self.channel.seal(self.command(*args, **changes))
+        self.send(frames.SEALED, self.sealed)
 
-    async def encode_end(self):
-        while not isinstance(heard := self.line.receive((await self.receive()).content), CallEnd):
+    async def wait_for_end(self):
+        while not isinstance(
+            message := self.channel.receive((await self.receive()).content), CallEnd
+        ):
             pass
-        return heard
+        return message
 
 
 @pytest.fixture
-async def site(tmp_path):
+async def target(tmp_path):
     """A device with one container."""
-    return Site(tmp_path)
+    return FakeDevice(tmp_path)
 
 
 @pytest.fixture
-async def board(site):
-    """A switchboard whose calls end with the test."""
+async def dispatcher(target):
+    """A dispatcher whose calls are cancelled when the test ends."""
     async with asyncio.TaskGroup() as tasks:
-        made = site.board(tasks)
-        yield made
-        for each in list(made.active.values()):
+        result = target.dispatcher(tasks)
+        yield result
+        for each in list(result.active.values()):
             each.task.cancel()
 
 
-async def until(is_so):
-    """Let the device work until something is so."""
+async def until(condition):
+    """Run the event loop until a condition is true."""
     async with asyncio.timeout(30):
-        while not is_so():  # noqa: ASYNC110 - what it does sets no event
+        while not condition():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0)
 
 
-async def ordered(site, board, *args, number=1, **changes):
-    """Return a caller that greeted and gave its command."""
-    caller = Caller(site, board, number)
-    await caller.greet()
-    caller.order(*args, **changes)
+async def start_call(target, dispatcher, *args, number=1, **changes):
+    """Return a caller that has completed the handshake and sent its command."""
+    caller = Caller(target, dispatcher, number)
+    await caller.shake_hands()
+    caller.send_command(*args, **changes)
     return caller
 
 
-def run_again(site):
-    """Let the device see that the container was started again."""
+def mark_restarted(target):
+    """Make the device observe that the container has restarted."""
     again = msgspec.structs.replace(CONTAINER, pid=4711, started_at=2)
-    site.agent.observed = ObservedState(containers=(again,))
+    target.agent.observed = ObservedState(containers=(again,))
 
 
-async def test_an_operators_word_is_done_and_noted(site, board):
-    """By whom, and on what."""
-    caller = await ordered(site, board)
-    await until(lambda: site.stops)
-    run_again(site)
-    assert await caller.encode_end() == CallEnd()
-    assert site.stops[0].container == CONTAINER.id
-    noted = [each for each in site.agent.journal.events if each.kind == "called"]
-    assert [(e.subject, e.text) for e in noted] == [(SLOT, "restart, signed by operator")]
+async def test_runs_and_logs_a_signed_command(target, dispatcher):
+    caller = await start_call(target, dispatcher)
+    await until(lambda: target.stops)
+    mark_restarted(target)
+    assert await caller.wait_for_end() == CallEnd()
+    assert target.stops[0].container == CONTAINER.id
+    events = [each for each in target.agent.journal.events if each.kind == "called"]
+    assert [(e.subject, e.text) for e in events] == [(SLOT, "restart, signed by operator")]
 
 
-async def test_a_command_that_comes_again_does_nothing(site, board):
-    """The hub has all frames and may say them again at any time."""
-    caller = await ordered(site, board)
-    await until(lambda: site.stops)
-    run_again(site)
-    await caller.encode_end()
-    caller.say(frames.SEALED, caller.sealed)
-    caller.say(frames.GREETING, handshake.encode_greeting(caller.fresh))
+async def test_ignores_a_replayed_command(target, dispatcher):
+    """The hub sees all frames and can replay them at any time."""
+    caller = await start_call(target, dispatcher)
+    await until(lambda: target.stops)
+    mark_restarted(target)
+    await caller.wait_for_end()
+    caller.send(frames.SEALED, caller.sealed)
+    caller.send(frames.GREETING, handshake.encode_greeting(caller.ephemeral))
     await caller.receive()
-    caller.say(frames.SEALED, caller.sealed)
+    caller.send(frames.SEALED, caller.sealed)
     await asyncio.sleep(0)
-    assert len(site.stops) == 1
-    assert site.agent.intake.refusals
+    assert len(target.stops) == 1
+    assert target.agent.intake.refusals
 
 
 @pytest.mark.parametrize(
@@ -213,75 +214,74 @@ async def test_a_command_that_comes_again_does_nothing(site, board):
         ({"body": '{"slot":"web/web.1","now":true}'}, "failed"),
     ],
 )
-async def test_a_refusal_is_answered_with_its_reason(site, board, changes, reason):
-    """Sealed, like every answer."""
-    caller = await ordered(site, board, **changes)
-    how = await caller.encode_end()
-    assert (how.reason, how.problem[:6]) == (reason, "cannot")
-    assert site.stops == []
+async def test_rejected_command_returns_its_reason(target, dispatcher, changes, reason):
+    caller = await start_call(target, dispatcher, **changes)
+    end = await caller.wait_for_end()
+    assert end.reason == reason
+    assert end.problem.startswith("cannot" if reason == "failed" else "call rejected: ")
+    assert target.stops == []
 
 
-async def test_a_command_that_comes_late_is_not_done(site, board):
-    """A hub may hold one back until it does harm."""
-    caller = Caller(site, board)
-    await caller.greet()
-    site.now += COMMAND_TIMEOUT + 1
-    caller.order()
-    assert not board.active
-    assert site.agent.intake.refusals["call: expired"] == 1
+async def test_rejects_a_command_after_the_handshake_expired(target, dispatcher):
+    """A hub could delay a command until it does harm."""
+    caller = Caller(target, dispatcher)
+    await caller.shake_hands()
+    target.now += COMMAND_TIMEOUT + 1
+    caller.send_command()
+    assert not dispatcher.active
+    assert target.agent.intake.refusals["call: expired"] == 1
 
 
-async def test_others_cannot_speak_for_the_caller(site, board):
-    """What the hub makes up leaves the call as it was."""
-    caller = Caller(site, board)
-    await caller.greet()
-    caller.say(frames.SEALED, bytes(100))
-    caller.order()
-    assert caller.call in board.active
+async def test_forged_frame_does_not_break_a_pending_call(target, dispatcher):
+    caller = Caller(target, dispatcher)
+    await caller.shake_hands()
+    caller.send(frames.SEALED, bytes(100))
+    caller.send_command()
+    assert caller.call in dispatcher.active
 
 
-async def test_who_asks_after_a_lost_command_hears_of_it(site, board):
-    """Or would wait for ever; so would who calls a daemon that was started again."""
-    for caller in (Caller(site, board, 1), Caller(site, board, 2)):
+async def test_replies_unknown_after_a_lost_command_or_a_restart(target, dispatcher):
+    """Otherwise the caller would wait forever."""
+    for caller in (Caller(target, dispatcher, 1), Caller(target, dispatcher, 2)):
         if caller.call.endswith(b"\x01"):
-            await caller.greet()
-            caller.line.seal(caller.command())
+            await caller.shake_hands()
+            caller.channel.seal(caller.command())
         else:
-            caller.line = CallChannel(key=caller.fresh.shared_key(a.HUB.public), is_device=False)
-        caller.say(frames.SEALED, caller.line.encode_credit())
+            caller.channel = CallChannel(
+                key=caller.ephemeral.shared_key(a.HUB.public), is_device=False
+            )
+        caller.send(frames.SEALED, caller.channel.encode_credit())
         assert (await caller.receive()).kind == frames.UNKNOWN
 
 
-async def test_late_words_after_the_end_are_passed_over(site, board):
-    """The end is on its way, and must not be taken for a loss."""
-    caller = await ordered(site, board, signer=a.HUB)
-    await caller.encode_end()
-    caller.say(frames.SEALED, caller.line.encode_credit())
-    await Caller(site, board, 2).greet()
+async def test_ignores_frames_after_the_end_of_a_call(target, dispatcher):
+    """The result is in transit, so the call must not be reported as lost."""
+    caller = await start_call(target, dispatcher, signer=a.HUB)
+    await caller.wait_for_end()
+    caller.send(frames.SEALED, caller.channel.encode_credit())
+    await Caller(target, dispatcher, 2).shake_hands()
 
 
-async def test_who_hangs_up_ends_the_work(site, board):
-    """Nobody waits for it any more."""
-    caller = await ordered(site, board)
-    await until(lambda: site.stops)
-    caller.say(frames.SEALED, caller.line.encode_end(CallEnd()))
-    await until(lambda: not board.active)
+async def test_closing_the_call_cancels_its_task(target, dispatcher):
+    caller = await start_call(target, dispatcher)
+    await until(lambda: target.stops)
+    caller.send(frames.SEALED, caller.channel.encode_end(CallEnd()))
+    await until(lambda: not dispatcher.active)
 
 
-async def test_greetings_without_end_take_no_memory(site, board):
-    """Anybody at the hub can send them."""
+async def test_pending_handshakes_are_bounded(target, dispatcher):
     for number in range(3 * PENDING_MAX):
-        site.now += 1.0
-        Caller(site, board, number).say(
+        target.now += 1.0
+        Caller(target, dispatcher, number).send(
             frames.GREETING, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
         )
-    assert len(board.pending) == PENDING_MAX
+    assert len(dispatcher.pending) == PENDING_MAX
 
 
-async def test_greetings_without_pause_cost_no_signatures(site, board):
-    """A small board signs a few hundred a second."""
+async def test_handshakes_are_rate_limited(target, dispatcher):
+    """A small board can sign only a few hundred a second."""
     for number in range(3 * PENDING_MAX):
-        Caller(site, board, number).say(
+        Caller(target, dispatcher, number).send(
             frames.GREETING, handshake.encode_greeting(EphemeralKey(os.urandom(32)))
         )
-    assert site.agent.intake.refusals["call: too-many"] == 2 * PENDING_MAX
+    assert target.agent.intake.refusals["call: too-many"] == 2 * PENDING_MAX

@@ -1,4 +1,4 @@
-"""`edgectl lab exec`: whose option is it?"""
+"""Argument parsing of `edgectl lab exec`."""
 
 import click
 import pytest
@@ -17,16 +17,15 @@ from edge.ctl.commands.lab import execute, split_name_option
         ("n1 --name=sec -- cmd", "sec", "cmd"),
     ],
 )
-def test_what_follows_the_machine_belongs_to_the_command(typed, lab, command):
-    """Only a --name right behind it is ours, as with every other command."""
-    found = execute.make_context("exec", typed.split()).params
-    behind, words = split_name_option(found["command"])
-    assert (found["machine"], behind or found["name"]) == ("n1", lab)
-    assert " ".join(words) == command
+def test_arguments_after_the_machine_belong_to_the_command(typed, lab, command):
+    """The exception is a --name directly after it, as in the other lab commands."""
+    params = execute.make_context("exec", typed.split()).params
+    trailing_name, arguments = split_name_option(params["command"])
+    assert (params["machine"], trailing_name or params["name"]) == ("n1", lab)
+    assert " ".join(arguments) == command
 
 
 @pytest.mark.parametrize("typed", ["n1", "n1 --", "n1 --name sec"])
-def test_a_command_that_is_missing_is_wrong_usage(typed):
-    """It ends with 2, not with a program called ""."""
+def test_missing_command_is_a_usage_error(typed):
     with pytest.raises(click.UsageError):
         split_name_option(execute.make_context("exec", typed.split()).params["command"])

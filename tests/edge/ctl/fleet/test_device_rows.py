@@ -1,4 +1,4 @@
-"""The fleet as placement sees it: signed words first, the hub's figures after."""
+"""The scheduler's input: signed documents take precedence over the hub's rows."""
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
@@ -9,14 +9,14 @@ N1 = a.Device("n1")
 
 
 def ledger(*more):
-    """Return what is believed of one device."""
+    """Return a ledger with one device and these further documents."""
     base = (*a.enrolled(N1), *(a.signed(each) for each in more))
     return a.ledger_of(base, counts_uses=False)
 
 
 def row(**changes):
     """Return the device as a hub that lies about site and labels shows it."""
-    parts = {
+    fields = {
         "name": "n1",
         "id": N1.id,
         "site": "elsewhere",
@@ -25,12 +25,12 @@ def row(**changes):
         "facts": a.facts(),
         "scheduling": "drained",
     }
-    return NodeRow(**{**parts, **changes})
+    return NodeRow(**{**fields, **changes})
 
 
 def replica(**changes):
     """Return a replica as the hub shows it."""
-    parts = {
+    fields = {
         "deployment": "web",
         "workload": "web",
         "replica": "web.1",
@@ -42,64 +42,59 @@ def replica(**changes):
         "slot": "web/web.1",
         "wanted": 1,
     }
-    return ReplicaRow(**{**parts, **changes})
+    return ReplicaRow(**{**fields, **changes})
 
 
-def test_site_and_labels_are_what_was_signed():
-    """The hub cannot make a device eligible by saying so."""
-    word = a.node(N1, labels={"role": "sensor"})
-    (view,) = device_rows.node_views([row()], ledger(word))
+def test_site_and_labels_come_from_signed_documents():
+    document = a.node(N1, labels={"role": "sensor"})
+    (view,) = device_rows.node_views([row()], ledger(document))
     assert (view.site, view.labels["role"], view.scheduling) == ("home", "sensor", "active")
 
 
-def test_without_documents_the_hub_says_who_is_drained():
-    """Most deploys fetch none, and nothing is to be foreseen there."""
+def test_uses_the_hubs_row_if_there_are_no_documents():
+    """Most deploys do not fetch device documents."""
     (view,) = device_rows.node_views([row()], a.ledger_of((), counts_uses=False))
     assert (view.site, view.scheduling) == ("elsewhere", "drained")
 
 
-def test_facts_are_the_devices_and_become_labels():
-    """Memory, ports and architecture are for choosing."""
+def test_facts_become_labels():
     (view,) = device_rows.node_views([row()], ledger())
     assert (view.architecture, view.labels["fact.arch"]) == ("amd64", "amd64")
 
 
-def test_a_device_without_facts_is_unknown():
-    """It never reported."""
+def test_device_without_facts_is_unknown():
     (view,) = device_rows.node_views([row(facts=None)], ledger())
     assert not view.is_known
 
 
-def test_a_revoked_device_is_not_there():
-    """Nothing is planned for it."""
+def test_omits_a_revoked_device():
     assert device_rows.node_views([row(state="revoked")], ledger()) == ()
 
 
-def test_what_is_sealed_is_known_from_documents_and_from_the_hub():
-    """A plan need not fetch every box."""
+def test_sealed_secrets_come_from_documents_and_the_hub():
+    """So a plan need not fetch every secret."""
     held = a.secret("web/token", N1)
     (view,) = device_rows.node_views([row(sealed=("web/other",))], ledger(held))
     assert view.sealed == {"web/token", "web/other"}
 
 
-def test_where_replicas_are_is_where_they_are_wanted():
-    """One that is on its way out holds no place."""
+def test_assignments_omit_replicas_that_are_being_removed():
     going = replica(slot="web/web.2", wanted=0)
     current = device_rows.current_assignments([replica(), going], [a.deployment()])
     assert list(current) == ["web/web.1"]
-    places = device_rows.deployment_assignments([replica(), going, replica(deployment="x")], "web")
-    assert places == {Slot("web/web.1"): NodeName("n1")}
+    assignments = device_rows.deployment_assignments(
+        [replica(), going, replica(deployment="x")], "web"
+    )
+    assert assignments == {Slot("web/web.1"): NodeName("n1")}
 
 
-def test_free_disk_is_what_devices_said():
-    """Who said nothing has no entry: nothing is claimed of it."""
+def test_free_disk_space_omits_devices_that_reported_none():
     rows = [row(facts=a.facts(disk=7)), row(name="n2", facts=None)]
     rows.append(row(name="n3", facts=a.facts(disk=0)))
     assert device_rows.free_disk_space(rows) == {"n1": 7}
 
 
-def test_what_runs_at_an_older_version_is_known_by_its_content():
-    """Rows of other versions, workloads and deployments say nothing of it."""
+def test_running_workloads_match_deployment_revision_and_workload():
     old = a.deployment("web", 1)
     rows = [
         replica(),
@@ -111,14 +106,13 @@ def test_what_runs_at_an_older_version_is_known_by_its_content():
     assert device_rows.running_workloads(rows, []) == {}
 
 
-def test_devices_are_found_by_all_their_labels():
-    """What they are made of counts as well, as in a manifest's `require`."""
+def test_filter_requires_all_labels_including_facts():
     rows = [row(labels={"role": "vault", "floor": "2"}), row(name="n2", facts=None)]
 
-    def found(*wanted):
+    def matching(*wanted):
         return [each.name for each in device_rows.filter_by_labels(rows, wanted)]
 
-    assert found(("role", "vault")) == ["n1", "n2"]
-    assert found(("role", "vault"), ("floor", "2")) == ["n1"]
-    assert found(("fact.arch", "amd64")) == ["n1"]
-    assert found(("role", "vault"), ("role", "till")) == []
+    assert matching(("role", "vault")) == ["n1", "n2"]
+    assert matching(("role", "vault"), ("floor", "2")) == ["n1"]
+    assert matching(("fact.arch", "amd64")) == ["n1"]
+    assert matching(("role", "vault"), ("role", "till")) == []

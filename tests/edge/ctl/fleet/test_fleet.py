@@ -1,4 +1,4 @@
-"""What edgectl asks of a fleet before it hands anything in."""
+"""An open fleet: hub compatibility and hub address changes."""
 
 import pytest
 
@@ -13,17 +13,16 @@ from tests.support import builders as a
 
 
 class FakeHub:
-    """Says which schema number it reads."""
+    """Reports the schema number that it supports."""
 
     def __init__(self, schema: int) -> None:
         self.schema = schema
 
-    def word(self) -> HubWord:
+    def info(self) -> HubWord:
         return HubWord(key="", ca="", url="", broker="", schema=self.schema)
 
 
-def test_an_old_hub_is_told_before_a_number_is_used_up(monkeypatch):
-    """It would refuse the whole document; what it knows still goes in."""
+def test_rejects_a_document_that_the_hub_is_too_old_for(monkeypatch):
     monkeypatch.setitem(FEATURE_SCHEMAS, SchemaFeature(Workload, "stop_after"), 2)
     newer = a.deployment(workloads=(a.workload(stop_after=3.0),))
     with pytest.raises(ConfigError, match=r"`stop_after`: .* upgrade edge-hub first"):
@@ -33,21 +32,22 @@ def test_an_old_hub_is_told_before_a_number_is_used_up(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("typed", "then"),
+    ("typed", "expected"),
     [
         ("https://127.0.0.1:8443", "https://hub.example:8443"),
         ("https://my-tunnel:9000", "https://my-tunnel:9000"),
     ],
 )
-def test_every_operator_follows_a_hub_that_moved(monkeypatch, tmp_path, typed, then):
-    """The old address may end, or be only one of several hubs."""
+def test_context_follows_a_moved_hub_unless_its_address_is_custom(
+    monkeypatch, tmp_path, typed, expected
+):
     monkeypatch.setenv("EDGE_HOME", str(tmp_path))
-    known = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor, hub=typed)
-    folder = contexts.create_context("shop", known)
-    memory = trust_store.load(folder, known.fleet, known.anchor)
-    memory.verify_and_record(a.signed(a.trusted()), a.NOW)
-    memory.save()
+    context = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor, hub=typed)
+    folder = contexts.create_context("shop", context)
+    store = trust_store.load(folder, context.fleet, context.anchor)
+    store.verify_and_record(a.signed(a.trusted()), a.NOW)
+    store.save()
     moved = a.trusted(2, hubs=(a.hub_site(url="https://hub.example:8443"),))
-    with open_fleet("shop") as opened:
-        opened.accept_trust((a.signed(moved),))
-    assert contexts.get("shop")[1].hub == then
+    with open_fleet("shop") as fleet:
+        fleet.accept_trust((a.signed(moved),))
+    assert contexts.get("shop")[1].hub == expected

@@ -1,3 +1,5 @@
+"""The one-line join command."""
+
 import base64
 import gzip
 import subprocess
@@ -15,16 +17,14 @@ SUMS = f"""\
 HUB = "https://hub.example:8443"
 
 
-def test_digests_of_devices_packages_are_found():
-    """Those of hub and edgectl are nobody's business on a device."""
+def test_parses_only_the_checksums_of_node_packages():
     assert join_command.parse_checksums(SUMS) == {
         "arm64": ("tutti-node_1.0_arm64.deb", ARM),
         "amd64": ("tutti-node_1.0_amd64.deb", PC),
     }
 
 
-def test_one_line_carries_join_file_and_digests():
-    """What the hub hands out is checked by what this machine knew."""
+def test_command_contains_the_join_file_and_package_digests():
     line = join_command.render("seed = 1\n", HUB, join_command.parse_checksums(SUMS))
     assert "\n" not in line
     packed = line.split()[1]
@@ -36,8 +36,8 @@ def test_one_line_carries_join_file_and_digests():
 
 
 @pytest.mark.parametrize("is_installed", [True, False])
-def test_neither_package_nor_join_file_stays_on_the_device(tmp_path, is_installed):
-    """Whoever reads the join file can add devices, and it is typed on many."""
+def test_removes_the_package_and_join_file_afterwards(tmp_path, is_installed):
+    """Anyone who reads the join file can add devices."""
     programs, temporary = tmp_path / "bin", tmp_path / "a place"
     temporary.mkdir()
     programs.mkdir()
@@ -61,15 +61,15 @@ def test_neither_package_nor_join_file_stays_on_the_device(tmp_path, is_installe
     assert [each.name for each in temporary.iterdir()] == ["joined"] * is_installed
 
 
-def test_without_a_package_edge_node_has_to_be_there():
-    """Installed by pip, it is on nobody's PATH before it installed itself."""
+def test_without_a_package_uses_the_installed_edge_node():
+    """After a pip installation, edge-node is not on PATH yet."""
     line = join_command.render("", HUB, {})
     assert "apt" not in line
     assert "PATH=$PATH:/opt/tutti/bin; edge-node install --yes --join join.toml" in line
 
 
 @pytest.mark.parametrize("hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"])
-def test_the_shell_does_not_interpret_the_hub_address(tmp_path, hub):
+def test_shell_does_not_interpret_the_hub_address(tmp_path, hub):
     """The line runs as root."""
     for name, script in {
         "sudo": 'exec "$@"',

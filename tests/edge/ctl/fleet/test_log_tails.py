@@ -1,4 +1,4 @@
-"""What an operator may read of a failure."""
+"""Decrypting the last log lines of failing replicas."""
 
 from edge import sealed_text
 from edge.ctl.fleet import log_tails
@@ -18,39 +18,35 @@ LOG = sealed_text.seal("boot\nno such table", (OPERATOR_SEAL.public,))
 
 
 def lines(key, log=LOG):
-    """Return what is shown of one failure, and of a replica that is well."""
+    """Return a failed replica's log lines; check that a healthy one has none."""
     stage = stages.stage(stages.bad(1, log=log, last_lines=()), stages.unit(2))
-    bad, well = log_tails.unseal_logs(stage, lambda: key).units
-    assert well.last_lines == ()
+    bad, healthy = log_tails.unseal_logs(stage, lambda: key).units
+    assert healthy.last_lines == ()
     return bad.last_lines
 
 
-def test_the_operator_reads_the_last_lines():
-    """Line by line."""
+def test_decrypts_the_last_lines():
     assert lines(KEY) == ("boot", "no such table")
 
 
-def test_what_an_old_device_left_in_steers_no_terminal():
-    """The first release passed halves of colours on."""
+def test_removes_control_characters():
+    """Devices of the first release send partial colour sequences."""
     log = sealed_text.seal("\x1b[31mboom\x1b[0m\a", (OPERATOR_SEAL.public,))
     assert lines(KEY, log) == ("boom�",)
 
 
-def test_a_locked_key_is_named():
-    """Nobody is asked for a passphrase by a look."""
+def test_locked_key_gives_a_notice_instead_of_a_prompt():
     assert lines(None) == (log_tails.LOCKED_NOTICE,)
 
 
-def test_what_is_sealed_to_others_says_so():
-    """The reason above it is readable all the same."""
+def test_reports_a_log_sealed_to_other_operators():
     other = sealed_text.seal("secret", (opening_key("other").public,))
     (line,) = lines(KEY, other)
     assert "other operators" in line
     assert "secret" not in line
 
 
-def test_a_key_is_only_asked_for_where_there_is_something_to_read():
-    """Most looks at a rollout need none."""
+def test_needs_no_key_if_there_are_no_logs():
 
     def never():
         raise TrustError("malformed", "asked")

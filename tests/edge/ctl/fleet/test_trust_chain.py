@@ -1,4 +1,4 @@
-"""What root says next is the document before with one thing changed."""
+"""Each trust document is the previous one with one change."""
 
 import pytest
 
@@ -14,65 +14,58 @@ from tests.support.trials import reason
 OTHER = a.operator("anna")
 
 
-def test_the_first_document_names_one_operator_and_no_hub():
-    """And everyone accepts it."""
-    made = trust_chain.initial_document(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
-    assert (made.version, made.hubs) == (1, ())
-    assert reason(made, a.empty_ledger()) == "accepted"
+def test_first_document_has_one_operator_and_no_hub():
+    document = trust_chain.initial_document(a.FLEET, a.ROOT.public, a.operator(), a.NOW)
+    assert (document.version, document.hubs) == (1, ())
+    assert reason(document, a.empty_ledger()) == "accepted"
 
 
-def test_a_hub_takes_the_place_of_the_one_before():
-    """With its certificate authority."""
+def test_new_hub_replaces_the_previous_hub_and_ca():
     other = a.hub_site(url="https://other:8443")
-    made = trust_chain.with_hub(a.trusted(), other, "PEM", 2, a.NOW)
-    assert (made.version, made.hubs, made.ca) == (2, (other,), "PEM")
-    assert made.operators == a.trusted().operators
+    document = trust_chain.with_hub(a.trusted(), other, "PEM", 2, a.NOW)
+    assert (document.version, document.hubs, document.ca) == (2, (other,), "PEM")
+    assert document.operators == a.trusted().operators
 
 
-def test_the_hubs_keys_are_signed_along():
-    """Once: the next time they take the place of those before."""
+def test_stores_one_sealed_copy_of_the_hub_keys():
     keys = HubKeys(sign=a.HUB.seed, ca=bytes(32))
     first = trust_chain.with_keys(a.trusted(ca="PEM\n"), keys, 2, a.NOW)
     second = trust_chain.with_keys(first, keys, 3, a.NOW)
-    for made in (first, second):
-        assert hubkeys.ca_certificate(made.ca) == "PEM\n"
-        assert made.ca.count(hubkeys.PEM_BEGIN) == 1
-        assert hubkeys.unseal(made.ca, a.ROOT) == keys
+    for document in (first, second):
+        assert hubkeys.ca_certificate(document.ca) == "PEM\n"
+        assert document.ca.count(hubkeys.PEM_BEGIN) == 1
+        assert hubkeys.unseal(document.ca, a.ROOT) == keys
 
 
-def test_an_operator_is_added():
-    """The others stay."""
-    made = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
-    assert [each.name for each in made.operators] == ["anna", "operator"]
-    assert reason(made, a.ledger_of([a.signed(a.trusted())])) == "accepted"
+def test_adds_an_operator():
+    document = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
+    assert [each.name for each in document.operators] == ["anna", "operator"]
+    assert reason(document, a.ledger_of([a.signed(a.trusted())])) == "accepted"
 
 
-def test_an_operator_of_the_same_name_is_renewed():
-    """A later end, a narrower scope, another key."""
+def test_replaces_an_operator_with_the_same_name():
     limited = a.operator("operator", scope=Scope(name="north", sites=("north",)))
-    made = trust_chain.with_operator(a.trusted(), limited, 2, a.NOW)
-    assert made.operators == (limited,)
+    document = trust_chain.with_operator(a.trusted(), limited, 2, a.NOW)
+    assert document.operators == (limited,)
 
 
-def test_a_key_has_one_name():
+def test_rejects_a_second_name_for_a_key():
     """A second name would hide who signed."""
     twin = a.operator("anna", key=a.OPERATOR.public)
     with pytest.raises(ConfigError, match="'operator' has that key"):
         trust_chain.with_operator(a.trusted(), twin, 2, a.NOW)
 
 
-def test_an_operator_is_removed():
-    """By name."""
+def test_removes_an_operator():
     two = trust_chain.with_operator(a.trusted(), OTHER, 2, a.NOW)
     assert trust_chain.without_operator(two, "anna", 3, a.NOW).operators == (a.operator(),)
 
 
 @pytest.mark.parametrize(
-    ("name", "said"), [("nobody", "no such operator"), ("operator", "add that first")]
+    ("name", "message"), [("nobody", "no such operator"), ("operator", "add that first")]
 )
-def test_the_last_one_stays_and_a_stranger_is_not_there(name, said):
-    """A fleet without operators could never be changed again but by root."""
-    with pytest.raises(ConfigError, match=said):
+def test_cannot_remove_the_last_or_an_unknown_operator(name, message):
+    with pytest.raises(ConfigError, match=message):
         trust_chain.without_operator(a.trusted(), name, 2, a.NOW)
 
 
@@ -81,8 +74,8 @@ def row(name: str, schema: int, state: str = "ready") -> NodeRow:
     return NodeRow(name=name, id="", site="", labels={}, state=state, schema=schema)
 
 
-def test_reaching_the_host_waits_for_all_who_could_not_read_it():
-    """They are named. Who is revoked needs no word of root."""
+def test_host_scope_is_rejected_while_hub_or_devices_are_too_old():
+    """Revoked devices do not count."""
     others = [row("n1", 2), row("n2", 1, "revoked"), row("n3", 0)]
     trust_chain.check_host_scope_supported(2, others)
     with pytest.raises(ConfigError, match="--host: the hub would"):

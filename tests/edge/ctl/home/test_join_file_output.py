@@ -1,4 +1,4 @@
-"""The key of a token is in its join file alone: it is written first, and privately."""
+"""The join file has a token's only key, so it is written first, and privately."""
 
 import stat
 import subprocess
@@ -10,11 +10,11 @@ import pytest
 from edge.ctl.home import join_file_output
 from edge.errors import RequestError, StoreError, Unreachable
 
-PRINT = "from edge.ctl.home import outlet; outlet.printed('seed', 'v-1')"
+PRINT = "from edge.ctl.home import join_file_output as m; m.print_join_file('seed', 'v-1')"
 
 
-def test_the_file_is_there_before_the_token_is_handed_in(tmp_path):
-    """A full disk is noticed while there is no token yet."""
+def test_writes_the_file_before_the_token_is_submitted(tmp_path):
+    """A full disk is then noticed before a token exists."""
     path = tmp_path / "join.toml"
     with join_file_output.write_during_submit(path, "seed", "v-1"):
         assert path.read_text() == "seed"
@@ -22,15 +22,14 @@ def test_the_file_is_there_before_the_token_is_handed_in(tmp_path):
     assert path.read_text() == "seed"
 
 
-def test_where_nothing_can_be_written_no_token_is_handed_in(tmp_path):
-    """Nor over somebody's file."""
+def test_submits_no_token_if_the_file_already_exists(tmp_path):
     path = tmp_path / "join.toml"
     path.write_text("another")
     with (
         pytest.raises(StoreError, match="it already exists"),
         join_file_output.write_during_submit(path, "seed", "v-1"),
     ):
-        pytest.fail("handed in")
+        pytest.fail("submitted")
     assert path.read_text() == "another"
 
 
@@ -42,8 +41,8 @@ def test_where_nothing_can_be_written_no_token_is_handed_in(tmp_path):
         (KeyboardInterrupt(), True),
     ],
 )
-def test_a_token_that_was_not_taken_leaves_no_file(tmp_path, capsys, error, is_unclear):
-    """Devices would be refused; where the hub may have it, that is said."""
+def test_removes_the_file_if_submitting_fails(tmp_path, capsys, error, is_unclear):
+    """If the hub may have accepted the token, a message names it."""
     with (
         pytest.raises(type(error)),
         join_file_output.write_during_submit(tmp_path / "join.toml", "seed", "v-1"),
@@ -53,9 +52,8 @@ def test_a_token_that_was_not_taken_leaves_no_file(tmp_path, capsys, error, is_u
     assert ("v-1" in capsys.readouterr().err) is is_unclear
 
 
-@pytest.mark.parametrize(("mode", "is_said"), [(0o600, False), (0o644, True)])
-def test_a_file_that_others_can_read_is_told(tmp_path, mode, is_said):
-    """`> join.toml` under the usual umask; what is printed stays the same."""
+@pytest.mark.parametrize(("mode", "warns"), [(0o600, False), (0o644, True)])
+def test_warns_if_stdout_is_a_file_that_others_can_read(tmp_path, mode, warns):
     path = tmp_path / "join.toml"
     path.touch(mode=mode)
     path.chmod(mode)
@@ -64,11 +62,10 @@ def test_a_file_that_others_can_read_is_told(tmp_path, mode, is_said):
             [sys.executable, "-c", PRINT], stdout=out, stderr=subprocess.PIPE, check=True, text=True
         )
     assert path.read_text() == "seed"
-    assert (f"chmod 600 {path}" in done.stderr) is is_said
+    assert (f"chmod 600 {path}" in done.stderr) is warns
 
 
-def test_a_key_that_was_lost_on_the_way_is_told():
-    """The token is at the hub by then."""
+def test_suggests_revoking_the_token_if_printing_fails():
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             [sys.executable, "-c", PRINT],

@@ -1,4 +1,4 @@
-"""The agent's memory: signs our documents for a while, and gives no seed back."""
+"""The key agent's state: it signs Tutti documents for a while and never returns a seed."""
 
 import msgspec
 import pytest
@@ -19,17 +19,17 @@ SEEDS = a.seed("sign operator") + a.seed("open operator")
 KEY = keys.from_seeds("operator", SEEDS).public
 
 
-def ask(ring, request, now=0.0):
-    """Return the answer to a request as it travels."""
+def send(ring, request, now=0.0):
+    """Encode a request and return the response."""
     return ring.handle(msgspec.json.encode(request), now)
 
 
 @pytest.fixture
 def ring():
     """An agent that holds the operator's key for 100 s."""
-    made = Keyring()
-    ask(made, AddRequest(name="operator", seeds=sealing.to_text(SEEDS), hold_for=100.0))
-    return made
+    new_ring = Keyring()
+    send(new_ring, AddRequest(name="operator", seeds=sealing.to_text(SEEDS), hold_for=100.0))
+    return new_ring
 
 
 def message_of(document):
@@ -38,11 +38,10 @@ def message_of(document):
     return envelope.pre_authentication(kind, documents.encode(document))
 
 
-def test_a_document_is_signed(ring):
-    """The signature is the key's own."""
+def test_signs_a_document(ring):
     message = message_of(a.deployment())
-    answer = ask(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
-    assert sealing.is_signed(KEY, message, answer.value)
+    response = send(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
+    assert sealing.is_signed(KEY, message, response.value)
 
 
 @pytest.mark.parametrize(
@@ -54,45 +53,40 @@ def test_a_document_is_signed(ring):
         b"DSSEv1 " + b"x" * 64 + b"application/vnd.tutti.deployment",
     ],
 )
-def test_nothing_else_is_signed(ring, message):
-    """A program of the same user cannot use the key against another system."""
-    answer = ask(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
-    assert answer.problem == "cannot sign: it is not a Tutti document"
+def test_refuses_to_sign_anything_else(ring, message):
+    """A program of the same user must not use the key against another system."""
+    response = send(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
+    assert response.problem == "cannot sign: it is not a Tutti document"
 
 
-def test_a_box_is_opened(ring):
-    """Syncing secrets needs no passphrase either."""
+def test_opens_a_sealed_box(ring):
     box = sealing.seal(a.OPERATOR_SEAL.public, b"hunter2")
-    answer = ask(ring, OpenRequest(key=KEY, box=sealing.to_text(box)))
-    assert sealing.from_text(answer.value) == b"hunter2"
+    response = send(ring, OpenRequest(key=KEY, box=sealing.to_text(box)))
+    assert sealing.from_text(response.value) == b"hunter2"
 
 
-def test_another_box_stays_closed(ring):
-    """The agent answers with a sentence, it does not die."""
+def test_reports_a_box_sealed_to_another_key(ring):
     box = sealing.seal(a.opening_key("stranger").public, b"hunter2")
-    assert "cannot open" in ask(ring, OpenRequest(key=KEY, box=sealing.to_text(box))).problem
+    assert "cannot open" in send(ring, OpenRequest(key=KEY, box=sealing.to_text(box))).problem
 
 
-def test_a_key_is_dropped_when_its_time_is_up(ring):
-    """Nobody signs from a laptop that was left on."""
+def test_drops_a_key_when_it_expires(ring):
     message = sealing.to_text(message_of(a.deployment()))
-    assert ask(ring, SignRequest(key=KEY, message=message), now=99.0).value
-    assert "is locked" in ask(ring, SignRequest(key=KEY, message=message), now=100.0).problem
+    assert send(ring, SignRequest(key=KEY, message=message), now=99.0).value
+    assert "is locked" in send(ring, SignRequest(key=KEY, message=message), now=100.0).problem
     assert ring.next_expiry is None
 
 
-def test_forgetting_drops_every_key(ring):
-    """`edgectl key lock` works at once."""
-    ask(ring, LockRequest())
-    assert ask(ring, ListRequest()).keys == ()
+def test_lock_drops_every_key(ring):
+    send(ring, LockRequest())
+    assert send(ring, ListRequest()).keys == ()
 
 
-def test_what_is_shown_holds_nothing_private(ring):
-    """Name, public keys, time left."""
-    shown = msgspec.json.encode(ask(ring, ListRequest(), now=40.0))
-    assert b'"left":60.0' in shown
+def test_key_list_contains_no_seeds(ring):
+    listing = msgspec.json.encode(send(ring, ListRequest(), now=40.0))
+    assert b'"left":60.0' in listing
     for half in (SEEDS[:32], SEEDS[32:]):
-        assert sealing.to_text(half).encode() not in shown
+        assert sealing.to_text(half).encode() not in listing
 
 
 @pytest.mark.parametrize(
@@ -109,15 +103,13 @@ def test_what_is_shown_holds_nothing_private(ring):
         b"\xff",
     ],
 )
-def test_a_bad_request_is_answered_with_a_problem(ring, data):
-    """The next one is answered as before."""
+def test_survives_a_malformed_request(ring, data):
     assert ring.handle(data, 0.0).problem
-    assert ask(ring, ListRequest()).keys
+    assert send(ring, ListRequest()).keys
 
 
-def test_a_week_is_the_longest(ring):
-    """A forgotten unlock ends."""
+def test_rejects_an_unlock_longer_than_a_week(ring):
     add = AddRequest(
         name="x", seeds=sealing.to_text(SEEDS), hold_for=keyring.UNLOCK_SECONDS_MAX + 1
     )
-    assert "cannot read the request" in ask(ring, add).problem
+    assert "cannot read the request" in send(ring, add).problem

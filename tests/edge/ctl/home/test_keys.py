@@ -1,4 +1,4 @@
-"""Key files: what is private in them, and who gets it back."""
+"""Creating, encrypting and unlocking key files."""
 
 import os
 import stat
@@ -15,19 +15,19 @@ from edge.errors import ConfigError, KeyMissing, StoreError
 PASSPHRASE = "correct horse"
 
 
-CHEAP = 1024 * 1024  # bytes for a guess
+LOW_KDF_MEMORY = 1024 * 1024  # bytes
 FILE = "EDGE_PASSPHRASE_FILE"
-ALONE = """
+NO_TERMINAL_SCRIPT = """
 import sys
 from pathlib import Path
-from edge.ctl.fleet.fleet import UNLOCKED
+from edge.ctl.fleet.fleet import UNLOCK_HINT
 from edge.ctl.home import keys
 from edge.errors import ConfigError
 
 path = Path(sys.argv[1])
 for ask in (
-    lambda: keys.unlock(path),
-    lambda: keys.unlock(path, UNLOCKED),
+    lambda: keys.unlock_operator(path),
+    lambda: keys.unlock_operator(path, UNLOCK_HINT),
     lambda: keys.new_passphrase("the key"),
 ):
     try:
@@ -39,90 +39,80 @@ for ask in (
 
 @pytest.fixture(scope="module")
 def locked():
-    """A locked operator key that opens at once."""
-    return keys.generate("operator", "anna", PASSPHRASE, memory=CHEAP)
+    """An encrypted operator key with a low KDF cost."""
+    return keys.generate("operator", "anna", PASSPHRASE, memory=LOW_KDF_MEMORY)
 
 
-def written(path, key):
+def write_key(path, key):
     """Return the file a key was written to."""
     keys.write(path / "operator.key", key)
     return path / "operator.key"
 
 
-def test_a_locked_key_opens_with_its_passphrase(locked):
-    """The seeds inside make the public keys outside."""
-    found = keys.from_seeds("anna", keys.decrypt_seeds(locked, PASSPHRASE))
-    assert (found.public, found.seal) == (locked.public, locked.seal)
+def test_decrypts_a_key_with_its_passphrase(locked):
+    key = keys.from_seeds("anna", keys.decrypt_seeds(locked, PASSPHRASE))
+    assert (key.public, key.seal) == (locked.public, locked.seal)
 
 
 @pytest.mark.slow
-def test_a_guess_is_dear():
-    """A quarter of a gibibyte and more than half a second, unless said otherwise."""
-    dear = keys.generate("operator", "anna", PASSPHRASE)
-    assert (dear.operations, dear.memory) == (3, 256 * 1024 * 1024)
-    assert len(keys.decrypt_seeds(dear, PASSPHRASE)) == 64
+def test_default_kdf_cost_is_3_passes_over_256_mib():
+    key = keys.generate("operator", "anna", PASSPHRASE)
+    assert (key.operations, key.memory) == (3, 256 * 1024 * 1024)
+    assert len(keys.decrypt_seeds(key, PASSPHRASE)) == 64
 
 
-def test_a_wrong_passphrase_opens_nothing(locked):
-    """And the message does not say how wrong it was."""
+def test_rejects_a_wrong_passphrase(locked):
     with pytest.raises(ConfigError, match="wrong passphrase, or the file is damaged"):
         keys.decrypt_seeds(locked, "correct hors")
 
 
-def test_a_changed_file_opens_nothing(locked):
-    """The box is authenticated."""
+def test_rejects_a_modified_ciphertext(locked):
     other = "B" if locked.body[0] == "A" else "A"
-    bent = msgspec.structs.replace(locked, body=other + locked.body[1:])
+    tampered = msgspec.structs.replace(locked, body=other + locked.body[1:])
     with pytest.raises(ConfigError, match="cannot unlock"):
-        keys.decrypt_seeds(bent, PASSPHRASE)
+        keys.decrypt_seeds(tampered, PASSPHRASE)
 
 
-def test_a_file_with_another_public_key_is_refused(locked):
-    """The agent and root would be asked about the wrong key."""
+def test_rejects_a_mismatched_public_key(locked):
     other = sealing.SigningKey(b"x" * 32).public
     with pytest.raises(ConfigError, match="damaged"):
         keys.decrypt_seeds(msgspec.structs.replace(locked, public=other), PASSPHRASE)
 
 
-def test_no_private_byte_is_in_a_locked_file(locked):
-    """Whoever copies the file has to guess the passphrase."""
+def test_encrypted_file_contains_no_seed(locked):
     body = keys.decrypt_seeds(locked, PASSPHRASE)
     content = msgspec.json.encode(locked)
     assert sealing.to_text(body[:32])[:20].encode() not in content
 
 
-def test_a_plain_key_needs_no_passphrase(tmp_path):
-    """`--no-passphrase`, for labs and machines without people."""
-    path = written(tmp_path, keys.generate("operator", "anna", None))
+def test_unencrypted_key_needs_no_passphrase(tmp_path):
+    path = write_key(tmp_path, keys.generate("operator", "anna", None))
     assert keys.unlock_operator(path)[0].name == "anna"
 
 
-def test_the_passphrase_may_come_from_a_file(monkeypatch, tmp_path, locked):
-    """For scripts; the trailing newline of an editor does not count."""
+def test_reads_the_passphrase_from_a_file_without_its_newline(monkeypatch, tmp_path, locked):
     (tmp_path / "phrase").write_text(PASSPHRASE + "\n")
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "phrase"))
-    assert keys.unlock_operator(written(tmp_path, locked))[0].public == locked.public
+    assert keys.unlock_operator(write_key(tmp_path, locked))[0].public == locked.public
 
 
-def test_a_short_passphrase_is_refused(monkeypatch, tmp_path):
-    """Guessing eight characters takes longer than anyone has."""
+def test_rejects_a_short_passphrase(monkeypatch, tmp_path):
     (tmp_path / "phrase").write_text("seven77")
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "phrase"))
     with pytest.raises(ConfigError, match="7 characters: at least 8"):
         keys.new_passphrase("the key")
 
 
-def test_a_passphrase_file_that_is_not_there_is_said(monkeypatch, tmp_path, locked):
-    """An empty passphrase must not be tried instead."""
+def test_reports_a_missing_passphrase_file(monkeypatch, tmp_path, locked):
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "none"))
     with pytest.raises(ConfigError, match="there is no"):
-        keys.unlock_operator(written(tmp_path, locked))
+        keys.unlock_operator(write_key(tmp_path, locked))
 
 
-def test_who_has_no_terminal_is_told_what_helps(tmp_path, locked):
-    """`edgectl key unlock` must not advise itself, nor anybody to unlock a new key."""
+def test_error_without_a_terminal_has_a_hint_that_fits_the_command(tmp_path, locked):
+    """`edgectl key unlock` must not suggest itself, and a new key cannot be unlocked."""
     done = subprocess.run(
-        [sys.executable, "-c", ALONE, written(tmp_path, locked)],
+        [sys.executable, "-c", NO_TERMINAL_SCRIPT, write_key(tmp_path, locked)],
         env=os.environ | {"EDGE_PASSPHRASE_FILE": ""},
         start_new_session=True,
         capture_output=True,
@@ -135,18 +125,16 @@ def test_who_has_no_terminal_is_told_what_helps(tmp_path, locked):
     assert new.endswith("contains it, or create an unencrypted key with --no-passphrase")
 
 
-def test_a_key_file_is_for_its_owner_alone(tmp_path):
-    """0600 when written, and refused when somebody made it wider."""
-    path = written(tmp_path, keys.generate("operator", "anna", None))
+def test_key_file_must_be_private(tmp_path):
+    path = write_key(tmp_path, keys.generate("operator", "anna", None))
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     path.chmod(0o640)
     with pytest.raises(ConfigError, match="others on this machine may read it"):
         keys.read(path)
 
 
-def test_the_root_key_is_not_an_operator(tmp_path):
-    """It never gets near the agent."""
-    path = written(tmp_path, keys.generate("root", "shop", None))
+def test_root_key_cannot_be_used_as_an_operator_key(tmp_path):
+    path = write_key(tmp_path, keys.generate("root", "shop", None))
     with pytest.raises(ConfigError, match="it is the root key, not operator"):
         keys.unlock_operator(path)
     assert keys.unlock_root(path).public == keys.read(path).public
@@ -155,8 +143,8 @@ def test_the_root_key_is_not_an_operator(tmp_path):
 @pytest.mark.parametrize(
     "content", [b"", b"{}", b'{"kind":"operator","name":"a","memory":9e99}', b"[" * 99]
 )
-def test_a_damaged_key_file_is_said_to_be(tmp_path, content):
-    """A bent file must not ask for all the memory there is."""
+def test_reports_a_damaged_key_file(tmp_path, content):
+    """A tampered file must not make the KDF use all memory."""
     path = tmp_path / "operator.key"
     path.write_bytes(content)
     path.chmod(0o600)
@@ -164,17 +152,16 @@ def test_a_damaged_key_file_is_said_to_be(tmp_path, content):
         keys.read(path)
 
 
-def test_a_key_that_is_not_there_is_said(tmp_path):
-    """Operators work on several machines."""
+def test_reports_a_missing_key_file(tmp_path):
     with pytest.raises(ConfigError, match="there is no key at"):
         keys.read(tmp_path / "operator.key")
 
 
 @pytest.mark.parametrize(
-    ("find", "advice"),
+    ("unlock_key", "advice"),
     [(keys.unlock_operator, "edgectl key make"), (keys.unlock_root, "--root-key")],
 )
-def test_who_has_no_key_is_told_what_helps(tmp_path, find, advice):
-    """It is a matter of who may sign (exit code 4), not of a broken set-up."""
+def test_missing_key_error_has_a_hint_for_its_kind(tmp_path, unlock_key, advice):
+    """`KeyMissing` exits with 4 (not allowed)."""
     with pytest.raises(KeyMissing, match=advice):
-        find(tmp_path / "a.key")
+        unlock_key(tmp_path / "a.key")

@@ -1,4 +1,4 @@
-"""What the hub is asked ahead is what is needed soon, and nothing is asked twice."""
+"""Prefetched responses are used instead of repeating their requests."""
 
 import threading
 from contextlib import contextmanager
@@ -9,7 +9,7 @@ import pytest
 
 from edge import envelope
 from edge.ctl.hub import api, http_client, paths
-from edge.ctl.hub.session import Session
+from edge.ctl.hub.session import CachedSession
 from edge.errors import RequestError
 
 BODIES = {
@@ -20,13 +20,13 @@ BODIES = {
 }
 
 
-class Answering(BaseHTTPRequestHandler):
-    """Answers as a hub without devices would, and notes what it was asked."""
+class EmptyHubHandler(BaseHTTPRequestHandler):
+    """Responds like a hub without devices, and records the paths."""
 
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
-        self.server.asked.append(self.path)
+        self.server.requests.append(self.path)
         is_known = self.headers["Authorization"] == "Bearer good"
         body = BODIES[self.path.partition("?")[0]] if is_known else b"{}"
         self.send_response(200 if is_known else 403)
@@ -40,15 +40,15 @@ class Answering(BaseHTTPRequestHandler):
 
 @contextmanager
 def hub(folder, token):
-    """Return a hub of which this machine keeps a session, and what it is asked."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Answering)
-    server.daemon_threads, server.asked = True, []
+    """Yield a client with a cached session, and the paths that the hub receives."""
+    server = ThreadingHTTPServer(("127.0.0.1", 0), EmptyHubHandler)
+    server.daemon_threads, server.requests = True, []
     threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
     at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     session = folder / "session.json"
-    kept = Session(hub=str(at), token=token, expires_at=100.0)
-    session.write_bytes(msgspec.json.encode(kept))
-    asker = api.HubCredentials(
+    cached = CachedSession(hub=str(at), token=token, expires_at=100.0)
+    session.write_bytes(msgspec.json.encode(cached))
+    credentials = api.HubCredentials(
         fleet="shop",
         hubs=frozenset(),
         signer=lambda: pytest.fail("a kept session needs no key"),
@@ -56,36 +56,34 @@ def hub(folder, token):
         session=session,
     )
     with http_client.HubConnection(at, None) as connection:
-        yield api.HubClient(connection, asker), server.asked
+        yield api.HubClient(connection, credentials), server.requests
     server.shutdown()
     server.server_close()
 
 
-def test_a_plan_asks_nothing_twice(tmp_path):
-    """Four answers come while it is loaded; it finds them, and goes on from there."""
-    with hub(tmp_path, "good") as (found, asked):
-        found.prefetch(*paths.deploy_prefetch_paths(3))
-        assert found.trust_since(3) == ()
-        assert list(found.documents("deployment/")) == []
-        assert (found.nodes(), found.replicas()) == ((), ())
-        assert asked == list(paths.deploy_prefetch_paths(3))
-        assert found.replicas() == ()
-        assert asked[-1] == paths.replicas_path()
+def test_deploy_prefetch_covers_its_first_requests(tmp_path):
+    with hub(tmp_path, "good") as (client, requests):
+        client.prefetch(*paths.deploy_prefetch_paths(3))
+        assert client.trust_since(3) == ()
+        assert list(client.documents("deployment/")) == []
+        assert (client.nodes(), client.replicas()) == ((), ())
+        assert requests == list(paths.deploy_prefetch_paths(3))
+        assert client.replicas() == ()
+        assert requests[-1] == paths.replicas_path()
 
 
-def test_a_call_asks_nothing_twice(tmp_path):
-    """The same for logs of a replica, whose deployment comes first in its name."""
-    with hub(tmp_path, "good") as (found, asked):
-        found.prefetch(*paths.remote_prefetch_paths("web/web.2"))
-        assert found.replicas("web") == ()
-        assert [*found.documents("voucher/"), *found.documents("revocation")] == []
-        assert asked == list(paths.remote_prefetch_paths("web/web.2"))
+def test_remote_call_prefetch_covers_its_first_requests(tmp_path):
+    with hub(tmp_path, "good") as (client, requests):
+        client.prefetch(*paths.remote_prefetch_paths("web/web.2"))
+        assert client.replicas("web") == ()
+        assert [*client.documents("voucher/"), *client.documents("revocation")] == []
+        assert requests == list(paths.remote_prefetch_paths("web/web.2"))
 
 
-def test_a_refusal_is_no_answer(tmp_path):
-    """It is asked again in front, where a refusal is told or a new session begun."""
-    with hub(tmp_path, "old") as (found, asked):
-        found.prefetch(paths.NODES_PATH)
+def test_repeats_a_prefetched_request_that_was_rejected(tmp_path):
+    """The caller can then report the error or log in again."""
+    with hub(tmp_path, "old") as (client, requests):
+        client.prefetch(paths.NODES_PATH)
         with pytest.raises(RequestError):
-            found.nodes()
-        assert asked == [paths.NODES_PATH, paths.NODES_PATH]
+            client.nodes()
+        assert requests == [paths.NODES_PATH, paths.NODES_PATH]

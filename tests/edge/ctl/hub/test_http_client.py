@@ -1,4 +1,4 @@
-"""A connection that is kept open between two requests."""
+"""The keep-alive connection to the hub."""
 
 import socket
 import ssl
@@ -13,8 +13,8 @@ from tests.support.odd_registry import Said, odd, own_authority
 from tests.support.proxy import gate
 
 
-class Impatient(BaseHTTPRequestHandler):
-    """Closes a connection that rests, and does not say so before."""
+class ShortIdleHandler(BaseHTTPRequestHandler):
+    """Closes an idle connection without notice."""
 
     protocol_version = "HTTP/1.1"
     timeout = 0.2
@@ -31,18 +31,18 @@ class Impatient(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def server():
-    """A server on loopback that takes one connection after the other."""
-    made = HTTPServer(("127.0.0.1", 0), Impatient)
-    thread = threading.Thread(target=made.serve_forever, args=(0.05,))
+    """A loopback server that serves one connection at a time."""
+    http_server = HTTPServer(("127.0.0.1", 0), ShortIdleHandler)
+    thread = threading.Thread(target=http_server.serve_forever, args=(0.05,))
     thread.start()
-    yield made
-    made.shutdown()
+    yield http_server
+    http_server.shutdown()
     thread.join()
-    made.server_close()
+    http_server.server_close()
 
 
-def test_what_is_posted_after_a_long_question_arrives(server, monkeypatch):
-    """The hub closed the connection while a person made up their mind."""
+def test_post_reconnects_after_a_long_idle_time(server, monkeypatch):
+    """The hub closes the connection while the user is at a prompt."""
     monkeypatch.setattr(http_client, "IDLE_MAX", 0.1)
     at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     with http_client.HubConnection(at, None) as connection:
@@ -51,8 +51,7 @@ def test_what_is_posted_after_a_long_question_arrives(server, monkeypatch):
         assert connection.post("/", b"2").status == 200
 
 
-def test_a_hub_elsewhere_is_asked_through_the_proxy(tmp_path, monkeypatch):
-    """As every program does in an office."""
+def test_uses_the_https_proxy(tmp_path, monkeypatch):
     ca, pem = own_authority(tmp_path, "hub.test")
     context = ssl.create_default_context(cadata=ca)
     with gate() as proxy, odd(lambda _: Said(body=b"there"), pem) as server:
@@ -63,16 +62,15 @@ def test_a_hub_elsewhere_is_asked_through_the_proxy(tmp_path, monkeypatch):
     assert proxy.asked == [(f"{at.host}:{at.port}", "Basic bWU6eW91")]
 
 
-def test_a_connection_is_opened_ahead(server):
-    """What is posted goes by it: the server takes one connection after the other."""
+def test_post_uses_the_prefetched_connection(server):
+    """A second connection would block, because the server serves one at a time."""
     at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     with http_client.HubConnection(at, None) as connection:
         connection.prefetch((), {})
         assert connection.post("/", b"1").status == 200
 
 
-def test_what_was_opened_long_ago_is_opened_again(server, monkeypatch):
-    """A passphrase was typed meanwhile, and the hub closes who says nothing."""
+def test_reopens_a_stale_prefetched_connection(server, monkeypatch):
     monkeypatch.setattr(http_client, "PREFETCH_MAX_AGE", 0.1)
     at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     with http_client.HubConnection(at, None) as connection:
@@ -81,9 +79,8 @@ def test_what_was_opened_long_ago_is_opened_again(server, monkeypatch):
         assert connection.post("/", b"1").status == 200
 
 
-def test_who_needs_a_hub_that_is_away_is_told(server):
-    """As without asking ahead; whoever asks once more tries once more."""
-    with socket.socket() as silent:  # it is ours, and nobody listens there
+def test_prefetch_error_is_raised_on_first_use_only(server):
+    with socket.socket() as silent:  # reserves a port without listening
         silent.bind(("127.0.0.1", 0))
         at = http_client.parse_address(f"http://127.0.0.1:{silent.getsockname()[1]}")
         with http_client.HubConnection(at, None) as connection:

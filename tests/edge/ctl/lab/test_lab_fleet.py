@@ -1,4 +1,4 @@
-"""What a lab does with the end of an edgectl that it runs itself."""
+"""How a lab handles the exit code of the edgectl that it runs in-process."""
 
 import sys
 
@@ -13,21 +13,19 @@ from edge.lab.controller import LabController
 
 @pytest.fixture
 def fleet(tmp_path) -> LabFleet:
-    """A lab of which nothing is there yet."""
-    places = layout.parse_nodes(1, None)
-    planned = layout.plan_lab("t", "10.77.0.0/24", places, tmp_path)
+    """A lab that has not been started."""
+    nodes = layout.parse_nodes(1, None)
+    planned = layout.plan_lab("t", "10.77.0.0/24", nodes, tmp_path)
     return LabFleet(LabController(planned), lambda _: None)
 
 
-def test_ctrl_c_ends_the_lab_s_own_waiting(fleet, monkeypatch):
-    """It reaches the edgectl that asks whether all are ready."""
+def test_ctrl_c_interrupts_waiting_for_devices(fleet, monkeypatch):
     monkeypatch.setattr(main, "main", lambda _: sys.exit(130))
     with pytest.raises(KeyboardInterrupt):
         fleet.wait_ready()
 
 
-def test_what_edgectl_complains_of_is_told(fleet, monkeypatch):
-    """With the command, so that a person can type it."""
+def test_reports_a_failed_command_with_its_stderr(fleet, monkeypatch):
 
     def fail(_):
         sys.stderr.write("no such fleet")

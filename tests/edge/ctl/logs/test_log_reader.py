@@ -1,4 +1,4 @@
-"""A log is read on where the connection was lost."""
+"""Reading a log stream, and resuming after a lost connection."""
 
 from collections.abc import Iterator
 
@@ -15,38 +15,38 @@ LOST = Unreachable("cannot reach the hub")
 REFUSED = CommandExit(ExitCode.NOT_ALLOWED, "n1: beyond the scope")
 
 
-class Device:
-    """Sends what it was told to, call by call; an error ends a call."""
+class FakeDevice:
+    """Sends scripted messages for each call; an error ends the call."""
 
     def __init__(self, *calls: list[bytes | EdgeError]) -> None:
         self.calls = iter(calls)
         self.asked: list[DeviceLogsRequest] = []
         self.now: Iterator[bytes | EdgeError] = iter(())
 
-    def call(self, _: LogTarget, asked: DeviceLogsRequest) -> "Device":
+    def call(self, _: LogTarget, asked: DeviceLogsRequest) -> "FakeDevice":
         self.asked.append(asked)
         self.now = iter(next(self.calls))
         return self
 
     def take(self) -> bytes | None:
-        found = next(self.now, None)
-        if isinstance(found, EdgeError):
-            raise found
-        return found
+        item = next(self.now, None)
+        if isinstance(item, EdgeError):
+            raise item
+        return item
 
     def close(self) -> None:
-        """Nobody is there to stop."""
+        """Do nothing."""
 
 
-def told(device: Device, *, follow: bool = True) -> list[LogUpdate]:
-    """Return all that is told of a device's log."""
-    news: list[LogUpdate] = []
+def read_updates(device: FakeDevice, *, follow: bool = True) -> list[LogUpdate]:
+    """Return all updates that a reader emits for a device."""
+    updates: list[LogUpdate] = []
     asked = DeviceLogsRequest(lines=5, follow=follow)
-    LogReader(LogTarget("n1"), asked, device.call, news.append).run()
-    return news
+    LogReader(LogTarget("n1"), asked, device.call, updates.append).run()
+    return updates
 
 
-def sent(text: str, mark: str) -> bytes:
+def encoded_chunk(text: str, mark: str) -> bytes:
     """Return a message with one line, or with the part of one before a ``+``."""
     record = line(1, text)
     if text.endswith("+"):
@@ -54,42 +54,38 @@ def sent(text: str, mark: str) -> bytes:
     return messages.encode(LogChunk(source="abc", mark=mark, packed=messages.compress(record)))
 
 
-def test_a_lost_connection_loses_and_doubles_nothing():
-    """Not even half of a line."""
-    device = Device([sent("one", "1"), sent("tw+", "2"), LOST], [sent("o", "3")])
-    news = told(device)
-    assert [each.text for new in news for each in new.lines] == [b"one", b"two"]
+def test_resumes_without_losing_or_repeating_lines():
+    device = FakeDevice(
+        [encoded_chunk("one", "1"), encoded_chunk("tw+", "2"), LOST], [encoded_chunk("o", "3")]
+    )
+    updates = read_updates(device)
+    assert [each.text for update in updates for each in update.lines] == [b"one", b"two"]
     assert [each.after for each in device.asked] == [{}, {"abc": "2"}]
-    assert "retrying" in "".join(each.remark for each in news)
-    assert news[-1].is_over
+    assert "retrying" in "".join(each.notice for each in updates)
+    assert updates[-1].is_over
 
 
-def test_a_refusal_is_the_end():
-    """Asking again would be refused again."""
-    (end,) = told(Device([REFUSED]))
+def test_does_not_retry_a_rejection():
+    (end,) = read_updates(FakeDevice([REFUSED]))
     assert (end.end, end.is_over) == (REFUSED, True)
 
 
-def test_who_does_not_follow_is_told_at_once():
-    """A script has the exit code."""
-    (end,) = told(Device([LOST]), follow=False)
+def test_does_not_retry_without_follow():
+    (end,) = read_updates(FakeDevice([LOST]), follow=False)
     assert end.end is LOST
 
 
-def test_the_beginning_of_a_line_is_shown_at_the_end():
-    """A prompt has no end, and is all there is."""
-    news = told(Device([sent("name?+", "1")]), follow=False)
-    assert [each.text for new in news for each in new.lines] == [b"name?"]
+def test_flushes_a_partial_line_at_the_end():
+    updates = read_updates(FakeDevice([encoded_chunk("name?+", "1")]), follow=False)
+    assert [each.text for update in updates for each in update.lines] == [b"name?"]
 
 
-def test_the_clock_of_the_device_is_told():
-    """With it all that there was has come."""
-    news = told(Device([messages.encode(LogCaughtUp(now=9.0))]), follow=False)
-    assert [each.clock for each in news] == [9.0, None]
+def test_emits_the_device_clock_when_caught_up():
+    updates = read_updates(FakeDevice([messages.encode(LogCaughtUp(now=9.0))]), follow=False)
+    assert [each.clock for each in updates] == [9.0, None]
 
 
-def test_missing_lines_are_named():
-    """Nobody takes a log with a hole for a whole one."""
+def test_reports_a_gap_in_the_log():
     gap = messages.encode(LogChunk(source="abc", slot="web/web.1", has_gap=True))
-    news = told(Device([gap]), follow=False)
-    assert news[0].remark.startswith("web/web.1: lines are missing")
+    updates = read_updates(FakeDevice([gap]), follow=False)
+    assert updates[0].notice.startswith("web/web.1: lines are missing")

@@ -1,4 +1,4 @@
-"""Whose logs a person means."""
+"""Resolving names and labels to log sources."""
 
 import pytest
 
@@ -18,47 +18,41 @@ NODES = (node("n1"), node("n2", role="till"), node("n3", "shop", role="till"))
 ROWS = (row("web/web.1"), row("web/web.2", "n2"), row("db/db.1", "n3"))
 
 
-def found(name: str = "", *labels: tuple[str, str]) -> list[LogTarget]:
-    """Return whose logs are meant."""
+def select(name: str = "", *labels: tuple[str, str]) -> list[LogTarget]:
+    """Return the selected log sources."""
     return list(selection.find_targets(name, labels, ROWS, lambda: NODES))
 
 
-def test_a_workload_is_all_its_replicas():
-    """Wherever they run."""
-    assert found("web") == [LogTarget("n1", "web/web.1"), LogTarget("n2", "web/web.2")]
+def test_workload_selects_all_its_replicas():
+    assert select("web") == [LogTarget("n1", "web/web.1"), LogTarget("n2", "web/web.2")]
 
 
-def test_a_device_is_all_that_runs_there():
-    """And the device itself."""
-    assert found("n1") == [LogTarget("n1")]
+def test_device_name_selects_the_whole_device():
+    assert select("n1") == [LogTarget("n1")]
 
 
-def test_labels_and_sites_choose_devices():
-    """Alone, or of a workload's replicas."""
-    assert found("", ("site", "home")) == [LogTarget("n1"), LogTarget("n2")]
-    assert found("", ("site", "shop"), ("role", "till")) == [LogTarget("n3")]
-    assert found("", ("name", "n1")) == [LogTarget("n1")]
-    assert found("web", ("role", "till")) == [LogTarget("n2", "web/web.2")]
+def test_labels_select_devices_and_filter_replicas():
+    assert select("", ("site", "home")) == [LogTarget("n1"), LogTarget("n2")]
+    assert select("", ("site", "shop"), ("role", "till")) == [LogTarget("n3")]
+    assert select("", ("name", "n1")) == [LogTarget("n1")]
+    assert select("web", ("role", "till")) == [LogTarget("n2", "web/web.2")]
 
 
-@pytest.mark.parametrize("asked", [("other",), ("", ("role", "x")), ("db", ("site", "home"))])
-def test_what_nobody_is_called_is_not_found(asked):
-    """With what to look at."""
-    with pytest.raises(CommandExit, match="see `edgectl") as ended:
-        found(*asked)
-    assert ended.value.code is ExitCode.NOT_FOUND
+@pytest.mark.parametrize("query", [("other",), ("", ("role", "x")), ("db", ("site", "home"))])
+def test_no_match_is_not_found(query):
+    with pytest.raises(CommandExit, match="see `edgectl") as caught:
+        select(*query)
+    assert caught.value.code is ExitCode.NOT_FOUND
 
 
-def test_a_thousand_logs_at_once_are_refused():
-    """Each takes connections; the sentence says how to choose."""
+def test_rejects_too_many_logs_at_once():
     many = [row(f"web/web.{number}") for number in range(1, 1000)]
-    with pytest.raises(CommandExit, match="999 logs") as ended:
+    with pytest.raises(CommandExit, match="999 logs") as caught:
         selection.find_targets("web", (), many, lambda: NODES)
-    assert ended.value.code is ExitCode.USAGE
+    assert caught.value.code is ExitCode.USAGE
 
 
-def test_devices_are_not_asked_for_without_need():
-    """The first line comes sooner."""
+def test_fetches_no_devices_for_a_replica_name():
 
     def never():
         raise AssertionError

@@ -1,4 +1,4 @@
-"""What is in the way of a call, one thing after the other."""
+"""The step-by-step checks of `edgectl net why`."""
 
 import pytest
 
@@ -7,125 +7,116 @@ from edge.ctl.net import connectivity
 from edge.ctl.output.exits import CommandExit, ExitCode
 from tests.support.services import SQL, fleet
 
-ENDS = ("reports/daily", "shop/db")
+ENDPOINTS = ("reports/daily", "shop/db")
 BOTH = fleet(
     shop={
-        "db": {"serves": SQL, "accepts": ENDS[:1]},
+        "db": {"serves": SQL, "accepts": ENDPOINTS[:1]},
         "hub": {"serves": SQL, "reach": "fleet"},
         "web": {},
     },
-    reports={"daily": {"calls": ENDS[1:]}, "web": {}},
+    reports={"daily": {"calls": ENDPOINTS[1:]}, "web": {}},
 )
 
 
 def replica(name, node="n1", **changes):
     """Return a healthy replica of a workload."""
     deployment, _, workload = name.partition("/")
-    parts = {"site": "home", "state": "running", "healthy": True, "revision": 1}
+    fields = {"site": "home", "state": "running", "healthy": True, "revision": 1}
     return ReplicaRow(
         deployment=deployment,
         workload=workload,
         replica=f"{workload}.1",
         slot=f"{name}.1",
         node=node,
-        **{**parts, **changes},
+        **{**fields, **changes},
     )
 
 
-DAILY, DB = replica(ENDS[0]), replica(ENDS[1])
+DAILY, DB = replica(ENDPOINTS[0]), replica(ENDPOINTS[1])
 
 
-def examined(*replicas, ends=ENDS, **said_by_device):
-    """Return level and subject of each finding, and all that is said."""
-    parts = {"id": "d-1", "site": "home", "labels": {}, "state": "ready"}
-    nodes = [NodeRow(name="n1", **parts, **said_by_device)]
-    found = connectivity.check_connectivity(BOTH, replicas, nodes, ends)
-    said = "\n".join(f"{each.text}\n{each.advice}" for each in found)
-    return [(each.level, each.subject) for each in found], said
+def check(*replicas, endpoints=ENDPOINTS, **node_fields):
+    """Return the level and subject of each finding, and all their text."""
+    fields = {"id": "d-1", "site": "home", "labels": {}, "state": "ready"}
+    nodes = [NodeRow(name="n1", **fields, **node_fields)]
+    findings = connectivity.check_connectivity(BOTH, replicas, nodes, endpoints)
+    text = "\n".join(f"{each.text}\n{each.advice}" for each in findings)
+    return [(each.level, each.subject) for each in findings], text
 
 
-def test_an_open_way_is_told_with_the_lines_that_open_it():
-    """And with a look at what only the container itself can tell."""
-    levels, said = examined(DAILY, DB)
+def test_allowed_call_shows_the_rules_and_names():
+    levels, text = check(DAILY, DB)
     assert [level for level, _ in levels] == ["ok"] * 4
-    assert 'calls = ["shop/db"] in [workload.daily] of reports' in said
-    assert 'accepts = ["reports/daily"] in [workload.db] of shop' in said
-    assert "db and db.shop.internal: 241.126.82.38, port 5432" in said
-    assert "edgectl exec reports/daily -- cat /etc/hosts" in said
+    assert 'calls = ["shop/db"] in [workload.daily] of reports' in text
+    assert 'accepts = ["reports/daily"] in [workload.db] of shop' in text
+    assert "db and db.shop.internal: 241.126.82.38, port 5432" in text
+    assert "edgectl exec reports/daily -- cat /etc/hosts" in text
 
 
-def test_a_missing_line_is_named_with_its_manifest():
-    """Everything else is told as well: there may be two faults."""
-    levels, said = examined(DB, ends=("reports/web", "shop/db"))
+def test_denied_call_shows_the_missing_rule_and_other_problems():
+    levels, text = check(DB, endpoints=("reports/web", "shop/db"))
     assert levels[0] == ("problem", "rule")
-    assert 'add calls = ["shop/db"] to [workload.web] of reports' in said
+    assert 'add calls = ["shop/db"] to [workload.web] of reports' in text
     assert levels[1:] == [("ok", "service"), ("problem", "caller")]
 
 
-def test_inside_a_deployment_no_line_is_needed():
-    """Only what is served counts there."""
-    _, said = examined(ends=("shop/web", "shop/db"))
-    assert "all of shop may call what [workload.db] of shop serves" in said
+def test_call_within_a_deployment_needs_no_rule():
+    _, text = check(endpoints=("shop/web", "shop/db"))
+    assert "all of shop may call what [workload.db] of shop serves" in text
 
 
-def test_without_a_healthy_replica_nobody_answers():
-    """The device's own word says why."""
-    ill = replica(ENDS[1], healthy=False, reason="exit 3")
-    levels, said = examined(DAILY, ill)
+def test_reports_a_service_without_a_healthy_replica():
+    unhealthy = replica(ENDPOINTS[1], healthy=False, reason="exit 3")
+    levels, text = check(DAILY, unhealthy)
     assert ("problem", "service") in levels
-    assert "no healthy replica: exit 3\nedgectl why shop/db" in said
+    assert "no healthy replica: exit 3\nedgectl why shop/db" in text
 
 
-def test_a_name_reaches_every_device_of_its_site_and_no_other():
-    """A part of the callers may work, and the others not."""
-    near, far = replica(ENDS[0], node="n2"), replica(ENDS[0], node="n3", site="away")
-    assert {level for level, _ in examined(near, DB)[0]} == {"ok"}
-    assert ("warning", "reach") in examined(near, far, DB)[0]
-    levels, said = examined(far, DB)
+def test_service_is_reachable_only_within_its_site():
+    near, far = replica(ENDPOINTS[0], node="n2"), replica(ENDPOINTS[0], node="n3", site="away")
+    assert {level for level, _ in check(near, DB)[0]} == {"ok"}
+    assert ("warning", "reach") in check(near, far, DB)[0]
+    levels, text = check(far, DB)
     assert ("problem", "reach") in levels
-    assert 'open it to other sites (`reach = "fleet"`)' in said
+    assert 'open it to other sites (`reach = "fleet"`)' in text
 
 
-def test_a_service_that_is_open_to_the_fleet_is_reached_from_other_sites():
-    """Nothing is in the way then."""
+def test_fleet_wide_service_is_reachable_from_other_sites():
     far = replica("shop/web", node="n3", site="away")
-    levels, _ = examined(far, replica("shop/hub"), ends=("shop/web", "shop/hub"))
+    levels, _ = check(far, replica("shop/hub"), endpoints=("shop/web", "shop/hub"))
     assert {level for level, _ in levels} == {"ok"}
 
 
-def test_an_older_device_keeps_a_site_from_calling_each_other():
-    """Whoever upgrades one after the other wonders why."""
-    levels, said = examined(replica(ENDS[0], node="n2"), DB, schema=5)
+def test_old_device_limits_its_site_to_same_device_calls():
+    levels, text = check(replica(ENDPOINTS[0], node="n2"), DB, schema=5)
     assert ("problem", "reach") in levels
-    assert "upgrade edge-node on every device of site home" in said
-    assert {level for level, _ in examined(DAILY, DB, schema=5)[0]} == {"ok"}
+    assert "upgrade edge-node on every device of site home" in text
+    assert {level for level, _ in check(DAILY, DB, schema=5)[0]} == {"ok"}
 
 
-def test_a_firewall_on_the_way_is_named():
-    """Only where one of the two runs; firewalld lets calls by name pass."""
-    levels, said = examined(DAILY, DB, firewall="ufw")
+def test_reports_a_firewall_on_either_end():
+    """For firewalld it is only a warning, because calls to a service name pass it."""
+    levels, text = check(DAILY, DB, firewall="ufw")
     assert levels[-1] == ("problem", "firewall")
-    assert "on it: ufw route allow" in said
-    assert ("warning", "firewall") in examined(DAILY, firewall="firewalld")[0]
-    assert "ufw" not in examined(replica(ENDS[0], node="n2"), firewall="ufw")[1]
+    assert "on it: ufw route allow" in text
+    assert ("warning", "firewall") in check(DAILY, firewall="firewalld")[0]
+    assert "ufw" not in check(replica(ENDPOINTS[0], node="n2"), firewall="ufw")[1]
 
 
-def test_a_service_may_be_called_what_the_caller_calls_it():
-    """That name is what stands in the program's configuration."""
-    assert connectivity.resolve_endpoints(BOTH, "daily", "db") == ENDS
+def test_resolves_the_callers_short_name_for_a_service():
+    assert connectivity.resolve_endpoints(BOTH, "daily", "db") == ENDPOINTS
 
 
 @pytest.mark.parametrize(
-    ("caller", "code", "said"),
+    ("caller", "code", "text"),
     [
         ("reports/dayly", ExitCode.NOT_FOUND, "did you mean reports/daily?"),
         ("dayly", ExitCode.NOT_FOUND, "did you mean daily?"),
         ("web", ExitCode.USAGE, "'web' matches reports/web, shop/web"),
     ],
 )
-def test_a_name_that_is_not_clear_is_answered_with_what_to_type(caller, code, said):
-    """Nothing is guessed: the answer would be about another workload."""
-    with pytest.raises(CommandExit, match="cannot") as ended:
+def test_unknown_or_ambiguous_name_gives_suggestions(caller, code, text):
+    with pytest.raises(CommandExit, match="cannot") as caught:
         connectivity.resolve_endpoints(BOTH, caller, "db")
-    assert ended.value.code == code
-    assert said in str(ended.value)
+    assert caught.value.code == code
+    assert text in str(caught.value)

@@ -1,23 +1,22 @@
-"""Tunnels between devices, as both ends tell."""
+"""The table of tunnels between devices."""
 
 from edge.ctl.net import links
-from edge.ctl.net.links import LinkRow
+from edge.ctl.net.links import TunnelRow
 
-HEARD = {"node": "n2", "endpoint": "10.0.0.2:8446", "heard_ago": 14, "received": 2**21, "sent": 10}
-TOLD = {
+TUNNEL = {"node": "n2", "endpoint": "10.0.0.2:8446", "heard_ago": 14, "received": 2**21, "sent": 10}
+RESPONSES = {
     "n2": {"status": {}, "tunnels": [{"node": "n1"}]},
-    "n1": {"tunnels": [HEARD]},
+    "n1": {"tunnels": [TUNNEL]},
     "n3": {"status": {}},
     "n4": {"tunnels": [{"node": 7}]},
 }
 
 
-def test_each_end_has_a_line():
-    """One that never heard the other says so; an older device says nothing."""
-    first, second = links.link_rows(TOLD)
-    rest = {key: value for key, value in HEARD.items() if key != "node"}
-    assert first == LinkRow(node="n1", peer="n2", **rest)
-    assert second == LinkRow(node="n2", peer="n1")
-    shown = links.format_links([first, second]).splitlines()
-    assert " ".join(shown[1].split()) == "n1 n2 10.0.0.2:8446 14 s ago 2.0 MiB 10 B"
-    assert "never" in shown[2]
+def test_lists_each_tunnel_end_and_skips_old_or_malformed_responses():
+    first, second = links.link_rows(RESPONSES)
+    rest = {key: value for key, value in TUNNEL.items() if key != "node"}
+    assert first == TunnelRow(node="n1", peer="n2", **rest)
+    assert second == TunnelRow(node="n2", peer="n1")
+    lines = links.format_links([first, second]).splitlines()
+    assert " ".join(lines[1].split()) == "n1 n2 10.0.0.2:8446 14 s ago 2.0 MiB 10 B"
+    assert "never" in lines[2]

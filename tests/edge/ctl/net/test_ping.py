@@ -1,4 +1,4 @@
-"""What became of calls that were tried."""
+"""The results of connection tests between workloads."""
 
 from msgspec.structs import replace
 
@@ -6,37 +6,37 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.net import ping
 from edge.ctl.net.ping import PingResult
 
-WELL = PingResult(
+CONNECTED = PingResult(
     replica="daily.1", node="n1", to_node="n2", address="240.0.2.7", port=80, seconds=0.0012
 )
-ILL = PingResult(
+FAILED = PingResult(
     replica="daily.1", node="n1", to_node="n3", address="240.0.3.7", port=80, problem="no answer"
 )
 
 
-def test_people_see_which_replica_does_not_answer():
-    """And where to look next: at its program, or at the tunnel."""
-    shown = [" ".join(line.split()) for line in ping.format_results([WELL, ILL]).splitlines()]
-    assert shown[1:] == [
+def test_shows_each_result_and_advice_for_a_failure():
+    lines = [
+        " ".join(line.split()) for line in ping.format_results([CONNECTED, FAILED]).splitlines()
+    ]
+    assert lines[1:] == [
         "daily.1 on n1 n2 240.0.2.7:80 1.2 ms",
         "daily.1 on n1 n3 240.0.3.7:80 no answer",
     ]
-    assert ping.to_finding([WELL], "shop/db").level == "ok"
-    found = ping.to_finding([WELL, ILL], "shop/db")
-    assert (found.level, found.advice) == ("problem", "edgectl net links n1")
-    refused = replace(ILL, problem=ping.REFUSED)
+    assert ping.to_finding([CONNECTED], "shop/db").level == "ok"
+    finding = ping.to_finding([CONNECTED, FAILED], "shop/db")
+    assert (finding.level, finding.advice) == ("problem", "edgectl net links n1")
+    refused = replace(FAILED, problem=ping.REFUSED)
     assert ping.to_finding([refused], "shop/db").advice == "edgectl logs shop/db"
 
 
-def test_what_could_not_be_tried_is_no_fault():
-    """A service with UDP ports alone works as well as others."""
+def test_untested_service_is_only_a_warning():
+    """A service with only UDP ports cannot be tested, but may work."""
     untried = PingResult(replica="daily.1", node="n1", problem=ping.NO_TARGETS)
     assert ping.to_finding([untried], "shop/db").level == "warning"
-    assert ping.to_finding([untried, ILL], "shop/db").level == "problem"
+    assert ping.to_finding([untried, FAILED], "shop/db").level == "problem"
 
 
-def test_each_device_is_tried_once():
-    """Whatever else runs there."""
+def test_picks_one_caller_on_each_device():
     rows = [
         ReplicaRow(
             deployment="shop",

@@ -1,4 +1,4 @@
-"""What people see of services."""
+"""The service list of `edgectl net`."""
 
 from edge.api.nodes import ReplicaRow
 from edge.ctl.net import services
@@ -13,7 +13,7 @@ BOTH = fleet(
 
 def replica(number=1, **changes):
     """Return a healthy replica of ``shop/db``."""
-    parts = {"node": f"n{number}", "site": "home", "state": "running", "healthy": True}
+    fields = {"node": f"n{number}", "site": "home", "state": "running", "healthy": True}
     name = f"db.{number}"
     return ReplicaRow(
         deployment="shop",
@@ -21,55 +21,50 @@ def replica(number=1, **changes):
         replica=name,
         slot=f"shop/{name}",
         revision=1,
-        **{**parts, **changes},
+        **{**fields, **changes},
     )
 
 
-def test_a_service_is_told_with_its_callers_and_devices():
-    """Who only says so on one side is none."""
+def test_lists_a_service_with_its_callers_and_devices():
+    """A caller counts only if the service accepts it too."""
     replicas = [replica(1), replica(2, healthy=False)]
-    (found,) = services.service_rows(BOTH, replicas)
-    assert (found.service, found.address) == ("shop/db", "241.126.82.38")
-    assert (found.ports, found.callers) == (("5432",), ("shop/*", "reports/daily"))
-    assert (found.healthy, found.replicas, found.nodes) == (1, 2, ("n1",))
+    (result,) = services.service_rows(BOTH, replicas)
+    assert (result.service, result.address) == ("shop/db", "241.126.82.38")
+    assert (result.ports, result.callers) == (("5432",), ("shop/*", "reports/daily"))
+    assert (result.healthy, result.replicas, result.nodes) == (1, 2, ("n1",))
 
 
-def test_a_replica_that_changes_hands_counts_once():
-    """Two devices may tell of it for a while."""
-    (found,) = services.service_rows(BOTH, [replica(1), replica(1, node="n2", term=2)])
-    assert (found.healthy, found.replicas, found.nodes) == (1, 1, ("n1", "n2"))
+def test_counts_a_moving_replica_once():
+    (result,) = services.service_rows(BOTH, [replica(1), replica(1, node="n2", term=2)])
+    assert (result.healthy, result.replicas, result.nodes) == (1, 1, ("n1", "n2"))
 
 
-def test_the_wide_table_leaves_nobody_out():
-    """The other one fits a terminal."""
+def test_wide_table_lists_all_callers():
     callers = tuple(f"d{number}/web" for number in range(9))
     accepting = {"serves": SQL, "accepts": callers}
     others = {each[:2]: {"web": {"calls": ("shop/db",)}} for each in callers}
-    found = services.service_rows(fleet(shop={"db": accepting}, **others), [replica()])
-    assert "all of shop, d0/web, d1/web and 7 more" in services.format_services(found)
-    wide = services.format_services(found, is_wide=True)
+    result = services.service_rows(fleet(shop={"db": accepting}, **others), [replica()])
+    assert "all of shop, d0/web, d1/web and 7 more" in services.format_services(result)
+    wide = services.format_services(result, is_wide=True)
     assert all(each in wide for each in ("NODES", "n1", *callers))
 
 
-def test_a_service_is_found_by_whatever_people_have_of_it():
-    """The address stands in logs of programs."""
-    (found,) = services.service_rows(BOTH, ())
-    words = ("", "shop", "db", "shop/db", found.address)
-    assert all(services.matches_name(found, each) for each in words)
-    assert not services.matches_name(found, "reports")
+def test_matches_a_service_by_name_part_or_address():
+    (result,) = services.service_rows(BOTH, ())
+    queries = ("", "shop", "db", "shop/db", result.address)
+    assert all(services.matches_name(result, each) for each in queries)
+    assert not services.matches_name(result, "reports")
 
 
-def test_a_name_without_a_service_is_answered_with_what_to_do():
-    """It may be a slip, or a workload that serves nothing."""
+def test_unknown_service_gives_a_hint():
     assert services.not_found_message(BOTH, "shop/bd").endswith("did you mean shop/db?")
     assert "add `serves = [ … ]`" in services.not_found_message(BOTH, "reports")
 
 
-def test_a_function_is_told_with_its_ports_of_the_lan():
-    """Whoever reaches them is a caller, too."""
+def test_lists_the_lan_ports_of_a_function():
     hook = {"run": POSTED, "ports": (Port(host=8096, container=8095),)}
-    (found,) = services.service_rows(fleet(shop={"hook": hook}), ())
-    assert (found.ports, found.lan) == (("8095",), ("8096",))
-    assert "all of shop; the LAN on 8096" in services.format_services([found])
-    (found,) = services.service_rows(fleet(shop={"hook": {"run": POSTED_BEFORE}}), ())
-    assert (found.callers, found.lan) == ((), ("8095",))
+    (result,) = services.service_rows(fleet(shop={"hook": hook}), ())
+    assert (result.ports, result.lan) == (("8095",), ("8096",))
+    assert "all of shop; the LAN on 8096" in services.format_services([result])
+    (result,) = services.service_rows(fleet(shop={"hook": {"run": POSTED_BEFORE}}), ())
+    assert (result.callers, result.lan) == ((), ("8095",))

@@ -41,9 +41,9 @@ def filled(kind: inspect.Type, path: str) -> object:
             return f"<{path}>" if isinstance(kind, inspect.StrType) else 1
 
 
-def marked(shape: object, path: str = "") -> object:
+def marked(python_type: object, path: str = "") -> object:
     """Return `filled` for a Python type."""
-    return filled(inspect.type_info(shape), path)
+    return filled(inspect.type_info(python_type), path)
 
 
 SOURCES = {
@@ -81,8 +81,7 @@ def markers(data: object) -> set[str]:
 
 
 @pytest.mark.parametrize("name", SOURCES)
-def test_no_secret_no_output_and_no_future_field_gets_through(name: str) -> None:
-    """The source has all of them."""
+def test_drops_secrets_container_output_and_unknown_fields(name: str) -> None:
     assert any(map(SENSITIVE.search, markers(SOURCES[name])))
     kept = markers(scrub.select(SOURCES[name], FILES[name]))
     assert set(filter(SENSITIVE.search, kept)) == set()
@@ -101,12 +100,12 @@ def test_no_secret_no_output_and_no_future_field_gets_through(name: str) -> None
         ("devices.json", {".bad.reason", ".replicas.reason", ".events.text"}),
     ],
 )
-def test_what_a_bug_report_needs_is_kept(name: str, useful: set[str]) -> None:
-    """An empty bundle would pass the other test."""
+def test_keeps_the_fields_that_a_bug_report_needs(name: str, useful: set[str]) -> None:
+    """An empty bundle would pass the previous test."""
     assert useful <= markers(scrub.select(SOURCES[name], FILES[name]))
 
 
-def test_a_workload_keeps_its_fields_and_their_types() -> None:
+def test_workload_keeps_its_fields_and_their_types() -> None:
     """Scripts read the bundle."""
     source = SOURCES["deployments.json"]
     selected = scrub.select(source, FILES["deployments.json"])
@@ -117,7 +116,7 @@ def test_a_workload_keeps_its_fields_and_their_types() -> None:
     assert after["env"] == after["files"] == {"name": scrub.REMOVED}
 
 
-def test_a_deployment_without_secrets_removes_no_word_from_messages() -> None:
-    """Each value that is not listed is also searched for in events."""
+def test_plain_deployment_adds_no_values_to_redact() -> None:
+    """Removed values are also redacted from event messages."""
     signed = msgspec.to_builtins({"web": builders.deployment()})
     assert scrub.removed_values(signed, FILES["deployments.json"]) == ()

@@ -1,4 +1,4 @@
-"""Every way to end has its number, and scripts may rely on it."""
+"""Exit codes, which scripts rely on."""
 
 import pytest
 
@@ -41,20 +41,17 @@ from edge.errors import (
         (RequestError(500, "broken", "x"), 1),
     ],
 )
-def test_an_error_ends_a_command_with_its_number(error, code):
-    """The numbers are the issue's."""
+def test_maps_each_error_to_its_exit_code(error, code):
     assert exits.exit_code_for(error) == code
 
 
-def test_help_explains_every_number():
-    """A person who sees `$? = 7` finds it."""
-    told = exits.help_epilog()
-    assert all(f"{code.value} {exits.DESCRIPTIONS[code]}" in told for code in ExitCode)
+def test_help_lists_every_exit_code():
+    epilog = exits.help_epilog()
+    assert all(f"{code.value} {exits.DESCRIPTIONS[code]}" in epilog for code in ExitCode)
 
 
-def test_an_address_that_was_just_typed_may_be_wrong():
-    """No device plays on without a hub that was never there."""
-    said = "check the address"
-    with pytest.raises(CommandExit, match=said) as caught, exits.hint_if_unreachable():
+def test_unreachable_new_address_suggests_checking_it():
+    hint = "check the address"
+    with pytest.raises(CommandExit, match=hint) as caught, exits.hint_if_unreachable():
         raise Unreachable("cannot reach https://127.0.0.1:9")
     assert caught.value.code is ExitCode.UNREACHABLE

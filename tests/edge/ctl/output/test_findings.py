@@ -1,16 +1,15 @@
-"""What was looked at, for people."""
+"""Formatting the results of diagnostic checks."""
 
 from edge.ctl.output import findings
 
 
-def test_advice_stands_under_what_it_is_for():
-    """Whoever reads on a phone sees the whole command."""
-    found = (
+def test_prints_advice_below_its_finding():
+    results = (
         findings.passed("broker", "answers"),
         findings.problem("hub", "does not answer", "start it"),
     )
-    assert findings.count_problems(found) == 1
-    assert findings.format_findings(found).split("\n") == [
+    assert findings.count_problems(results) == 1
+    assert findings.format_findings(results).split("\n") == [
         "✓ broker       answers",
         "✗ hub          does not answer",
         "               → start it",

@@ -1,4 +1,4 @@
-"""A picture drawn over itself, and a log of what is new."""
+"""Live progress: redrawn on a terminal, appended elsewhere."""
 
 import io
 
@@ -7,54 +7,49 @@ from edge.ctl.output import live
 from edge.ctl.output.live import LogView, TerminalView
 
 
-def drawn(*pictures, size=(80, 24)):
-    """Return what a terminal is sent for these pictures, one after the other."""
+def draw(*frames, size=(80, 24)):
+    """Return the terminal output for a sequence of frames."""
     out = io.StringIO()
     screen = TerminalView(out, lambda: size)
-    for each in pictures:
+    for each in frames:
         screen.show(each, ())
     return out.getvalue()
 
 
-def test_a_picture_is_drawn_over_the_one_before():
-    """As many lines up as were drawn; what is left of them is cleared."""
-    assert drawn(["a", "b"], ["c"]) == "\x1b[Ja\nb\n\x1b[2F\x1b[Jc\n"
+def test_draws_a_frame_over_the_previous_one():
+    assert draw(["a", "b"], ["c"]) == "\x1b[Ja\nb\n\x1b[2F\x1b[Jc\n"
 
 
-def test_a_line_is_cut_to_the_width():
-    """One that wraps would be drawn over by one line too few."""
-    assert drawn(["abcdefgh"], size=(6, 24)) == "\x1b[Jabcd…\n"
-    assert drawn(["abcde"], size=(6, 24)) == "\x1b[Jabcde\n"
+def test_truncates_a_line_to_the_width():
+    """A wrapped line would break the redraw."""
+    assert draw(["abcdefgh"], size=(6, 24)) == "\x1b[Jabcd…\n"
+    assert draw(["abcde"], size=(6, 24)) == "\x1b[Jabcde\n"
 
 
-def test_what_does_not_fit_is_counted():
-    """The screen never scrolls."""
-    assert drawn(["a", "b", "c", "d"], size=(80, 4)) == ("\x1b[Ja\nb\n  and 2 more lines\n")
+def test_counts_the_lines_that_do_not_fit():
+    assert draw(["a", "b", "c", "d"], size=(80, 4)) == ("\x1b[Ja\nb\n  and 2 more lines\n")
     assert list(live.fit_lines(["a", "b"], 0)) == ["a", "  and 1 more lines"]
 
 
-def test_what_others_wrote_moves_no_cursor():
-    """A device's reason may hold anything."""
-    assert drawn(["x\x1b[2J"]) == f"\x1b[Jx{text_utils.REPLACEMENT_CHARACTER}[2J\n"
+def test_replaces_control_characters():
+    assert draw(["x\x1b[2J"]) == f"\x1b[Jx{text_utils.REPLACEMENT_CHARACTER}[2J\n"
 
 
-def test_a_log_says_what_is_new():
-    """A line that stays is said once, one that comes again is said again."""
-    told: list[str] = []
-    log = LogView(told.append)
+def test_log_prints_only_new_lines():
+    printed: list[str] = []
+    log = LogView(printed.append)
     log.show((), ["a", "b"])
     log.show((), ["a", "c"])
     log.show((), ["b"])
-    assert told == ["  a", "  b", "  c", "  b"]
+    assert printed == ["  a", "  b", "  c", "  b"]
     assert not log.is_live
 
 
-def test_without_a_terminal_it_is_a_log():
-    """Under pytest nobody is at a terminal."""
+def test_uses_a_log_without_a_terminal():
     assert isinstance(live.create_view(), LogView)
 
 
-def test_a_log_does_not_compare_each_line_with_all_others():
+def test_log_finds_new_lines_in_linear_time():
     """A deploy to ten thousand devices has ten thousand lines."""
     compared = []
 

@@ -1,4 +1,4 @@
-"""What a simulated world leaves to tell, as text and as JSON."""
+"""The result of a simulation, as text and as JSON."""
 
 import json
 
@@ -11,13 +11,13 @@ from edge.sim.scenario.scenario import Scenario
 
 
 def workload(**fields):
-    """A workload that moves."""
+    """Return a workload that can fail over."""
     given = {"replicas": 1, "failover": "available"} | fields
     return model.Workload(name="web", image=fleet.fake_image("web:1"), **given)
 
 
-def world(*faults, devices=3, seconds=30.0, **fields):
-    """A site with one deployment, and what goes wrong with it."""
+def scenario(*faults, devices=3, seconds=30.0, **fields):
+    """Return a scenario with one site, one deployment and these faults."""
     return Scenario(
         seed=7,
         sites={"a": devices},
@@ -27,14 +27,15 @@ def world(*faults, devices=3, seconds=30.0, **fields):
     )
 
 
-def test_a_lost_device_is_told_from_its_loss_to_the_answer_elsewhere():
-    """With seconds that count from second 0."""
-    story = playback.run_simulation(world(SimFault(kind="kill", at=WARMUP_SECONDS + 10, node="n1")))
-    kinds = [each.kind for each in story.timeline if each.kind != "moved"]
+def test_timeline_shows_a_failover_from_kill_to_recovery():
+    result = playback.run_simulation(
+        scenario(SimFault(kind="kill", at=WARMUP_SECONDS + 10, node="n1"))
+    )
+    kinds = [each.kind for each in result.timeline if each.kind != "moved"]
     assert kinds[:3] == ["runs", "kill", "ended"]
     assert kinds[-3:] == ["takeover", "started", "answers"]
-    assert [each.at for each in story.timeline if each.kind == "kill"] == [10.0]
-    (replica,) = story.replicas
+    assert [each.at for each in result.timeline if each.kind == "kill"] == [10.0]
+    (replica,) = result.replicas
     assert (replica.replica, replica.takeovers, replica.term) == ("shop/web.1", 1, 2)
     ((began, ended),) = replica.gaps
     assert began == 10.0
@@ -42,31 +43,28 @@ def test_a_lost_device_is_told_from_its_loss_to_the_answer_elsewhere():
     assert replica.doubled_seconds == 0.0
 
 
-def test_the_same_question_has_the_same_answer():
-    """To the last datagram, in pieces or at once."""
-    asked = world(SimFault(kind="kill", at=WARMUP_SECONDS + 1, node="n1"), seconds=5.0)
-    heard: list[float] = []
-    assert playback.run_simulation(asked) == playback.run_simulation(asked, heard.append)
-    assert sum(heard) == asked.duration
+def test_result_is_deterministic_with_or_without_progress_ticks():
+    failure = scenario(SimFault(kind="kill", at=WARMUP_SECONDS + 1, node="n1"), seconds=5.0)
+    ticks: list[float] = []
+    assert playback.run_simulation(failure) == playback.run_simulation(failure, ticks.append)
+    assert sum(ticks) == failure.duration
 
 
-def test_nothing_is_told_of_a_quiet_fleet():
-    """But who runs what."""
-    story = playback.run_simulation(world(seconds=5.0))
-    assert [each.kind for each in story.timeline] == ["runs"]
-    assert story.replicas[0].gaps == ()
+def test_timeline_without_faults_shows_only_the_initial_state():
+    result = playback.run_simulation(scenario(seconds=5.0))
+    assert [each.kind for each in result.timeline] == ["runs"]
+    assert result.replicas[0].gaps == ()
 
 
-def test_what_no_device_is_for_is_named():
-    """`every` with a label nobody wears."""
-    story = playback.run_simulation(
-        world(every="role=sensor", replicas=0, failover="none", seconds=5.0)
+def test_reports_a_workload_that_matches_no_device():
+    result = playback.run_simulation(
+        scenario(every="role=sensor", replicas=0, failover="none", seconds=5.0)
     )
-    assert story.unmatched == ("shop/web",)
-    assert "shop/web: no device matches" in playback.format_result(story)
+    assert result.unmatched == ("shop/web",)
+    assert "shop/web: no device matches" in playback.format_result(result)
 
 
-STORY = SimulationResult(
+RESULT = SimulationResult(
     seed=1,
     seconds=60.0,
     devices={"a": 2},
@@ -97,21 +95,19 @@ STORY = SimulationResult(
 )
 
 
-def test_people_read_lines_and_a_table():
-    """Noise is left out, and why a device is dead is not said twice."""
-    told = playback.format_result(STORY).split("\n")
-    assert told[0] == "    0.000 s  n1      runs      shop/web.1 (term 1)"
-    assert told[1].endswith("shop/web.1: taken over in term 2: n1 is dead")
-    assert told[-2].split() == [
+def test_text_has_a_filtered_timeline_and_a_table():
+    lines = playback.format_result(RESULT).split("\n")
+    assert lines[0] == "    0.000 s  n1      runs      shop/web.1 (term 1)"
+    assert lines[1].endswith("shop/web.1: taken over in term 2: n1 is dead")
+    assert lines[-2].split() == [
         "REPLICA", "FINAL", "NODE", "DOWNTIME", "TAKEOVERS", "RAN", "TWICE",
     ]  # fmt: skip
-    assert "none: n2: waiting for the lease" in told[-1]
-    assert "2.5 s + 10.0 s" in told[-1]
-    assert told[-1].endswith("0.2 s")
+    assert "none: n2: waiting for the lease" in lines[-1]
+    assert "2.5 s + 10.0 s" in lines[-1]
+    assert lines[-1].endswith("0.2 s")
 
 
-def test_programs_read_all_of_it():
-    """Every line, with numbers."""
-    read = json.loads(tables.to_json(STORY))
+def test_json_has_every_event():
+    read = json.loads(tables.to_json(RESULT))
     assert [each["kind"] for each in read["timeline"]] == ["runs", "alive", "takeover"]
     assert read["replicas"][0]["gaps"] == [[10.0, 12.5], [50.0, 60.0]]

@@ -1,12 +1,11 @@
-"""Progress without a terminal is a line for each kind of step."""
+"""Progress output without a terminal."""
 
 import pytest
 
 from edge.ctl.output import progress_bar
 
 
-def test_a_script_sees_each_kind_of_step_once(capsys: pytest.CaptureFixture[str]) -> None:
-    """Two hundred packages are one line of a log."""
+def test_prints_each_kind_of_step_once(capsys: pytest.CaptureFixture[str]) -> None:
     with progress_bar.show_progress("building") as report:
         report("unpacking bash", 0.1)
         report("unpacking zsh", 0.2)

@@ -1,4 +1,4 @@
-"""Nothing that was planted comes through."""
+"""Redacting secrets from messages and structured data."""
 
 import json
 
@@ -14,7 +14,7 @@ PLANTED = "hunter2"
 
 
 @pytest.mark.parametrize(
-    "said",
+    "message",
     [
         "password=hunter2",
         "DB_PASSWORD: 'hunter2 and more'",
@@ -33,15 +33,14 @@ PLANTED = "hunter2"
         "a token: eyJhunter2.eyJhunter2.hunter2",
     ],
 )
-def test_what_looks_like_a_secret_goes(said: str) -> None:
-    """Wherever it stands."""
-    assert PLANTED not in scrub.redact(said)
-    assert PLANTED not in json.dumps(scrub.select({"a": [said]}, {"a": scrub.keep}))
-    assert REMOVED in scrub.redact(said)
+def test_redacts_text_that_looks_like_a_secret(message: str) -> None:
+    assert PLANTED not in scrub.redact(message)
+    assert PLANTED not in json.dumps(scrub.select({"a": [message]}, {"a": scrub.keep}))
+    assert REMOVED in scrub.redact(message)
 
 
 @pytest.mark.parametrize(
-    "said",
+    "message",
     [
         "n1 is dead, and nobody else runs web/web.1",
         "secret web/token is sealed for no device",
@@ -50,13 +49,12 @@ def test_what_looks_like_a_secret_goes(said: str) -> None:
         "initializing source docker://r.example:5000/web@sha256:ab: not found",
     ],
 )
-def test_other_sentences_stay(said: str) -> None:
-    """Or the report would help nobody."""
-    assert scrub.redact(said) == said
+def test_keeps_ordinary_messages(message: str) -> None:
+    assert scrub.redact(message) == message
 
 
-def test_a_deployment_keeps_its_shape_and_none_of_its_values() -> None:
-    """Nobody knows which value or argument is a password."""
+def test_workload_keeps_its_structure_but_not_its_values() -> None:
+    """Any value or argument may be a password."""
     workload = builders.workload(
         env={"GREETING": PLANTED},
         command=("serve", f"-p{PLANTED}"),
@@ -70,8 +68,8 @@ def test_a_deployment_keeps_its_shape_and_none_of_its_values() -> None:
     assert selected["health"]["http"] == f"http://:80/{REMOVED}"
 
 
-def test_a_message_does_not_quote_what_was_removed_elsewhere() -> None:
-    """A command written as one word comes back in the reason why it cannot start."""
+def test_redacts_removed_values_from_messages() -> None:
+    """The reason why a command cannot start may quote it."""
     command = f"mysql -p{PLANTED}"
     workload = builders.workload("database", command=(command,), env={"A": "database"})
     quoted = scrub.removed_values(msgspec.to_builtins(workload), bundle_fields.WORKLOAD)
@@ -80,13 +78,13 @@ def test_a_message_does_not_quote_what_was_removed_elsewhere() -> None:
 
 
 @pytest.mark.parametrize("rule", [scrub.keep, scrub.MessageRule(), {"name": scrub.keep}])
-def test_a_field_that_grew_into_an_object_is_removed(rule: scrub.Rule) -> None:
-    """A newer device may send more under a name that is allowed."""
+def test_removes_a_field_that_became_an_object(rule: scrub.Rule) -> None:
+    """A newer device may send more under an allowed name."""
     assert PLANTED not in json.dumps(scrub.select([{"output": PLANTED}], rule))
 
 
-def test_a_label_that_is_named_like_a_secret_is_removed() -> None:
-    """Labels are filled into variables."""
+def test_removes_a_label_named_like_a_secret() -> None:
+    """Labels can be substituted into environment variables."""
     labels = {"api-token": PLANTED, "role": "till"}
     expected = {"api-token": REMOVED, "role": "till"}
     assert scrub.select(labels, bundle_fields.PLAIN_MAPPING) == expected

@@ -1,4 +1,4 @@
-"""What is printed: shapes that programs rely on, tables that people read."""
+"""Tables for people, and JSON with a stable schema."""
 
 import json
 
@@ -36,8 +36,7 @@ REPLICA = ReplicaRow(
 )
 
 
-def test_ps_has_exactly_the_promised_fields():
-    """The issue fixes them."""
+def test_ps_has_exactly_the_released_fields():
     assert list(tables.replica_data(REPLICA)) == [
         "deployment",
         "workload",
@@ -52,8 +51,7 @@ def test_ps_has_exactly_the_promised_fields():
     ]
 
 
-def test_get_nodes_has_exactly_the_promised_fields():
-    """The issue fixes them."""
+def test_get_nodes_has_exactly_the_released_fields():
     assert list(tables.pick_fields(NODE, tables.NODE_FIELDS)) == [
         "name",
         "id",
@@ -66,36 +64,31 @@ def test_get_nodes_has_exactly_the_promised_fields():
     ]
 
 
-def test_json_is_json():
-    """Read back by anyone."""
+def test_to_json_is_valid_json():
     text = tables.to_json([tables.pick_fields(NODE, tables.NODE_FIELDS)])
     assert json.loads(text)[0]["labels"] == {"role": "sensor"}
 
 
-def test_a_line_of_json_is_one_line():
-    """A program reads one after the other."""
+def test_json_line_escapes_newlines():
     assert tables.to_json_line({"a": "x\ny"}) == '{"a":"x\\ny"}'
 
 
-def test_columns_stand_under_their_titles():
-    """An empty cell is a dash, so that columns can be cut."""
+def test_aligns_columns_and_fills_empty_cells():
+    """The dash lets scripts split a line on whitespace."""
     text = tables.format_table(("A", "LONG"), [("xxx", "1"), ("", "22")])
     assert text.splitlines() == ["A    LONG", "xxx  1", "-    22"]
 
 
-def test_an_empty_list_is_its_titles():
-    """Nobody wonders whether it worked."""
+def test_empty_table_has_its_header():
     assert tables.format_table(("A", "B"), []) == "A  B"
 
 
-def test_devices_are_listed_with_what_they_hold():
-    """One line each."""
+def test_formats_a_device_row():
     line = tables.format_nodes([NODE], a.NOW).splitlines()[1].split()
     assert line == ["n1", "ready", "home", "role=sensor", "web:2", "1m", "10.0.0.1"]
 
 
-def test_a_state_says_why_where_there_is_a_reason():
-    """`offline` alone sends nobody to the right place."""
+def test_device_row_shows_its_reason_or_disk_warning():
     row = msgspec.structs.replace(NODE, state="offline", reason="n2: silent for 9 s")
     assert tables.format_nodes([row], a.NOW).endswith("10.0.0.1  n2: silent for 9 s")
     full = FactsRow(architecture="arm64", memory=1, cpus=1, disk_total=10 * 2**30)
@@ -103,17 +96,15 @@ def test_a_state_says_why_where_there_is_a_reason():
     assert "its disk is full (0 MiB free)" in tables.format_nodes([row], a.NOW)
 
 
-def test_a_term_is_shown_where_work_changed_hands():
-    """A second term is news, and the fencing token of what is strict."""
+def test_shows_the_term_column_after_a_failover():
     moved = msgspec.structs.replace(REPLICA, term=3)
     titles, line = tables.format_replicas([moved], a.NOW).splitlines()
     assert titles.split()[:4] == ["REPLICA", "REVISION", "TERM", "NODE"]
     assert line.split()[:4] == ["web/web.1", "2", "3", "n1"]
 
 
-def test_a_healthy_replica_is_called_so():
-    """And an ill one says why."""
-    ill = ReplicaRow(
+def test_replica_row_shows_healthy_or_its_reason():
+    unhealthy = ReplicaRow(
         deployment="web",
         workload="web",
         replica="web.2",
@@ -124,7 +115,7 @@ def test_a_healthy_replica_is_called_so():
         healthy=False,
         reason="exit code 1",
     )
-    first, second = tables.format_replicas([REPLICA, ill], a.NOW).splitlines()[1:]
+    first, second = tables.format_replicas([REPLICA, unhealthy], a.NOW).splitlines()[1:]
     assert first.split() == ["web/web.1", "2", "n1", "home", "healthy", "2h", "10.0.0.1"]
     assert second.endswith("exit code 1")
 
@@ -132,13 +123,12 @@ def test_a_healthy_replica_is_called_so():
 @pytest.mark.parametrize(
     ("at", "text"), [(0.0, ""), (99.5, "0s"), (41, "59s"), (40, "1m"), (200, "0s"), (-1e6, "11d")]
 )
-def test_an_age_is_in_its_largest_unit(at, text):
-    """A clock that is ahead is no negative age."""
+def test_formats_an_age_in_its_largest_unit(at, text):
+    """A time in the future gives 0s."""
     assert tables.format_age(at, 100.0) == text
 
 
-def test_an_event_is_one_line():
-    """When, what, about whom, why."""
+def test_formats_an_event_on_one_line():
     event = Event(id=1, at=0.0, kind="refused", subject="member", text="forged")
     assert tables.format_event(event).split() == [
         "1970-01-01",
@@ -149,8 +139,7 @@ def test_an_event_is_one_line():
     ]
 
 
-def test_more_columns_tell_version_and_hardware():
-    """`-o wide`: what an upgrade left behind is found by its version."""
+def test_wide_output_adds_columns():
     row = msgspec.structs.replace(NODE, version="0.2.0", reason="why")
     titles, line = tables.format_nodes([row], a.NOW, is_wide=True).splitlines()
     assert titles.split()[-3:] == ["VERSION", "HARDWARE", "ID"]

@@ -1,11 +1,10 @@
-"""Programs and people are each told where they listen."""
+"""Data goes to stdout and messages to stderr."""
 
 from edge import text_utils
 from edge.ctl.output import terminal
 
 
-def test_data_and_sentences_go_their_own_ways(capsys):
-    """Programs read stdout, people stderr."""
+def test_prints_data_to_stdout_and_one_line_messages_to_stderr(capsys):
     terminal.print_data("a\nb")
     terminal.print_message("c\nd")
     captured = capsys.readouterr()
@@ -13,7 +12,6 @@ def test_data_and_sentences_go_their_own_ways(capsys):
     assert captured.err == f"c{text_utils.REPLACEMENT_CHARACTER}d\n"
 
 
-def test_a_table_for_people_keeps_its_lines(capsys):
-    """Ours has several; what others wrote is a sentence, on one."""
+def test_print_lines_keeps_newlines(capsys):
     terminal.print_lines("a\nb")
     assert capsys.readouterr().err == "a\nb\n"

@@ -1,4 +1,4 @@
-"""What is written is read again as the same."""
+"""Writing TOML."""
 
 import tomli
 from hypothesis import given
@@ -15,13 +15,11 @@ VALUES = st.recursive(
 
 
 @given(st.dictionaries(TEXTS, VALUES))
-def test_a_table_is_the_same_table(table):
-    """Whatever is in it, and however long its lines get."""
+def test_table_round_trips(table):
     assert tomli.loads("\n".join(toml.table_lines(table))) == table
 
 
-def test_a_manifest_has_a_header_for_each_workload():
-    """As people write them."""
+def test_manifest_has_a_header_for_each_workload():
     content = {"name": "a", "rollout": {"b": 1}, "workload": {"web": {"c": True}}}
     assert toml.format_manifest(content) == (
         'name = "a"\n\n[workload.web]\nc = true\n\n[rollout]\nb = 1\n'

@@ -1,4 +1,4 @@
-"""Files go out as they are, and a stranger's come in below one name."""
+"""Packing local files, and safely unpacking untrusted archives."""
 
 import io
 import os
@@ -12,148 +12,138 @@ from edge.ctl.remote import archive
 from edge.errors import ConfigError, WireError
 
 
-class Pieces:
-    """A stream whose other end is the same machine."""
+class LoopbackStream:
+    """A stream that returns what was sent to it."""
 
     def __init__(self, content=b""):
-        """Hold what an archive has."""
         self.waiting = deque([content] if content else [])
 
     def send(self, content):
-        """Keep a piece."""
         self.waiting.append(content)
 
     def take(self):
-        """Return the oldest one."""
         return self.waiting.popleft() if self.waiting else None
 
 
 def packed(*members):
-    """Return an archive that somebody made by hand."""
-    held = io.BytesIO()
-    with tarfile.open(fileobj=held, mode="w") as made:
-        for name, kind, leads in members:
+    """Return a stream with a hand-made archive."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as tar:
+        for name, kind, link_target in members:
             member = tarfile.TarInfo(name)
-            member.type, member.linkname, member.mode = kind, leads, 0o755
+            member.type, member.linkname, member.mode = kind, link_target, 0o755
             content = b"new" if kind == tarfile.REGTYPE else b""
             member.size = len(content)
-            made.addfile(member, io.BytesIO(content))
-    return Pieces(held.getvalue())
+            tar.addfile(member, io.BytesIO(content))
+    return LoopbackStream(buffer.getvalue())
 
 
-def unpack(pieces, target):
-    """Return what was left out."""
-    return list(archive.unpack(pieces, target))
+def unpack(stream, target):
+    """Unpack a stream and return the messages for skipped entries."""
+    return list(archive.unpack(stream, target))
 
 
-def test_a_folder_comes_out_as_it_went_in(tmp_path):
-    """With odd names, links and rights."""
+def test_folder_round_trips_with_odd_names_links_and_modes(tmp_path):
     source, names = tmp_path / "a", ("ü ' $(id)", "\n", "-rf", ":")
     (source / "deep" / "er").mkdir(parents=True)
     for name in names:
         (source / "deep" / name).write_bytes(os.urandom(70_000))
     (source / "run").touch(mode=0o750)
     (source / "link").symlink_to("deep/er")
-    pieces = Pieces()
-    archive.pack(source, "b", pieces)
-    assert unpack(pieces, tmp_path / "b") == []
+    stream = LoopbackStream()
+    archive.pack(source, "b", stream)
+    assert unpack(stream, tmp_path / "b") == []
     for name in names:
-        found = (tmp_path / "b" / "deep" / name).read_bytes()
-        assert found == (source / "deep" / name).read_bytes()
+        actual = (tmp_path / "b" / "deep" / name).read_bytes()
+        assert actual == (source / "deep" / name).read_bytes()
     assert (tmp_path / "b" / "run").stat().st_mode & 0o777 == 0o750
     assert (tmp_path / "b" / "link").readlink() == Path("deep/er")
 
 
-def test_a_file_gets_the_name_that_was_asked_for(tmp_path):
-    """And replaces what had it."""
+def test_file_replaces_the_target_under_its_name(tmp_path):
     (tmp_path / "new").write_text("old")
     unpack(packed(("hosts", tarfile.REGTYPE, "")), tmp_path / "new")
     assert (tmp_path / "new").read_text() == "new"
     assert [each.name for each in tmp_path.iterdir()] == ["new"]
 
 
-@pytest.mark.parametrize("leads", ["/etc/passwd", "../up", "a/../../up", "b/../../.."])
-def test_links_that_lead_out_are_left_out(tmp_path, leads):
-    """And told, for somebody may miss them."""
-    pieces = packed(("a", tarfile.DIRTYPE, ""), ("a/b", tarfile.SYMTYPE, leads))
-    assert "outside the copy" in unpack(pieces, tmp_path / "a")[0]
+@pytest.mark.parametrize("link_target", ["/etc/passwd", "../up", "a/../../up", "b/../../.."])
+def test_skips_a_symlink_that_points_outside(tmp_path, link_target):
+    stream = packed(("a", tarfile.DIRTYPE, ""), ("a/b", tarfile.SYMTYPE, link_target))
+    assert "outside the copy" in unpack(stream, tmp_path / "a")[0]
     assert list((tmp_path / "a").iterdir()) == []
 
 
-def test_nothing_is_written_through_a_link(tmp_path):
-    """Several that stay inside may lead out together."""
+def test_never_writes_through_a_symlink(tmp_path):
+    """Several symlinks that each stay inside can lead outside together."""
     (tmp_path / "safe").mkdir()
-    pieces = packed(
+    stream = packed(
         ("a", tarfile.DIRTYPE, ""), ("a/s", tarfile.SYMTYPE, "."), ("a/s/file", tarfile.REGTYPE, "")
     )
     with pytest.raises(WireError, match="contains a symlink"):
-        unpack(pieces, tmp_path / "safe")
+        unpack(stream, tmp_path / "safe")
 
 
 @pytest.mark.parametrize("name", ["../up", "a/../../up", "a/../.."])
-def test_names_that_lead_out_are_refused(tmp_path, name):
-    """Whoever made such an archive wants something else than a copy."""
+def test_rejects_a_path_outside_the_target(tmp_path, name):
     with pytest.raises(WireError, match="outside the target"):
         unpack(packed((name, tarfile.REGTYPE, "")), tmp_path / "a")
 
 
-def test_devices_do_not_travel(tmp_path):
-    """Neither way."""
+def test_skips_special_files_in_both_directions(tmp_path):
     source = tmp_path / "a"
     source.mkdir()
     os.mkfifo(source / "pipe")
-    pieces = Pieces()
-    archive.pack(source, "a", pieces)
-    assert unpack(pieces, tmp_path / "b") == []
-    found = packed(("a", tarfile.DIRTYPE, ""), ("a/null", tarfile.CHRTYPE, ""))
-    assert "not a regular file" in unpack(found, tmp_path / "c")[0]
+    stream = LoopbackStream()
+    archive.pack(source, "a", stream)
+    assert unpack(stream, tmp_path / "b") == []
+    actual = packed(("a", tarfile.DIRTYPE, ""), ("a/null", tarfile.CHRTYPE, ""))
+    assert "not a regular file" in unpack(actual, tmp_path / "c")[0]
 
 
-def test_half_an_archive_leaves_no_half_file(tmp_path):
-    """The line broke."""
-    pieces = Pieces()
+def test_truncated_archive_leaves_no_partial_file(tmp_path):
+    stream = LoopbackStream()
     (tmp_path / "a").write_bytes(os.urandom(100_000))
-    archive.pack(tmp_path / "a", "a", pieces)
-    pieces.waiting = deque(list(pieces.waiting)[:2])
+    archive.pack(tmp_path / "a", "a", stream)
+    stream.waiting = deque(list(stream.waiting)[:2])
     with pytest.raises((WireError, ConfigError)):
-        unpack(pieces, tmp_path / "b")
+        unpack(stream, tmp_path / "b")
     assert [each.name for each in tmp_path.iterdir()] == ["a"]
 
 
-def test_what_is_not_there_cannot_be_copied(tmp_path):
-    """The path is named."""
+def test_reports_a_missing_source(tmp_path):
     with pytest.raises(ConfigError, match="no such file"):
-        archive.pack(tmp_path / "x", "x", Pieces())
+        archive.pack(tmp_path / "x", "x", LoopbackStream())
 
 
 @pytest.mark.parametrize("destination", ["d/up/../private.txt", "../a/private.txt"])
-def test_a_link_that_only_seems_to_stay_inside_is_left_out(tmp_path, destination):
-    """It leaves through another link, or by the name the folder had on the device."""
-    pieces = packed(
+def test_skips_a_symlink_that_escapes_indirectly(tmp_path, destination):
+    """It escapes through another link, or by the folder's name on the device."""
+    stream = packed(
         ("a", tarfile.DIRTYPE, ""),
         ("a/d", tarfile.DIRTYPE, ""),
         ("a/d/up", tarfile.SYMTYPE, ".."),
         ("a/notes", tarfile.SYMTYPE, destination),
     )
-    (left_out,) = unpack(pieces, tmp_path / "saved")
+    (left_out,) = unpack(stream, tmp_path / "saved")
     assert left_out.startswith("a/notes")
     assert not (tmp_path / "saved/notes").is_symlink()
     assert (tmp_path / "saved/d/up").resolve() == tmp_path / "saved"
 
 
-def test_a_hard_link_copies_only_a_file_of_the_copy(tmp_path):
-    """A symlink in the target folder must not bring a local file's content in."""
+def test_hard_link_copies_only_a_file_from_the_archive(tmp_path):
+    """A symlink in the target folder must not bring in a local file's content."""
     saved = tmp_path / "saved"
     saved.mkdir()
     (tmp_path / "private.txt").write_text("private")
     (saved / "notes").symlink_to("../private.txt")
-    pieces = packed(
+    stream = packed(
         ("a", tarfile.DIRTYPE, ""),
         ("a/file", tarfile.REGTYPE, ""),
         ("a/twin", tarfile.LNKTYPE, "a/file"),
         ("a/stolen", tarfile.LNKTYPE, "a/notes"),
     )
-    (left_out,) = unpack(pieces, saved)
+    (left_out,) = unpack(stream, saved)
     assert left_out.startswith("a/stolen")
     assert not (saved / "stolen").exists()
     assert (saved / "twin").read_text() == "new"

@@ -1,4 +1,4 @@
-"""Which devices a report asks when nobody names any."""
+"""Which devices are queried when none is named."""
 
 from edge.api.nodes import NodeRow
 from edge.ctl.remote import fanout
@@ -10,8 +10,7 @@ def node(name: str, state: str, *, reporting: bool = True) -> NodeRow:
     return NodeRow(name=name, state=state, reporting=reporting, **fields)
 
 
-def test_the_unwell_that_can_be_heard_come_first():
-    """The report is about them; who cannot answer takes no place."""
+def test_orders_unhealthy_online_devices_first_and_omits_revoked_ones():
     rows = (
         node("n1", "ready"),
         node("n2", "offline", reporting=False),

@@ -1,4 +1,4 @@
-"""Which replicas a name stands for."""
+"""Resolving a name to replicas."""
 
 import pytest
 
@@ -45,27 +45,24 @@ ROWS = (
         ("reader@n2", ["shop/reader@n2"]),
     ],
 )
-def test_a_name_stands_for_replicas(text, slots):
-    """By all names that `edgectl ps` shows."""
+def test_resolves_each_form_of_name(text, slots):
     assert [each.slot for each in targets.matching_replicas(ROWS, text)] == slots
 
 
 @pytest.mark.parametrize("text", ["", "lost", "web.9", "Web", "n1"])
-def test_a_name_that_nobody_has_is_not_found(text):
-    """What has no place runs nowhere."""
-    with pytest.raises(CommandExit) as ended:
+def test_unknown_or_unscheduled_replica_is_not_found(text):
+    with pytest.raises(CommandExit) as caught:
         targets.matching_replicas(ROWS, text)
-    assert ended.value.code is ExitCode.NOT_FOUND
+    assert caught.value.code is ExitCode.NOT_FOUND
 
 
-def test_one_that_works_is_taken_where_several_do_the_same():
-    """Unless one is named."""
+def test_prefers_a_healthy_replica_unless_one_is_named():
     assert targets.pick_replica(ROWS, "web").slot == "web/web.2"
     assert targets.pick_replica(ROWS, "web.1").slot == "web/web.1"
 
 
-def test_nobody_guesses_between_different_workloads():
-    """A command in the wrong one may do harm."""
-    with pytest.raises(CommandExit, match="shop/till") as ended:
+def test_rejects_a_name_that_matches_several_workloads():
+    """A command in the wrong workload may do harm."""
+    with pytest.raises(CommandExit, match="shop/till") as caught:
         targets.pick_replica(ROWS, "shop")
-    assert ended.value.code is ExitCode.USAGE
+    assert caught.value.code is ExitCode.USAGE
