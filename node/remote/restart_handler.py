@@ -1,8 +1,7 @@
 """Handles ``restart``: stops a container and waits for the daemon to start it.
 
-The reconcile loop notices the exit and starts the container as after any other, with
-its lease, its secrets and its neighbours' permit. So a restart needs no logic of its
-own.
+The reconcile loop notices the exit and starts the container as after any other exit, with its
+lease, its secrets and its neighbours' update permit. So a restart needs no logic of its own.
 """
 
 import asyncio
@@ -32,8 +31,7 @@ async def serve(call: RemoteCall, _stream: CallStream) -> None:
                 await asyncio.sleep(POLL_INTERVAL)
     except TimeoutError as error:
         why = stop_error or _state(context, before)
-        problem = f"cannot confirm that {before.slot} restarted: {why}"
-        raise RuntimeFailure(problem) from error
+        raise RuntimeFailure(f"cannot confirm that {before.slot} restarted: {why}") from error
 
 
 async def _stop(call: RemoteCall) -> str:

@@ -33,14 +33,11 @@ def list_contexts(opts: GlobalOptions) -> None:
         {"name": name, "current": name == stored.current, "fleet": each.fleet, "hub": each.hub}
         for name, each in sorted(stored.contexts.items())
     ]
-    if opts.is_json:
-        terminal.print_data(opts.format_data(rows))
-        return
     lines = (
         ("*" if name == stored.current else "", name, each.fleet, each.hub)
         for name, each in sorted(stored.contexts.items())
     )
-    terminal.print_data(tables.format_table(("", "NAME", "FLEET", "HUB"), lines))
+    opts.print_table(rows, ("", "NAME", "FLEET", "HUB"), lines)
 
 
 @context.command()
@@ -70,12 +67,9 @@ def show(opts: GlobalOptions) -> None:
         "insecure_registries": current.insecure_registries,
         "folder": str(folder),
     }
-    if opts.is_json:
-        terminal.print_data(opts.format_data(row))
-        return
-    for key, value in row.items():
-        text = ", ".join(value) if isinstance(value, tuple) else value
-        terminal.print_data(f"{key:20} {text or tables.EMPTY_CELL}")
+    texts = {**row, "insecure_registries": ", ".join(current.insecure_registries)}
+    lines = (f"{key:20} {text or tables.EMPTY_CELL}" for key, text in texts.items())
+    opts.print_result(row, "\n".join(lines))
 
 
 @context.command()

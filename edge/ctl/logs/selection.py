@@ -29,8 +29,7 @@ def find_targets(
         selected = {row.name for row in _labelled(nodes(), selector)}
         replicas = [row for row in replicas if row.node in selected]
         if not selected:
-            problem = "cannot find a device with these labels"
-            raise not_found(f"{problem}; see `edgectl get nodes`")
+            raise not_found("cannot find a device with these labels; see `edgectl get nodes`")
     if name:
         matches = _named(name, replicas, nodes)
     else:
@@ -55,7 +54,7 @@ def _named(
 def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeRow]:
     from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
-    plain_labels = {key: word for key, word in labels.items() if key not in BUILTIN_SELECTORS}
+    plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTORS}
     matches = (
         row
         for row in rows
