@@ -1,6 +1,5 @@
 """Build a disk image from a recipe, with its checksum, package list and SBOM."""
 
-import hashlib
 import os
 import shutil
 from collections.abc import Iterator
@@ -103,9 +102,8 @@ def write_image(
             assemble(parts, card, part, report)
     sidecars = {PACKAGES_SUFFIX: parts.packages, SBOM_SUFFIX: parts.sbom}
     for suffix, source in sidecars.items():
-        with compression.atomic_output(
-            sidecar_path(output, suffix), compression.PUBLIC_MODE
-        ) as part:
+        path = sidecar_path(output, suffix)
+        with compression.atomic_output(path, compression.PUBLIC_MODE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
     return BuildResult(
@@ -118,8 +116,7 @@ def write_image(
 
 def write_checksum(image: Path) -> str:
     """Write ``IMAGE.sha256`` in the format of sha256sum; return the digest."""
-    with image.open("rb") as file:
-        digest = hashlib.file_digest(file, "sha256").hexdigest()
+    digest = tools.sha256_file(image)
     text = f"{digest}  {image.name}\n"
     files.write(sidecar_path(image, CHECKSUM_SUFFIX), text.encode(), mode=compression.PUBLIC_MODE)
     return digest

@@ -36,15 +36,13 @@ def read_partition_table(image: Path) -> PartitionTable:
     try:
         table = gpt.parse(tools.run_command("sfdisk", "--json", image))
     except ImageError as error:
-        problem = f"cannot use {image}: it is not a Tutti image ({error})"
-        raise ImageError(problem) from error
+        raise ImageError(f"cannot use {image}: it is not a Tutti image ({error})") from error
     names = {each.name for each in table.partitions}
     if gpt.ROOT_A_NAME not in names:
         problem = f"it has no partition {gpt.ROOT_A_NAME}"
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
     if gpt.CARD_NAME not in names:
-        problem = f"it has no partition {gpt.CARD_NAME}"
-        raise ImageError(f"cannot use {image}: {problem}; {REBUILD_HINT}")
+        raise ImageError(f"cannot use {image}: it has no partition {gpt.CARD_NAME}; {REBUILD_HINT}")
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
         raise ImageError(f"cannot use {image}: it is truncated; {REBUILD_HINT}")
@@ -59,13 +57,13 @@ def read_card(image: Path, table: PartitionTable) -> CardContents:
     """
     volume = fat.partition_volume(image, table[gpt.CARD_NAME], 0)
     try:
-        contents = {each: fat.read(volume, each) for each in (card.JOIN_FILE, card.NETWORK_FILE)}
-        texts = {name: decode_text(content or b"") for name, content in contents.items()}
+        join = decode_text(fat.read(volume, card.JOIN_FILE) or b"")
+        network = decode_text(fat.read(volume, card.NETWORK_FILE) or b"")
     except (ImageError, ValueError) as error:
         problem = f"cannot read partition {gpt.CARD_NAME} of {image}: it is damaged"
         advice = "pass both --join and --network to recreate it"
         raise ImageError(f"{problem}; {advice} ({error})") from error
-    return CardContents(join=texts[card.JOIN_FILE], network=texts[card.NETWORK_FILE])
+    return CardContents(join=join, network=network)
 
 
 def configure(
@@ -82,13 +80,13 @@ def configure(
     """
     if not compression.is_compressed(image):
         report("copying", 0.0)
-        with compression.atomic_output(image, compression.PRIVATE_MODE) as part:
+        with compression.atomic_output(image) as part:
             read_partition_table(image)
             tools.run_command("cp", "--sparse=always", image, part)
             return _rewrite_card(part, change, now)
     with (
         work_directory() as folder,
-        compression.atomic_output(image, compression.PRIVATE_MODE) as part,
+        compression.atomic_output(image) as part,
     ):
         raw = folder / "raw.img"
         compression.decompress(image, raw, scale_progress(report, 0.0, 0.3))

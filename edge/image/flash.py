@@ -22,8 +22,9 @@ from edge.image.layout import gpt
 from edge.image.layout.assemble import ProgressCallback
 from edge.image.layout.gpt import BACKUP_TABLE_BYTES, FIRST_OFFSET
 from edge.image.target import BlockDevice
+from edge.units import MIB
 
-CHUNK_BYTES = 4 * 1024 * 1024
+CHUNK_BYTES = 4 * MIB
 CHUNKS_PER_SYNC = 16
 """Syncing keeps the reported progress from running ahead of the disk."""
 BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
@@ -73,9 +74,8 @@ def flash(raw: Path, device: Path, report: ProgressCallback) -> str:
     try:
         with _open(device) as disk, raw.open("rb") as image:
             written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_WRITTEN))
-            read = _read_digest(
-                disk, raw.stat().st_size, scale_progress(report, PROGRESS_WRITTEN, 1.0)
-            )
+            report_verified = scale_progress(report, PROGRESS_WRITTEN, 1.0)
+            read = _read_digest(disk, raw.stat().st_size, report_verified)
             _try_ioctl(disk, BLKRRPART)
     except OSError as error:
         problem = f"cannot write to {device}: {error.strerror}"

@@ -66,6 +66,7 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
     parent exits.
     """
     arch = hardware.architecture
+    tap = f"tap,id=lan,ifname={hardware.tap},script=no,downscript=no"
     return [
         *("setpriv", "--pdeathsig", "KILL", *prefix),
         QEMU_PROGRAMS[arch],
@@ -76,7 +77,7 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
         *_flash(UEFI_CODE_FILES[arch], "on"),
         *_flash(state.variables, "off"),
         *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
-        *("-netdev", _network(hardware.tap)),
+        *("-netdev", tap if hardware.tap else "user,id=lan"),
         *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),
         *("-smbios", f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}"),
         *("-device", "i6300esb", "-watchdog-action", "reset"),
@@ -89,12 +90,6 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
 
 def _flash(path: str, readonly: str) -> tuple[str, str]:
     return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={_escape(path)}")
-
-
-def _network(tap: str) -> str:
-    if not tap:
-        return "user,id=lan"
-    return f"tap,id=lan,ifname={tap},script=no,downscript=no"
 
 
 def _escape(path: str) -> str:

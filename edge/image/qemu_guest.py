@@ -39,6 +39,11 @@ class QemuGuest:
         self.hardware = hardware
         self._image = image
         self._prefix = prefix
+        self._files = VmFiles(
+            disk=str(folder / "disk.qcow2"),
+            variables=str(folder / "variables.fd"),
+            console=str(folder / "console.log"),
+        )
         self._process: subprocess.Popen[bytes] | None = None
         self._console_offset = 0
 
@@ -52,9 +57,11 @@ class QemuGuest:
             return
         self._prepare()
         command = qemu_command.build_command(self.hardware, self._files, self._prefix)
-        for program in (command[0], *self._prefix[:1], self._program):
+        qemu = qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
+        for program in (command[0], *self._prefix[:1], qemu):
             tools.find_program(program)
-        with (self.folder / "qmp.log").open("wb") as qmp_log, self._log.open("wb") as log:
+        log_path = self.folder / "qemu.log"
+        with (self.folder / "qmp.log").open("wb") as qmp_log, log_path.open("wb") as log:
             self._process = subprocess.Popen(
                 command,
                 stdin=subprocess.PIPE,
@@ -63,7 +70,10 @@ class QemuGuest:
                 env=tools.clean_environment(),
                 start_new_session=True,
             )
-        self._check_started()
+        if self._ends_within(START_CHECK_DELAY):
+            self._close()
+            output = log_path.read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
+            raise ImageError(f"cannot power on {self.folder.name}: {output}")
         self._send_qmp(QMP_HANDSHAKE)
 
     @property
@@ -123,22 +133,6 @@ class QemuGuest:
         self.kill()
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    @property
-    def _files(self) -> VmFiles:
-        return VmFiles(
-            disk=str(self.folder / "disk.qcow2"),
-            variables=str(self.folder / "variables.fd"),
-            console=str(self.folder / "console.log"),
-        )
-
-    @property
-    def _log(self) -> Path:
-        return self.folder / "qemu.log"
-
-    @property
-    def _program(self) -> str:
-        return qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
-
     def _prepare(self) -> None:
         """Create the disk and UEFI variables, unless they exist for this image."""
         image, stamp_file = self._image.resolve(), self.folder / "image"
@@ -156,19 +150,11 @@ class QemuGuest:
         factory = Path(qemu_command.UEFI_VARS_FILES[self.hardware.architecture])
         if not factory.exists():
             package = qemu_command.FIRMWARE_PACKAGES[self.hardware.architecture]
-            problem = f"cannot find {factory}: install the Debian package {package}"
-            raise ImageError(problem)
+            raise ImageError(f"cannot find {factory}: install the Debian package {package}")
         shutil.copyfile(factory, self._files.variables)
         base = ("-f", "qcow2", "-b", str(image), "-F", "raw")
         size = self.hardware.disk_size
         tools.run_command("qemu-img", "create", "-q", *base, self._files.disk, size)
-
-    def _check_started(self) -> None:
-        if not self._ends_within(START_CHECK_DELAY):
-            return
-        self._close()
-        log = self._log.read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
-        raise ImageError(f"cannot power on {self.folder.name}: {log}")
 
     def _ends_within(self, seconds: float) -> bool:
         if self._process is not None:

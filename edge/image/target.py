@@ -5,7 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from edge.image.layout.gpt import MIB, SECTOR_BYTES
+from edge.image.layout.gpt import SECTOR_BYTES
+from edge.units import MIB
 
 LSBLK_COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
 WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
@@ -50,7 +51,7 @@ def parse(output: bytes) -> BlockDevice:
         is_read_only=bool(device["ro"]),
         sector_size=int(device.get("log-sec") or SECTOR_BYTES),
         contents=tuple(_describe(each) for each in parts[1:] or parts if _has_content(each)),
-        mounted=tuple(place for each in parts for place in _mounts(each)),
+        mounted=tuple(path for each in parts for path in each.get("mountpoints") or () if path),
     )
 
 
@@ -86,10 +87,6 @@ def _walk(device: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     yield device
     for each in device.get("children") or ():
         yield from _walk(each)
-
-
-def _mounts(device: Mapping[str, Any]) -> list[str]:
-    return [each for each in device.get("mountpoints") or () if each]
 
 
 def _has_content(device: Mapping[str, Any]) -> bool:

@@ -5,7 +5,6 @@ the hooks. tar2sqfs converts the archive to the root file system. Root is not ne
 the machine allows user namespaces.
 """
 
-import hashlib
 import shlex
 from collections.abc import Callable
 from pathlib import Path
@@ -101,7 +100,7 @@ def _collect_parts(spec: Recipe, folder: Path, report: ProgressCallback) -> Imag
     tools.run_command(*TAR2SQFS_COMMAND, root, data=tar, env={"SOURCE_DATE_EPOCH": str(epoch)})
     tar.unlink()
     report("writing the bill of materials", 1.0)
-    digest = _digest(root)
+    digest = tools.sha256_file(root)
     entries = [
         *sbom.parse_debian_packages((out / "packages").read_text()),
         *sbom.parse_requirements((spec.common / "requirements.lock").read_text()),
@@ -128,8 +127,3 @@ def extra_esp_files(folder: Path) -> tuple[tuple[str, Path], ...]:
     """Return the files that a board's boot ROM reads, by their path in the ESP."""
     paths = sorted(path for path in folder.rglob("*") if path.is_file())
     return tuple((str(path.relative_to(folder)), path) for path in paths)
-
-
-def _digest(path: Path) -> str:
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()

@@ -12,8 +12,9 @@ from typing import Any, get_args
 
 from edge.errors import ImageError
 from edge.image.content.parts import Architecture, BuildOptions
+from edge.units import KIB
 
-FILE_MAX = 64 * 1024
+FILE_MAX = 64 * KIB
 """Size limit of a recipe's files in bytes. Real ones are under 3,000."""
 FIELD_TYPES = {
     "title": str,
@@ -65,10 +66,6 @@ def read(folder: Path, name: str) -> Recipe:
         table = tomllib.loads(_read_text(path))
     except tomllib.TOMLDecodeError as error:
         raise ImageError(f"cannot read the recipe {path}: {error}") from error
-    return _parse(path, table)
-
-
-def _parse(path: Path, table: dict[str, Any]) -> Recipe:
     if problem := _validate(table):
         raise ImageError(f"cannot use the recipe {path}: {problem}")
     lists = {key: tuple(table[key]) for key in ("packages", "firmware")}

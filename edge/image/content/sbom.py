@@ -70,7 +70,7 @@ def render_spdx(title: str, version: str, entries: Iterable[SbomEntry], epoch: i
         "creationInfo": {"created": created, "creators": ["Tool: edgectl"]},
         "documentDescribes": [IMAGE_SPDX_ID],
         "packages": [_image(title, version), *map(_package, listed)],
-        "relationships": [_contains(entry) for entry in listed],
+        "relationships": [*map(_contains, listed)],
     }
     return json.dumps(document, indent=1) + "\n"
 

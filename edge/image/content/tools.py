@@ -1,5 +1,6 @@
 """Run the external tools that build images, and turn failures into `ImageError`."""
 
+import hashlib
 import os
 import shlex
 import shutil
@@ -89,10 +90,8 @@ def run_command(
                 check=True,
             )
     except subprocess.CalledProcessError as error:
-        reason = (
-            _join_lines(error.stderr.decode(errors="replace")) or f"exit code {error.returncode}"
-        )
-        raise ImageError(f"cannot run {format_command(argv)}: {reason}") from error
+        stderr = error.stderr.decode(errors="replace")
+        raise _exit_error(argv, stderr, error.returncode) from error
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ImageError(f"cannot run {format_command(argv)}: {error}") from error
     return result.stdout
@@ -140,8 +139,12 @@ def stream_command(
             process.terminate()
             raise
     if process.returncode:
-        reason = _join_lines("".join(last)) or f"exit code {process.returncode}"
-        raise ImageError(f"cannot run {format_command(argv)}: {reason}")
+        raise _exit_error(argv, "".join(last), process.returncode)
+
+
+def sha256_file(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def format_command(argv: tuple[str | Path, ...]) -> str:
@@ -150,7 +153,8 @@ def format_command(argv: tuple[str | Path, ...]) -> str:
     return text if len(text) <= MAX_COMMAND_CHARS else f"{text[:MAX_COMMAND_CHARS]}…"
 
 
-def _join_lines(output: str) -> str:
-    """Join output into one line, as error messages have only one."""
+def _exit_error(argv: tuple[str | Path, ...], output: str, code: int) -> ImageError:
+    """Return the error for a failed command, with its last output on one line."""
     lines = (" ".join(line.split()) for line in output.splitlines())
-    return "; ".join(filter(None, lines))[-MAX_ERROR_CHARS:]
+    reason = "; ".join(filter(None, lines))[-MAX_ERROR_CHARS:] or f"exit code {code}"
+    return ImageError(f"cannot run {format_command(argv)}: {reason}")

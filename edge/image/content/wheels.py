@@ -16,6 +16,7 @@ from edge.errors import ImageError
 from edge.image.content import pruning, tools
 from edge.image.content.parts import Architecture
 from edge.install.extras import TUTTI_PACKAGES
+from edge.units import MIB
 
 UV_PLATFORMS: dict[Architecture, str] = {
     "amd64": "x86_64-manylinux_2_36",
@@ -40,7 +41,7 @@ home = /usr/bin
 include-system-site-packages = false
 version = {PYTHON_VERSION}
 """
-WHEEL_MAX = 32 * 1024 * 1024
+WHEEL_MAX = 32 * MIB
 """Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
 
 
@@ -106,10 +107,10 @@ def install_tutti(source: Path, target: Path) -> None:
     patterns = (*TUTTI_PACKAGES, "tutti_edge-*.dist-info")
     roots = (path for name in patterns for path in source.glob(name))
     for file in (each for path in roots for each in path.rglob("*") if each.is_file()):
-        name = str(file.relative_to(source))
         if file.parent.name != "__pycache__":
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(file, target / name)
+            copy = target / file.relative_to(source)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(file, copy)
     _remove_install_records(target)
 
 
@@ -151,5 +152,4 @@ def unpack(wheel: Path, target: Path) -> None:
         members = [each for each in archive.infolist() if WHEEL_DATA_DIR not in each.filename]
         if sum(each.file_size for each in members) > WHEEL_MAX:
             raise ImageError(f"cannot use {wheel}: larger than {WHEEL_MAX} bytes")
-        for each in members:
-            archive.extract(each, target)
+        archive.extractall(target, members)

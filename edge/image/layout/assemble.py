@@ -1,6 +1,6 @@
 """Assemble image parts and a card into one sparse, reproducible disk image."""
 
-import hashlib
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,10 +10,10 @@ from edge.image.content.parts import ImageParts
 from edge.image.layout import fat, gpt, systemd_boot
 from edge.image.layout.card import CardContents
 from edge.image.layout.gpt import PartitionTable
+from edge.units import MIB
 
 ProgressCallback = Callable[[str, float], None]
 """Called with the current activity and the progress from 0 to 1."""
-CHUNK_BYTES = 1024 * 1024
 SQUASHFS_MAGIC = b"hsqs"
 
 
@@ -26,7 +26,10 @@ def assemble(
         ImageError: the parts do not fit or a program failed.
     """
     report("writing the partition table", 0.0)
-    digest, size = _digest(parts.root), parts.root.stat().st_size
+    with parts.root.open("rb") as root:
+        if root.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
+            raise ImageError(f"cannot make an image of {parts.root}: it is not a squashfs")
+    digest, size = tools.sha256_file(parts.root), parts.root.stat().st_size
     table = gpt.plan_partitions(parts.architecture, size, digest)
     with image.open("xb") as file:
         file.truncate(table.size)
@@ -35,7 +38,9 @@ def assemble(
     _write_esp(parts, image, table)
     write_card(card, image, table, parts.epoch)
     report("writing the root file system", 0.4)
-    _copy(parts.root, image, table[gpt.ROOT_A_NAME].start)
+    with parts.root.open("rb") as root, image.open("r+b") as target:
+        target.seek(table[gpt.ROOT_A_NAME].start)
+        shutil.copyfileobj(root, target, MIB)
     report("", 1.0)
     return table
 
@@ -61,18 +66,3 @@ def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
         **dict(parts.extra),
     }
     fat.write_files(volume, files)
-
-
-def _digest(root: Path) -> str:
-    with root.open("rb") as file:
-        if file.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
-            raise ImageError(f"cannot make an image of {root}: it is not a squashfs")
-        file.seek(0)
-        return hashlib.file_digest(file, "sha256").hexdigest()
-
-
-def _copy(root: Path, image: Path, start: int) -> None:
-    with root.open("rb") as source, image.open("r+b") as target:
-        target.seek(start)
-        while chunk := source.read(CHUNK_BYTES):
-            target.write(chunk)

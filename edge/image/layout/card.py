@@ -87,8 +87,7 @@ def prepare_network_file(text: str, wifi: str = "") -> str:
         return text
     extra = networkfile.parse(wifi)
     if not extra.wifi or extra != NetworkFile(wifi=extra.wifi):
-        problem = "it must contain only [[wifi]] tables"
-        raise ConfigError(f"cannot use the Wi-Fi file: {problem}")
+        raise ConfigError("cannot use the Wi-Fi file: it must contain only [[wifi]] tables")
     if network.wifi:
         problem = "the network file already has some; put all of them there"
         raise ConfigError(f"cannot add the Wi-Fi networks: {problem}")

@@ -11,13 +11,14 @@ from pathlib import Path, PurePosixPath
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout.gpt import SECTOR_BYTES, Partition
+from edge.units import MIB
 
 MKFS_BLOCK_BYTES = 1024
 """The unit of the size argument of mkfs.vfat."""
 SECTORS_PER_CLUSTER = 4
 """By default mkfs.vfat derives this from the size of the whole image, which gives a
 FAT32 too few clusters. With four, 64 MiB make a FAT16 and 160 MiB a FAT32."""
-FILE_MAX = 1024 * 1024
+FILE_MAX = MIB
 """Size limit in bytes for reading. Only settings files are read."""
 DISK_FULL_MESSAGES = ("disk full", "no free cluster")
 
@@ -68,7 +69,8 @@ def write_files(volume: FatVolume, files: Mapping[str, bytes | Path]) -> None:
     Raises:
         ImageError: the volume is full or has no file system.
     """
-    for folder in _folders(files):
+    parents = {parent for name in files for parent in PurePosixPath(name).parents}
+    for folder in sorted(parents - {PurePosixPath()}):
         if f"{folder.name}/" not in list_folder(volume, _folder_name(folder.parent)):
             _mtools(volume, "mmd", f"::/{folder}")
     for name, content in files.items():
@@ -103,11 +105,6 @@ def list_folder(volume: FatVolume, folder: str = "") -> list[str]:
     return [line.removeprefix(prefix) for line in printed.decode().splitlines()]
 
 
-def _folders(files: Mapping[str, bytes | Path]) -> list[PurePosixPath]:
-    parents = {each for name in files for each in PurePosixPath(name).parents}
-    return sorted(parents - {PurePosixPath()})
-
-
 def _folder_name(folder: PurePosixPath) -> str:
     return "" if folder == PurePosixPath() else str(folder)
 
@@ -123,6 +120,5 @@ def _mtools(
         if ignore_error and ignore_error in message:
             return b""
         if any(sign in message for sign in DISK_FULL_MESSAGES):
-            problem = f"cannot write to partition {volume.label}: it is full"
-            raise ImageError(problem) from error
+            raise ImageError(f"cannot write to partition {volume.label}: it is full") from error
         raise

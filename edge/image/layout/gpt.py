@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.errors import ImageError
+from edge.units import MIB
 
 SECTOR_BYTES = 512
-MIB = 1024 * 1024
 FIRST_OFFSET = MIB
 """Offset of the first partition, and the alignment of all partitions."""
 BACKUP_TABLE_BYTES = MIB
@@ -25,13 +25,8 @@ CARD_SIZE = 64 * MIB
 MIN_SLOT_SIZE = 384 * MIB
 """2.5 times the current root file system, so that future versions fit too."""
 SLOT_SIZE_STEP = 64 * MIB
-ESP_NAME, CARD_NAME, ROOT_A_NAME, ROOT_B_NAME = (
-    "TUTTI-ESP",
-    "TUTTI",
-    "tutti-root-a",
-    "tutti-root-b",
-)
-STATE_NAME = "tutti-state"
+ESP_NAME, CARD_NAME = "TUTTI-ESP", "TUTTI"
+ROOT_A_NAME, ROOT_B_NAME = "tutti-root-a", "tutti-root-b"
 ESP_TYPE = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
 DATA_TYPE = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
 """The "basic data" type, which any computer shows as a drive."""

@@ -18,10 +18,11 @@ from edge.errors import ImageError
 from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import INDEX_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
+from edge.units import KIB
 
 CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
-CHUNK_BYTES = 64 * 1024  # small enough that a slow link does not time out
+CHUNK_BYTES = 64 * KIB  # small enough that a slow link does not time out
 GZIP_LEVEL = 4  # higher levels take minutes on a large disk and gain little
 FILE_MODE = 0o755
 

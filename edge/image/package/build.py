@@ -6,7 +6,6 @@ edgectl package includes their digests, so that a hub cannot substitute others.
 """
 
 import gzip
-import hashlib
 import os
 import shutil
 import sys
@@ -21,14 +20,9 @@ from edge.errors import ImageError
 from edge.image.content import payload, pruning, tools, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import debian, locks
-from edge.image.package.debian import (
-    EDGECTL_PACKAGE,
-    HUB_PACKAGE,
-    NODE_PACKAGE,
-    PYTHON_VERSIONS,
-    DebianPackage,
-)
+from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
 from edge.install import apparmor, oci_hook, packages, steps
+from edge.units import KIB
 
 SOURCE_ROOT = Path(__file__).parents[3]
 SITE_PACKAGES = "lib/python3/site-packages"
@@ -61,10 +55,7 @@ def main() -> None:
 
 def render_checksums(folder: Path) -> str:
     """Return the digests of the files in a folder, in the format of sha256sum."""
-    return "".join(
-        f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
-        for path in sorted(folder.iterdir())
-    )
+    return "".join(f"{tools.sha256_file(path)}  {path.name}\n" for path in sorted(folder.iterdir()))
 
 
 def _build_debs(wheel: Path) -> None:
@@ -102,7 +93,7 @@ def build_deb(
         add_files(home)
         add_system_files(package, root)
         payload.normalise_metadata(root, payload.source_date_epoch(SOURCE_ROOT))
-        size = sum(path.lstat().st_size for path in root.rglob("*")) // 1024
+        size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
         add_control_files(package, root, debian.render_control(package, __version__, arch, size))
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
@@ -118,7 +109,7 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
     )
     lock = home.parent / "lock"
     lock.write_text(locks.filter_lock((SOURCE_ROOT / "requirements.lock").read_text(), names))
-    for python in PYTHON_VERSIONS:
+    for python in debian.PYTHON_VERSIONS:
         fetched = home.parent / python
         wheels.install_dependencies(lock, arch, python, fetched)
         shutil.copytree(fetched, site, dirs_exist_ok=True)
@@ -152,13 +143,14 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(steps.relocate_unit(unit.read_text(), package.venv))
     if package is NODE_PACKAGE:
-        for file in (packages.PODMAN_CONFIG, apparmor.RULES_FILE):
+        hook = steps.FileSpec(
+            path=f"{oci_hook.HOOKS_DIR}/{oci_hook.FILE_NAME}",
+            text=oci_hook.render(f"{package.venv}/{SITE_PACKAGES}"),
+        )
+        for file in (packages.PODMAN_CONFIG, apparmor.RULES_FILE, hook):
             path = root / file.path[1:]
             path.parent.mkdir(parents=True)
             path.write_text(file.text)
-        path = root / oci_hook.HOOKS_DIR[1:] / oci_hook.FILE_NAME
-        path.parent.mkdir(parents=True)
-        path.write_text(oci_hook.render(f"{package.venv}/{SITE_PACKAGES}"))
     manual = root / "usr" / "share" / "doc" / package.name
     no_pictures = shutil.ignore_patterns("images")
     shutil.copytree(SOURCE_ROOT / "docs", manual / "docs", ignore=no_pictures)
@@ -166,19 +158,16 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
     shutil.copy(SOURCE_ROOT / "LICENSE", manual / "copyright")
     changes = (SOURCE_ROOT / "CHANGELOG.md").read_bytes()
     (manual / "changelog.gz").write_bytes(gzip.compress(changes, mtime=0))
-    (root / package.venv[1:] / "share" / "doc").mkdir(parents=True)
-    (root / package.venv[1:] / "share" / "doc" / "tutti").symlink_to(
-        f"/usr/share/doc/{package.name}"
-    )
+    doc_link = root / package.venv[1:] / "share" / "doc" / "tutti"
+    doc_link.parent.mkdir(parents=True)
+    doc_link.symlink_to(f"/usr/share/doc/{package.name}")
 
 
 def add_control_files(package: DebianPackage, root: Path, control: str) -> None:
     """Add dpkg's control file, maintainer scripts and list of conffiles."""
     files = {"control": control, **debian.maintainer_scripts(package)}
-    in_etc = sorted(filter(Path.is_file, root.glob("etc/**/*")))
-    settings = [f"/{path.relative_to(root)}" for path in in_etc]
-    if settings:
-        files["conffiles"] = "".join(f"{each}\n" for each in settings)
+    if in_etc := sorted(filter(Path.is_file, root.glob("etc/**/*"))):
+        files["conffiles"] = "".join(f"/{path.relative_to(root)}\n" for path in in_etc)
     (root / "DEBIAN").mkdir()
     for name, text in files.items():
         path = root / "DEBIAN" / name
