@@ -25,27 +25,22 @@ def perform_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> None:
         ConfigError: a step failed, or the user declined to install packages.
     """
     todo = tuple(steps)
-    if not assume_yes:
-        installs = (step for step in todo if isinstance(step, InstallPackages))
-        _confirm_packages([name for step in installs for name in step.names])
-    for each in todo:
-        print_progress(str(each))
-        system.perform(each)
+    packages = [name for step in todo if isinstance(step, InstallPackages) for name in step.names]
+    question = f"Install the Debian packages {' '.join(packages)}?"
+    if packages and not assume_yes and not confirm(question):
+        raise ConfigError("cannot continue without these packages; nothing was changed")
+    for step in todo:
+        print_progress(str(step))
+        system.perform(step)
 
 
 def print_progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def _confirm_packages(packages: list[str]) -> None:
-    if packages and not confirm(f"Install the Debian packages {' '.join(packages)}?"):
-        raise ConfigError("cannot continue without these packages; nothing was changed")
-
-
 def confirm(question: str) -> bool:
     """Ask a yes/no question; raise `ConfigError` without a terminal."""
     if not sys.stdin.isatty():
-        problem = f"cannot ask without a terminal: {question}"
-        raise ConfigError(f"{problem} Pass --yes to confirm")
+        raise ConfigError(f"cannot ask without a terminal: {question} Pass --yes to confirm")
     print(f"{question} [Y/n] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in {"", "y", "yes"}

@@ -150,7 +150,6 @@ InstallStep = (
 
 def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     """Return the remaining install steps, in order."""
-    links = ((path, target) for path, target in sorted(needs.links.items()))
     units = tuple(_unit_steps(needs, state))
     changed = {each.path if isinstance(each, BackUpUnit) else each.file.path for each in units}
     services = (*needs.shared_services, *needs.services)
@@ -158,7 +157,11 @@ def plan(needs: Requirements, state: SystemState) -> tuple[InstallStep, ...]:
     return (
         *((InstallPackages(state.missing_packages),) if state.missing_packages else ()),
         *(WriteFile(each) for each in needs.files if state.files.get(each.path) != each),
-        *(CreateLink(path, to) for path, to in links if state.links.get(path) != to),
+        *(
+            CreateLink(path, to)
+            for path, to in sorted(needs.links.items())
+            if state.links.get(path) != to
+        ),
         *units,
         *((ReloadSystemd(),) if units else ()),
         *(

@@ -17,20 +17,8 @@ from typing import TextIO, assert_never
 from edge import files
 from edge.errors import ConfigError
 from edge.install import extras, steps
-from edge.install.steps import (
-    BackUpUnit,
-    CreateLink,
-    FileSpec,
-    InstallPackages,
-    InstallStep,
-    ReloadSystemd,
-    RemoveFile,
-    Requirements,
-    StartUnit,
-    StopUnit,
-    SystemState,
-    WriteFile,
-)
+from edge.install.steps import FileSpec, InstallStep, Requirements, SystemState
+from edge.units import MIB
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 LOCAL_BIN = "/usr/local/bin"
@@ -38,7 +26,7 @@ PODMAN_HELPER_DIRS = ("/usr/lib/podman", "/usr/libexec/podman")
 """Directories of the helper programs that only Podman starts."""
 SANDBOX_HIDDEN_DIRS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """Directories that the units' sandbox hides, so no service can start from them."""
-FILE_MAX = 1024 * 1024  # bytes; units and settings have a few thousand
+FILE_MAX = MIB  # bytes; units and settings have a few thousand
 SYSTEMD_RUN_DIR = Path("/run/systemd/system")
 """Exists while systemd is running. In a chroot, units start at the next boot."""
 ACTIVE_STATES = frozenset({"active", "activating", "reloading"})
@@ -100,15 +88,9 @@ def command_links(program: str, venv: str) -> dict[str, str]:
 
 def inspect(needs: Requirements) -> SystemState:
     """Return the machine's current state for these requirements."""
-    units = [each.path for each in needs.units]
-    paths = [
-        *(each.path for each in needs.files),
-        *(
-            f"{folder}/{name}"
-            for folder in (steps.ADMIN_UNIT_DIR, steps.PACKAGE_UNIT_DIR)
-            for name in units
-        ),
-    ]
+    folders = (steps.ADMIN_UNIT_DIR, steps.PACKAGE_UNIT_DIR)
+    paths = [file.path for file in needs.files]
+    paths += [f"{folder}/{unit.path}" for folder in folders for unit in needs.units]
     services = (*needs.shared_services, *needs.services)
     return SystemState(
         missing_packages=missing_packages(needs.packages),
@@ -165,38 +147,34 @@ def _is_started(unit: str) -> bool:
 def perform(step: InstallStep) -> None:
     """Perform a step; raise `ConfigError` or `StoreError` on failure."""
     match step:
-        case InstallPackages():
+        case steps.InstallPackages():
             _install(step.names)
-        case WriteFile(file=file):
+        case steps.WriteFile(file=file):
             path = Path(file.path)
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
             files.write(path, file.text.encode(), mode=file.mode)
-        case CreateLink():
+        case steps.CreateLink():
             _link(step)
-        case BackUpUnit(path=path):
+        case steps.BackUpUnit(path=path):
             Path(path).replace(path + steps.BACKUP_SUFFIX)
-        case RemoveFile(path=path):
+        case steps.RemoveFile(path=path):
             files.remove(Path(path))
-        case ReloadSystemd() | StartUnit() | StopUnit():
-            _run_systemctl(step)
+        case steps.ReloadSystemd():
+            _systemctl_if_booted("daemon-reload")
+        case steps.StartUnit():
+            run_command("systemctl", "--quiet", "enable", step.unit)
+            _systemctl_if_booted("restart" if step.restart else "start", step.unit)
+        case steps.StopUnit():
+            run_command("systemctl", "--quiet", "disable", step.unit)
+            _systemctl_if_booted("stop", step.unit)
         case _:
             assert_never(step)
 
 
-def _run_systemctl(step: ReloadSystemd | StartUnit | StopUnit) -> None:
-    """If systemd is not running, only enable or disable the unit."""
-    if isinstance(step, StartUnit):
-        run_command("systemctl", "--quiet", "enable", step.unit)
-    if isinstance(step, StopUnit):
-        run_command("systemctl", "--quiet", "disable", step.unit)
-    if not SYSTEMD_RUN_DIR.exists():
-        return
-    if isinstance(step, ReloadSystemd):
-        run_command("systemctl", "daemon-reload")
-    elif isinstance(step, StopUnit):
-        run_command("systemctl", "stop", step.unit)
-    else:
-        run_command("systemctl", "restart" if step.restart else "start", step.unit)
+def _systemctl_if_booted(*args: str) -> None:
+    """Run systemctl, unless systemd is not running, as in a chroot."""
+    if SYSTEMD_RUN_DIR.exists():
+        run_command("systemctl", *args)
 
 
 def _install(names: tuple[str, ...]) -> None:
@@ -209,7 +187,7 @@ def _install(names: tuple[str, ...]) -> None:
     run_command("apt-get", "install", *options, *names, show_output=True)
 
 
-def _link(step: CreateLink) -> None:
+def _link(step: steps.CreateLink) -> None:
     path = Path(step.path)
     if path.exists() and not path.is_symlink():
         problem = f"cannot link {path} to {step.target}: a file with that name exists"
