@@ -10,11 +10,10 @@ import fcntl
 import os
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import podman, power, processes, programs, sockets, state
 from edge.lab.layout import LabLayout, LabMachine
@@ -75,7 +74,7 @@ class LabController:
         """Power a machine on. Its disk is as the last power loss left it."""
         machine = self.lab.machine(name)
         with self._locked():
-            if _is_powered(self.lab, machine):
+            if self._is_powered(machine):
                 raise LabError(f"cannot boot {name}: it is already on; kill it first")
             self._boot(machine)
             sockets.ensure_listening(self.lab)
@@ -142,11 +141,7 @@ class LabController:
 
     def stop_process(self, name: str, title: str, *, within: float = STOP_TIMEOUT) -> None:
         """Stop a process from `start`, if it is running: SIGTERM, then SIGKILL."""
-        path = self._record(name, title)
-        process = processes.load_record(path)
-        if process is not None:
-            processes.terminate(process, within=within)
-        files.remove(path)
+        processes.stop_recorded(self._record(name, title), within=within)
 
     def pid_of(self, name: str, title: str) -> int | None:
         """Return the PID of a process from `start`, or None if it has exited."""
@@ -163,7 +158,7 @@ class LabController:
         hosts.add_entries(self.lab)
         server.start(self.lab)
         for machine in self.lab.machines:
-            if not _is_powered(self.lab, machine):
+            if not self._is_powered(machine):
                 self._boot(machine)
         sockets.ensure_listening(self.lab)
         server.wait_until_ready(self.lab)
@@ -185,7 +180,13 @@ class LabController:
         power.unmount(self.lab.run, self.lab.folder)
         shutil.rmtree(self.lab.run, ignore_errors=True)
         state.release_name(self.lab)
-        _remove(self.lab.folder)
+        try:
+            shutil.rmtree(self.lab.folder)
+        except OSError as error:
+            raise LabError(f"cannot remove {self.lab.folder}: {error.strerror}") from error
+
+    def _is_powered(self, machine: LabMachine) -> bool:
+        return machine.namespace_path.exists() and machine.port in switch.port_states(self.lab)
 
     def _powered(self, name: str) -> LabMachine:
         machine = self.lab.machine(name)
@@ -206,29 +207,12 @@ class LabController:
             os.close(descriptor)
 
 
-def _remove(folder: Path) -> None:
-    try:
-        shutil.rmtree(folder)
-    except OSError as error:
-        raise LabError(f"cannot remove {folder}: {error.strerror}") from error
-
-
 def _lock(folder: Path) -> int:
     while True:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        if _is_same(folder, descriptor):
-            return descriptor
-        os.close(descriptor)  # `down` removed it while we waited
-
-
-def _is_same(folder: Path, descriptor: int) -> bool:
-    try:
-        return os.path.samestat(folder.stat(), os.fstat(descriptor))
-    except FileNotFoundError:
-        return False
-
-
-def _is_powered(lab: LabLayout, machine: LabMachine) -> bool:
-    return machine.namespace_path.exists() and machine.port in switch.port_states(lab)
+        with suppress(FileNotFoundError):
+            if os.path.samestat(folder.stat(), os.fstat(descriptor)):
+                return descriptor
+        os.close(descriptor)  # `down` removed the folder while we waited

@@ -15,16 +15,17 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
 import urllib.request
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 DEFAULT_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
 STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
 POLL_INTERVAL = 0.5  # seconds
+HTTP_POLL_INTERVAL = 0.02  # short, because the demo prints how long it waited
 WEB_PORT, SHOP_PORT = 8080, 8081
 SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
 
@@ -57,9 +58,10 @@ secrets = { token = "/run/secrets/token" }
 
 
 EDGECTL_COMMAND = (sys.executable, "-Pm", "edge.ctl.main")
+T = TypeVar("T")
 
 
-class DemoError(Exception):  # noqa: N818
+class DemoError(Exception):
     """A step of the demo failed."""
 
 
@@ -74,10 +76,6 @@ class DemoSession:
         self.addresses = {f"n{each}": f"10.{octet}.0.{10 + each}" for each in (1, 2, 3)}
         home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
         self.environment = {**os.environ, **home}
-
-    def edgectl(self, *args: str, stdin: str | None = None) -> str:
-        """Print and run an edgectl command; return its output."""
-        return self.run("edgectl", *args, stdin=stdin)
 
     def query(self, *args: str) -> str:
         """Run an edgectl command silently; return its output, or "" if it fails."""
@@ -100,13 +98,12 @@ class DemoSession:
         path = self.folder / name
         path.write_text(text.replace("REGISTRY", self.registry))
 
-    def run(self, *args: str, stdin: str | None = None) -> str:
-        """Print and run a command; raise `DemoError` if it fails."""
-        shown = " ".join(args) + (" <<< …" if stdin is not None else "")
+    def edgectl(self, *args: str, stdin: str | None = None) -> str:
+        """Print and run an edgectl command; return its output, or raise `DemoError`."""
+        shown = " ".join(("edgectl", *args)) + (" <<< …" if stdin is not None else "")
         print(f"\n\033[1m$ {shown}\033[0m", flush=True)
-        command = [*EDGECTL_COMMAND, *args[1:]] if args[0] == "edgectl" else list(args)
         result = subprocess.run(
-            command,
+            [*EDGECTL_COMMAND, *args],
             env=self.environment,
             cwd=self.folder,
             input=stdin,
@@ -225,7 +222,11 @@ def _fail_over(demo: DemoSession, owner: str) -> str:
     demo.lab("kill", owner)
     start = time.monotonic()
     others = [each for each in demo.addresses if each != owner]
-    successor = _first_to_respond(demo, others)
+    successor = _wait(
+        lambda: next((node for node in others if _fetch(demo.addresses[node], SHOP_PORT)), ""),
+        "another device to take over",
+        HTTP_POLL_INTERVAL,
+    )
     took = time.monotonic() - start
     print(f"{successor} took over: the till is back {took:.2f} s after the power loss")
     demo.lab("exec", successor, "--", "edge-node", "events", "-n", "4")
@@ -268,22 +269,14 @@ def _till_device(demo: DemoSession) -> str:
     return nodes[0] if len(rows) == 1 and nodes else ""
 
 
-def _first_to_respond(demo: DemoSession, nodes: list[str]) -> str:
+def _wait(probe: Callable[[], T], what: str, interval: float = POLL_INTERVAL) -> T:
+    """Call ``probe`` until it returns a true value, and return that value."""
     deadline = time.monotonic() + STEP_TIMEOUT
-    while time.monotonic() < deadline:
-        for node in nodes:
-            if _fetch(demo.addresses[node], SHOP_PORT):
-                return node
-        time.sleep(0.02)
-    raise DemoError(f"no device took over within {STEP_TIMEOUT:.0f} s")
-
-
-def _wait(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + STEP_TIMEOUT
-    while not condition():
+    while not (result := probe()):
         if time.monotonic() > deadline:
             raise DemoError(f"waited {STEP_TIMEOUT:.0f} s for {what}")
-        time.sleep(POLL_INTERVAL)
+        time.sleep(interval)
+    return result
 
 
 def _container(deployment: str) -> str:
@@ -298,19 +291,13 @@ def _fetch(address: str, port: int = WEB_PORT) -> str:
     try:
         with urllib.request.urlopen(f"http://{address}:{port}/", timeout=1) as response:
             return str(response.read(200).decode(errors="replace").strip())
-    except (OSError, urllib.error.URLError):
+    except OSError:
         return ""
 
 
 def _await_response(address: str) -> str:
     """Wait for a device's web server and return its response."""
-    deadline = time.monotonic() + STEP_TIMEOUT
-    while time.monotonic() < deadline:
-        response = _fetch(address)
-        if response:
-            return response
-        time.sleep(0.02)
-    raise DemoError(f"no response within {STEP_TIMEOUT:.0f} s")
+    return _wait(partial(_fetch, address), f"a response from {address}", HTTP_POLL_INTERVAL)
 
 
 def _files_containing(folder: Path, needle: bytes) -> list[str]:

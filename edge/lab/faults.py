@@ -43,7 +43,7 @@ class FaultInjector:
 
     def delay(self, name: str, least: float, most: float) -> None:
         """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
-        self._controller.command_prefix(name)
+        self._controller.command_prefix(name)  # raises if the machine is off
         machine = self._lab.machine(name)
         if most > 0:
             delay.set_delay(self._lab, machine, least, most)
@@ -92,57 +92,39 @@ class FaultInjector:
         ``titles`` maps each machine to the name of its program.
         """
         filters.end_partition(self._lab)
-        for condition in self._controller.statuses():
-            name = condition.machine.name
-            if condition.powered:
+        for status in self._controller.statuses():
+            name = status.machine.name
+            if status.powered:
                 self.heal(name, titles.get(name, ""))
             else:
-                filters.end_one_way(self._lab, condition.machine)
-                filters.set_loss(self._lab, condition.machine, 0)
+                filters.end_one_way(self._lab, status.machine)
+                filters.set_loss(self._lab, status.machine, 0)
 
     def describe(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
         """Describe each machine's faults, except packet loss and power loss."""
-        one_ways, groups = (
-            filters.blocked_directions(self._lab),
-            filters.partition_groups(self._lab),
-        )
-        return {
-            machine.name: (
-                *_one_way(one_ways.get(machine.port)),
-                *_delay(delay.current_delay(self._lab, machine)),
-                *_partition(machine, groups),
-                *self._process_faults(machine, titles.get(machine.name, "")),
-            )
-            for machine in self._lab.machines
-        }
+        blocked = filters.blocked_directions(self._lab)
+        groups = filters.partition_groups(self._lab)
 
-    def _process_faults(self, machine: LabMachine, title: str) -> Iterable[str]:
-        pid = self._controller.pid_of(machine.name, title) if title else None
-        if pid is not None and processes.state(pid) == STOPPED_STATE:
-            yield f"{title} is frozen"
-        if self._controller.pid_of(machine.name, HOG_TITLE) is not None:
-            yield "CPU hog is running"
+        def faults_of(machine: LabMachine, title: str) -> Iterable[str]:
+            if direction := blocked.get(machine.port):
+                yield f"nothing it {'receives' if direction == 'in' else 'sends'} arrives"
+            if span := delay.current_delay(self._lab, machine):
+                yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms delay"
+            for group in groups:
+                if machine.port in group:
+                    rest = [port for port in group if port != machine.port]
+                    yield f"partitioned with {', '.join(rest) or 'no other machine'}"
+            pid = self._controller.pid_of(machine.name, title) if title else None
+            if pid is not None and processes.state(pid) == STOPPED_STATE:
+                yield f"{title} is frozen"
+            if self._controller.pid_of(machine.name, HOG_TITLE) is not None:
+                yield "CPU hog is running"
+
+        machines = self._lab.machines
+        return {each.name: tuple(faults_of(each, titles.get(each.name, ""))) for each in machines}
 
     def _pid(self, name: str, title: str) -> int:
         pid = self._controller.pid_of(name, title)
         if pid is None:
             raise LabError(f"cannot find {title or 'a program'} on {name}: not running")
         return pid
-
-
-def _one_way(direction: Direction | None) -> Iterable[str]:
-    if direction is not None:
-        verb = {"in": "receives", "out": "sends"}[direction]
-        yield f"nothing it {verb} arrives"
-
-
-def _delay(span: tuple[float, float] | None) -> Iterable[str]:
-    if span is not None:
-        yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms delay"
-
-
-def _partition(machine: LabMachine, groups: Sequence[Sequence[str]]) -> Iterable[str]:
-    for group in groups:
-        if machine.port in group:
-            rest = [port for port in group if port != machine.port]
-            yield f"partitioned with {', '.join(rest) or 'no other machine'}"

@@ -18,7 +18,7 @@ This module does no I/O; the environment is passed in.
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import AddressValueError, IPv4Address, IPv4Network, NetmaskValueError
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from edge import names
@@ -207,27 +207,25 @@ class LabLayout:
     @property
     def hub(self) -> LabMachine:
         """The machine that runs ``edge-hub``."""
-        return self._machine(NodeSpec(name=HUB, site=""), HUB_OCTET)
+        return self._machine(HUB, HUB_OCTET)
 
     @property
     def broker(self) -> LabMachine:
         """The machine that runs a separate MQTT broker."""
-        return self._machine(NodeSpec(name=BROKER, site=""), BROKER_OCTET)
+        return self._machine(BROKER, BROKER_OCTET)
 
     @property
     def nodes(self) -> tuple[LabMachine, ...]:
         """The machines that run containers, in the order of their numbers."""
         return tuple(
-            self._machine(place, FIRST_NODE_OCTET + int(place.name[1:]) - 1)
-            for place in self.node_specs
+            self._machine(node.name, FIRST_NODE_OCTET + int(node.name[1:]) - 1, node.site)
+            for node in self.node_specs
         )
 
     @property
     def machines(self) -> tuple[LabMachine, ...]:
         """All machines: hub, broker, further servers, nodes."""
-        servers = (
-            self._machine(NodeSpec(name=e, site=""), OPTIONAL_SERVERS[e]) for e in self.servers
-        )
+        servers = (self._machine(name, OPTIONAL_SERVERS[name]) for name in self.servers)
         return (self.hub, self.broker, *servers, *self.nodes)
 
     def machines_of_kind(self, kind: str) -> tuple[LabMachine, ...]:
@@ -247,16 +245,16 @@ class LabLayout:
         known = ", ".join(machine.name for machine in self.machines)
         raise LabMissing(f"cannot find {name} in lab {self.name}: it has {known}")
 
-    def _machine(self, spec: NodeSpec, octet: int) -> LabMachine:
+    def _machine(self, name: str, octet: int, site: str = "") -> LabMachine:
         address = self.subnet[octet]
         return LabMachine(
-            name=spec.name,
-            site=spec.site,
+            name=name,
+            site=site,
             address=str(address),
             mac=mac_address(address),
-            namespace=f"{self.name}-{spec.name}",
-            folder=self.folder / "machines" / spec.name,
-            run=self.run / spec.name,
+            namespace=f"{self.name}-{name}",
+            folder=self.folder / "machines" / name,
+            run=self.run / name,
         )
 
 
@@ -293,8 +291,7 @@ def free_subnet(taken: Collection[IPv4Network]) -> str:
         for subnet in IPv4Network(pool).subnets(new_prefix=PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
-    problem = "cannot find a free subnet for the lab: all private ranges are routed"
-    raise LabError(problem)
+    raise LabError("cannot find a free subnet for the lab: all private ranges are routed")
 
 
 def labs_dir(environ: Mapping[str, str]) -> Path:
@@ -389,7 +386,7 @@ def _site_sizes(sites: str) -> dict[str, int]:
 def _network(subnet: str) -> IPv4Network:
     try:
         network = IPv4Network(subnet)
-    except (AddressValueError, NetmaskValueError, ValueError) as error:
+    except ValueError as error:
         raise LabError(f"cannot use subnet {subnet!r}: {error}") from error
     if network.prefixlen != PREFIX_LENGTH or not network.is_private:
         problem = f"cannot use subnet {subnet}: a lab needs a private /24"

@@ -28,8 +28,8 @@ ULIMITS = ("nofile=1024:1024", "nproc=4096:4096")
 ACCEPT_ANY_IMAGE = {"default": [{"type": "insecureAcceptAnything"}]}
 API_IDLE_TIMEOUT = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
-OVERLAY = "overlay"
-VFS = "vfs"
+CONTAINERS_CONF, STORAGE_CONF = "containers.conf", "storage.conf"
+REGISTRIES_CONF = "registries.conf"
 
 
 def write_config(lab: LabLayout, machine: LabMachine) -> None:
@@ -38,9 +38,10 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     driver = _storage_driver(lab)
     script = f'#!/bin/sh\nexec {runtime} --root {machine.run / "oci"} "$@"\n'
     files.write(machine.runtime, script.encode(), mode=SCRIPT_MODE)
-    files.write(_config(machine), _containers_conf(machine, runtime.name).encode())
-    files.write(_storage(machine), _storage_conf(machine, driver).encode())
-    files.write(_registries(machine), _registries_conf(lab).encode())
+    files.write(machine.etc / CONTAINERS_CONF, _containers_conf(machine, runtime.name).encode())
+    files.write(machine.etc / STORAGE_CONF, _storage_conf(machine, driver).encode())
+    registries = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
+    files.write(machine.etc / REGISTRIES_CONF, registries.encode())
     policy = machine.etc / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE).encode())
     files.write(hooks_dir(machine) / oci_hook.FILE_NAME, oci_hook.render().encode())
@@ -57,14 +58,9 @@ def command(machine: LabMachine) -> tuple[str, ...]:
     It works from anywhere on the host, as root, with any environment.
     """
     # Not `ip netns exec`, which remounts /sys and hides the cgroups.
-    return (
-        "nsenter",
-        f"--net={machine.namespace_path}",
-        "env",
-        "--ignore-environment",
-        *(f"{key}={value}" for key, value in environment(machine).items()),
-        *base_args(machine),
-    )
+    enter = ("nsenter", f"--net={machine.namespace_path}")
+    variables = (f"{key}={value}" for key, value in environment(machine).items())
+    return (*enter, "env", "--ignore-environment", *variables, *base_args(machine))
 
 
 def base_args(machine: LabMachine) -> tuple[str, ...]:
@@ -82,9 +78,9 @@ def environment(machine: LabMachine) -> dict[str, str]:
     return {
         "PATH": programs.SEARCH_PATH,
         "HOME": str(machine.etc),
-        "CONTAINERS_CONF": str(_config(machine)),
-        "CONTAINERS_STORAGE_CONF": str(_storage(machine)),
-        "CONTAINERS_REGISTRIES_CONF": str(_registries(machine)),
+        "CONTAINERS_CONF": str(machine.etc / CONTAINERS_CONF),
+        "CONTAINERS_STORAGE_CONF": str(machine.etc / STORAGE_CONF),
+        "CONTAINERS_REGISTRIES_CONF": str(machine.etc / REGISTRIES_CONF),
     }
 
 
@@ -116,27 +112,14 @@ def _storage_driver(lab: LabLayout) -> str:
     with tempfile.TemporaryDirectory(dir=lab.folder, prefix=".overlay.") as folder:
         for part in ("lower", "upper", "work", "merged"):
             Path(folder, part).mkdir()
-        layers = f"lowerdir={folder}/lower,upperdir={folder}/upper"
-        options = f"{layers},workdir={folder}/work"
+        options = f"lowerdir={folder}/lower,upperdir={folder}/upper,workdir={folder}/work"
         merged = f"{folder}/merged"
         try:
-            programs.run_command("mount", "-t", OVERLAY, OVERLAY, "-o", options, merged)
+            programs.run_command("mount", "-t", "overlay", "overlay", "-o", options, merged)
         except LabError:
-            return VFS
+            return "vfs"
         programs.run_command("umount", merged)
-        return OVERLAY
-
-
-def _config(machine: LabMachine) -> Path:
-    return machine.etc / "containers.conf"
-
-
-def _storage(machine: LabMachine) -> Path:
-    return machine.etc / "storage.conf"
-
-
-def _registries(machine: LabMachine) -> Path:
-    return machine.etc / "registries.conf"
+        return "overlay"
 
 
 def _containers_conf(machine: LabMachine, runtime: str) -> str:
@@ -170,12 +153,4 @@ def _storage_conf(machine: LabMachine, driver: str) -> str:
 driver = "{driver}"
 graphroot = {json.dumps(str(machine.store))}
 runroot = {json.dumps(str(machine.runroot))}
-"""
-
-
-def _registries_conf(lab: LabLayout) -> str:
-    return f"""\
-[[registry]]
-location = "{lab.registry}"
-insecure = true
 """

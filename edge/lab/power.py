@@ -72,8 +72,7 @@ def _clear(lab: LabLayout, machine: LabMachine) -> None:
     if machine.port in switch.port_states(lab):
         switch.set_link(lab, machine, up=False)
     containers = podman.container_ids(machine)
-    namespaces = _kill(machine, containers)
-    for name in namespaces:
+    for name in _kill(machine, containers):
         switch.remove_namespace(name)
     unmount(machine.run, machine.folder)
     shutil.rmtree(machine.run, ignore_errors=True)
@@ -90,9 +89,10 @@ def unmount(*below: Path) -> None:
 
 def list_mounts(*below: Path) -> list[str]:
     """Return the mount points at or under these folders, newest first."""
-    points = [line.split(b" ")[MOUNT_POINT_FIELD] for line in _mount_lines()]
-    paths = [os.fsdecode(OCTAL_ESCAPE.sub(_byte, point)) for point in points]
-    return [path for path in reversed(paths) if _is_below(path, below)]
+    points = [line.split(b" ")[MOUNT_POINT_FIELD] for line in MOUNTINFO.read_bytes().splitlines()]
+    paths = [os.fsdecode(OCTAL_ESCAPE.sub(_unescape, point)) for point in points]
+    prefixes = tuple(f"{folder}/" for folder in below)
+    return [path for path in reversed(paths) if f"{path}/".startswith(prefixes)]
 
 
 def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
@@ -118,16 +118,8 @@ def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
     return namespaces
 
 
-def _mount_lines() -> list[bytes]:
-    return MOUNTINFO.read_bytes().splitlines()
-
-
-def _byte(match: re.Match[bytes]) -> bytes:
+def _unescape(match: re.Match[bytes]) -> bytes:
     return bytes([int(match[1], 8)])
-
-
-def _is_below(path: str, folders: tuple[Path, ...]) -> bool:
-    return any(path == str(top) or path.startswith(f"{top}/") for top in folders)
 
 
 def _remove_cgroups(containers: frozenset[str]) -> None:
@@ -143,21 +135,16 @@ def _cgroups(containers: frozenset[str]) -> list[Path]:
     """Return the containers' cgroups and their descendants, children first."""
     if not containers:
         return []
-    walk = os.walk(podman.CGROUP_ROOT, topdown=False)
-    folders = (path for path, _, _ in walk)
-    return [Path(path) for path in folders if _belongs_to(path, containers)]
-
-
-def _belongs_to(path: str, containers: frozenset[str]) -> bool:
-    ids = processes.CONTAINER_CGROUP.findall(path)
-    return not containers.isdisjoint(ids)
+    return [
+        Path(path)
+        for path, _, _ in os.walk(podman.CGROUP_ROOT, topdown=False)
+        if not containers.isdisjoint(processes.CONTAINER_CGROUP.findall(path))
+    ]
 
 
 def _try_remove(path: Path) -> bool:
     try:
         path.rmdir()
-    except FileNotFoundError:
-        return True
-    except OSError:
-        return False
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
     return True

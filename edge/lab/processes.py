@@ -69,25 +69,24 @@ def start(
 
 def identify(pid: int) -> ProcessRecord | None:
     """Return the record for a PID, or None if the process has exited."""
-    try:
-        stat = (PROC / str(pid) / "stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return None
-    # The name in parentheses may contain anything, so count fields after it (proc(5)).
-    state, *fields = stat.rpartition(")")[2].split()
-    if state == "Z":
+    fields = _stat_fields(pid)
+    if not fields or fields[0] == "Z":
         return None
     boot = (PROC / "sys/kernel/random/boot_id").read_text().strip()
-    return ProcessRecord(pid=pid, started=int(fields[18]), boot=boot)
+    return ProcessRecord(pid=pid, started=int(fields[19]), boot=boot)
 
 
 def state(pid: int) -> str:
     """Return a process's state letter (proc(5)), or "" if it has exited."""
+    return next(iter(_stat_fields(pid)), "")
+
+
+def _stat_fields(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat after the name, which may contain anything."""
     try:
-        stat = (PROC / str(pid) / "stat").read_text()
+        return (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
-        return ""
-    return stat.rpartition(")")[2].split()[0]
+        return []
 
 
 def is_alive(process: ProcessRecord) -> bool:
@@ -113,11 +112,17 @@ def load_record(path: Path) -> ProcessRecord | None:
     return process if process and is_alive(process) else None
 
 
+def stop_recorded(path: Path, *, within: float) -> None:
+    """Terminate the process recorded in ``path``, if it is running, and remove the record."""
+    if process := load_record(path):
+        terminate(process, within=within)
+    files.remove(path)
+
+
 def terminate(process: ProcessRecord, *, within: float) -> None:
     """Send SIGTERM, and SIGKILL if the process still runs after ``within`` seconds."""
-    try:
-        descriptor = os.pidfd_open(process.pid)
-    except ProcessLookupError:
+    descriptor = _open(process.pid)
+    if descriptor is None:
         return
     try:
         if is_alive(process) and not _stop_with(descriptor, signal.SIGTERM, within):

@@ -10,14 +10,13 @@ from edge.install import extras, packages, system
 # Seconds. These commands are quick, so one that takes longer is hung.
 COMMAND_TIMEOUT = 30.0
 # A device's PATH, independent of the user who started the lab.
-SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SEARCH_PATH = system.SEARCH_PATH
 REQUIRED_PACKAGES = {
     **packages.DEVICE_PACKAGES,
     **packages.HUB_PACKAGES,
     "busybox-static": ("busybox",),
     "conmon": ("conmon",),
     "docker-registry": ("docker-registry",),
-    "iproute2": ("ip",),
     "mount": ("mount",),
     "runc": ("runc", "crun"),
     "tar": ("tar",),

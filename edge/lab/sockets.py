@@ -19,7 +19,6 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import podman, processes, state
 from edge.lab.layout import LabLayout, LabMachine
@@ -51,18 +50,14 @@ def ensure_listening(lab: LabLayout) -> None:
     for machine in _powered(lab):
         while not machine.socket.exists():
             if time.monotonic() > deadline:
-                problem = f"cannot listen on {machine.socket}"
-                raise LabError(f"{problem}: see {_log(lab)}")
+                raise LabError(f"cannot listen on {machine.socket}: see {_log(lab)}")
             time.sleep(POLL_INTERVAL)
 
 
 def stop(lab: LabLayout) -> None:
     """Stop the socket service, even if its process record was lost."""
-    process = processes.load_record(_record(lab))
-    if process is not None:
-        processes.terminate(process, within=STOP_TIMEOUT)
+    processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
     processes.kill_matching(processes.with_arguments(MODULE, lab.name, str(lab.home)))
-    files.remove(_record(lab))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -75,6 +70,10 @@ class PodmanListener:
     service: int = 0
     started: float = 0.0
     resume_at: float | None = None
+
+    def is_stale(self) -> bool:
+        """Return whether the socket file was removed or replaced, as by a power loss."""
+        return processes.namespace_id(self.machine.socket) != self.identity  # device and inode
 
 
 class SocketActivator:
@@ -108,7 +107,7 @@ class SocketActivator:
     def _sync_listeners(self) -> None:
         """Drop the sockets of machines that lost power, and add missing ones."""
         for name, listener in list(self._listeners.items()):
-            if _identity(listener.machine.socket) != listener.identity:
+            if listener.is_stale():
                 self._pause(listener)
                 listener.socket.close()
                 del self._listeners[name]
@@ -120,7 +119,7 @@ class SocketActivator:
 
     def _serve(self, listener: PodmanListener) -> None:
         self._pause(listener)
-        if _identity(listener.machine.socket) != listener.identity:
+        if listener.is_stale():
             return  # the machine lost power, and a SIGHUP will follow
         listener.service = _launch(self._lab, listener)
         listener.started = time.monotonic()
@@ -142,9 +141,7 @@ class SocketActivator:
     def _timeout(self) -> float | None:
         """Return the seconds until the next paused socket may listen again."""
         waiting = [
-            listener.resume_at
-            for listener in self._listeners.values()
-            if listener.resume_at is not None
+            each.resume_at for each in self._listeners.values() if each.resume_at is not None
         ]
         return max(0.0, min(waiting) - time.monotonic()) if waiting else None
 
@@ -226,15 +223,6 @@ def _reap_child() -> int | None:
     except ChildProcessError:
         return None
     return pid or None
-
-
-def _identity(path: Path) -> tuple[int, int] | None:
-    """Return a file's device and inode, to notice when it is replaced."""
-    try:
-        stat = path.stat()
-    except OSError:
-        return None
-    return stat.st_dev, stat.st_ino
 
 
 def _record(lab: LabLayout) -> Path:

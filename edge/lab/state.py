@@ -15,8 +15,9 @@ from edge import files
 from edge.errors import LabError, StoreError
 from edge.lab import layout
 from edge.lab.layout import LabLayout, NodeSpec
+from edge.units import KIB
 
-RECORD_MAX = 64 * 1024  # 220 nodes with the longest site names fit three times
+RECORD_MAX = 64 * KIB  # 220 nodes with the longest site names fit three times
 NETNS_DIR = Path("/run/netns")
 # Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
 CLAIM_MAX = 4096
@@ -94,8 +95,7 @@ def default_lab(current: str, home: Path) -> str:
         if candidate in labs:
             return candidate
     if len(labs) > 1:
-        problem = f"cannot choose a lab: there are {', '.join(labs)}"
-        raise LabError(f"{problem}; add --name")
+        raise LabError(f"cannot choose a lab: there are {', '.join(labs)}; add --name")
     return labs[0] if labs else layout.DEFAULT_NAME
 
 
@@ -167,17 +167,6 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
 def _leftover_machines(name: str, home: Path) -> set[str]:
     """Return the names of machines that have a namespace or a folder."""
     folders = (home / name / "machines", layout.RUN_DIR / name)
-    names = {entry.name for folder in folders for entry in _entries(folder)}
-    names |= {
-        entry.name.removeprefix(f"{name}-")
-        for entry in _entries(NETNS_DIR)
-        if entry.name.startswith(f"{name}-")
-    }
-    return names
-
-
-def _entries(folder: Path) -> list[Path]:
-    try:
-        return list(folder.iterdir())
-    except FileNotFoundError:
-        return []
+    names = {entry.name for folder in folders for entry in folder.glob("*")}
+    namespaces = (entry.name.partition("-") for entry in NETNS_DIR.glob("*"))
+    return names | {machine for lab, _, machine in namespaces if lab == name}

@@ -9,7 +9,6 @@ the delay, because it recreates the link.
 import sys
 from pathlib import Path
 
-from edge import files
 from edge.lab import processes
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay_proxy, switch
@@ -21,9 +20,8 @@ STOP_TIMEOUT = 1.0
 
 def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) -> None:
     """Delay every frame in both directions by ``least`` to ``most`` seconds."""
-    is_spliced = switch.raw_port(machine) in switch.link_states(lab)
-    if is_spliced:
-        _stop_proxy(lab, machine)
+    if switch.raw_port(machine) in switch.link_states(lab):
+        processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
     else:
         _splice(lab, machine)
     args = (*_interfaces(machine), str(least), str(most))
@@ -38,7 +36,7 @@ def set_delay(lab: LabLayout, machine: LabMachine, least: float, most: float) ->
 
 def remove_delay(lab: LabLayout, machine: LabMachine) -> None:
     """Restore the machine's direct link, if it has a delay."""
-    _stop_proxy(lab, machine)
+    processes.stop_recorded(_record(lab, machine), within=STOP_TIMEOUT)
     raw = switch.raw_port(machine)
     if raw not in switch.link_states(lab):
         return
@@ -80,13 +78,6 @@ def _splice(lab: LabLayout, machine: LabMachine) -> None:
 def _link_state(lab: LabLayout, machine: LabMachine) -> str:
     """Return "up" or "down", so that a disconnected link stays disconnected."""
     return "up" if switch.port_states(lab).get(machine.port) else "down"
-
-
-def _stop_proxy(lab: LabLayout, machine: LabMachine) -> None:
-    process = processes.load_record(_record(lab, machine))
-    if process is not None:
-        processes.terminate(process, within=STOP_TIMEOUT)
-    files.remove(_record(lab, machine))
 
 
 def _interfaces(machine: LabMachine) -> tuple[str, str]:

@@ -14,14 +14,17 @@ import select
 import socket
 import sys
 import time
+from contextlib import suppress
 from itertools import count
+
+from edge.units import MIB
 
 ETH_P_ALL = 0x0003  # linux/if_ether.h
 SOL_PACKET = 263  # linux/socket.h
 PACKET_VNET_HDR = 15  # linux/if_packet.h
 PACKET_IGNORE_OUTGOING = 23
 FRAME_MAX = 70_000  # bytes: 64 KiB in segments, and the headers
-RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024
+RECEIVE_BUFFER_BYTES = 4 * MIB
 POLL_INTERVAL = 1.0
 
 DelayedFrame = tuple[float, int, socket.socket, bytes]
@@ -41,15 +44,11 @@ class DelayProxy:
 
     def run(self) -> None:
         """Forward frames until one of the interfaces is deleted."""
-        while self._interfaces_exist():
+        while {name for _, name in socket.if_nameindex()}.issuperset(self._names):
             readable, _, _ = select.select(self._opposite, (), (), self._timeout())
             for each in readable:
                 self._receive(each)
             self._send_due()
-
-    def _interfaces_exist(self) -> bool:
-        existing = {name for _, name in socket.if_nameindex()}
-        return existing.issuperset(self._names)
 
     def _timeout(self) -> float:
         if not self._queue:
@@ -63,18 +62,15 @@ class DelayProxy:
                 frame = source.recv(FRAME_MAX)
             except OSError:
                 return
-            wait = self._random.uniform(self._least, self._most)
-            due = time.monotonic() + wait
+            due = time.monotonic() + self._random.uniform(self._least, self._most)
             entry = (due, next(self._sequence), self._opposite[source], frame)
             heapq.heappush(self._queue, entry)
 
     def _send_due(self) -> None:
         while self._queue and self._queue[0][0] <= time.monotonic():
             _, _, target, frame = heapq.heappop(self._queue)
-            try:
+            with suppress(OSError):  # down or full: the frame is lost
                 target.send(frame)
-            except OSError:
-                continue  # down or full: the frame is lost
 
 
 def _open(name: str) -> socket.socket:

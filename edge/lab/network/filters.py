@@ -9,7 +9,8 @@ table, so ending one does not affect the others.
 import json
 import re
 from collections.abc import Iterable, Sequence
-from typing import Any, Literal
+from itertools import permutations
+from typing import Literal
 
 from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
@@ -22,8 +23,7 @@ PARTITION_TABLE = "partition"
 
 Direction = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
-OUT_HOOK, IN_HOOK = ("prerouting", "iifname"), ("postrouting", "oifname")
-DIRECTION_HOOKS = {"out": OUT_HOOK, "in": IN_HOOK}
+DIRECTION_HOOKS = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
 
 
 def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
@@ -33,8 +33,8 @@ def set_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
     if percent > 0:
         steps = round(percent * LOSS_STEPS / 100)
         # nft refuses a condition that is always true.
-        chance = f"numgen random mod {LOSS_STEPS} < {steps}"
-        rules += _drops(table, machine, chance if steps < LOSS_STEPS else "")
+        chance = f"numgen random mod {LOSS_STEPS} < {steps}" if steps < LOSS_STEPS else ""
+        rules += [*_drop(table, machine, "out", chance), *_drop(table, machine, "in", chance)]
     _nft(lab, rules)
 
 
@@ -76,11 +76,9 @@ def partition(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
         ports = ", ".join(f'"{machine.port}"' for machine in group)
         definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
         rules.append(f"add set bridge {PARTITION_TABLE} g{number} {definition}")
-    numbers = range(len(groups))
-    for one, other in ((one, other) for one in numbers for other in numbers):
-        if one != other:
-            between = f"iifname @g{one} oifname @g{other}"
-            rules.append(f"add rule bridge {PARTITION_TABLE} forward {between} drop")
+    for source, target in permutations(range(len(groups)), 2):
+        between = f"iifname @g{source} oifname @g{target}"
+        rules.append(f"add rule bridge {PARTITION_TABLE} forward {between} drop")
     _nft(lab, rules)
 
 
@@ -90,7 +88,9 @@ def end_partition(lab: LabLayout) -> None:
 
 def partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
     """Return the ports of each group of the partition, if there is one."""
-    sets = (each["set"] for each in _ruleset_json(lab) if "set" in each)
+    output = _nft_output(lab, "-j", "list", "ruleset")
+    objects = json.loads(output)["nftables"] if output else []
+    sets = (each["set"] for each in objects if "set" in each)
     group_sets = (each for each in sets if each["table"] == PARTITION_TABLE)
     return tuple(tuple(sorted(each.get("elem", ()))) for each in group_sets)
 
@@ -110,11 +110,6 @@ def _delete_table(table: str) -> list[str]:
     return [f"add table bridge {table}", f"delete table bridge {table}"]
 
 
-def _drops(table: str, machine: LabMachine, condition: str) -> list[str]:
-    out = _drop(table, machine, "out", condition)
-    return [*out, *_drop(table, machine, "in", condition)]
-
-
 def _drop(table: str, machine: LabMachine, direction: Direction, condition: str = "") -> list[str]:
     hook, side = DIRECTION_HOOKS[direction]
     return [
@@ -132,11 +127,6 @@ def _ruleset_lines(lab: LabLayout) -> list[tuple[str, str]]:
             table = line.split()[2]
         lines.append((table, line))
     return lines
-
-
-def _ruleset_json(lab: LabLayout) -> list[dict[str, Any]]:
-    output = _nft_output(lab, "-j", "list", "ruleset")
-    return list(json.loads(output)["nftables"]) if output else []
 
 
 def _nft_output(lab: LabLayout, *args: str) -> str:

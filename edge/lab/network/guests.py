@@ -7,7 +7,6 @@ namespace removes all of this, including virtual machines started inside it.
 """
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 from pathlib import Path
 
 from edge import files
@@ -108,7 +107,9 @@ def _start_dhcp(lab: LabLayout) -> None:
     record = lab.process_dir / "dhcp"
     if processes.load_record(record) is not None:
         return
-    _address_switch(lab, lab.subnet[SWITCH_OCTET])
+    # The DHCP server needs an address on the bridge to reply from.
+    address = f"{lab.subnet[SWITCH_OCTET]}/{lab.subnet.prefixlen}"
+    switch.ip_batch(f"address replace {address} dev {switch.BRIDGE}", namespace=lab.lan)
     config = lab.run / "dhcp.conf"
     files.write(config, render_dhcp_config(lab, lab.run).encode())
     (lab.run / "dhcp.leases").touch()
@@ -119,10 +120,3 @@ def _start_dhcp(lab: LabLayout) -> None:
         namespace=NETNS_DIR / lab.lan,
     )
     processes.save_record(record, process)
-
-
-def _address_switch(lab: LabLayout, address: IPv4Address) -> None:
-    """Give the bridge an address, which the DHCP server needs to reply from."""
-    switch.ip_batch(
-        f"address replace {address}/{lab.subnet.prefixlen} dev {switch.BRIDGE}", namespace=lab.lan
-    )

@@ -31,7 +31,7 @@ def create(lab: LabLayout) -> None:
     Raises:
         LabError: another interface of the host uses the subnet.
     """
-    if (NETNS_DIR / lab.lan).exists() and _host_link(lab) is not None:
+    if (NETNS_DIR / lab.lan).exists() and _has_host_link(lab):
         return
     _refuse_overlap(lab)
     remove(lab)
@@ -54,7 +54,7 @@ def create(lab: LabLayout) -> None:
 def remove(lab: LabLayout) -> None:
     """Remove the switch and all its veth pairs, if it exists."""
     # Delete the veth pair first: the kernel cleans up a deleted namespace only later.
-    if _host_link(lab) is not None:
+    if _has_host_link(lab):
         programs.run_command("ip", "link", "delete", "dev", lab.lan)
     inside = processes.namespace_id(NETNS_DIR / lab.lan)
     if inside is not None and inside != processes.namespace_id(HOST_NETNS):
@@ -100,9 +100,7 @@ def port_states(lab: LabLayout) -> dict[str, bool]:
     """Return whether each of the switch's machine ports is up."""
     skip = ("lo", BRIDGE, HOST_PORT)
     return {
-        name: is_up
-        for name, is_up in link_states(lab).items()
-        if name not in skip and "." not in name
+        name: up for name, up in link_states(lab).items() if name not in skip and "." not in name
     }
 
 
@@ -173,6 +171,6 @@ def _refuse_overlap(lab: LabLayout) -> None:
             raise LabError(f"{problem}; choose another one with --subnet")
 
 
-def _host_link(lab: LabLayout) -> str | None:
+def _has_host_link(lab: LabLayout) -> bool:
     links = json.loads(programs.run_command("ip", "-json", "link", "show", "type", "veth"))
-    return next((link["ifname"] for link in links if link["ifname"] == lab.lan), None)
+    return any(link["ifname"] == lab.lan for link in links)

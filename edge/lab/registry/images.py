@@ -91,8 +91,7 @@ def push(lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabI
             manifest = oci.push_blobs(client, repository, layers, _config(settings))
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
-        problem = f"cannot push {name} to {lab.registry}: {error}"
-        raise LabError(f"{problem}; is the lab up?") from error
+        raise LabError(f"cannot push {name} to {lab.registry}: {error}; is the lab up?") from error
     return f"{lab.registry}/{repository}@{oci.sha256_digest(manifest.body)}"
 
 

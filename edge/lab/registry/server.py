@@ -16,7 +16,6 @@ START_TIMEOUT = 10.0
 POLL_INTERVAL = 0.02
 REQUEST_TIMEOUT = 2.0
 STOP_TIMEOUT = 3.0
-HTTP_OK = 200
 CONNECT_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
 
 
@@ -37,8 +36,7 @@ def wait_until_ready(lab: LabLayout) -> None:
     deadline = time.monotonic() + START_TIMEOUT
     while not is_ready(lab):
         if time.monotonic() > deadline or processes.load_record(_record(lab)) is None:
-            problem = f"cannot reach the registry at {lab.registry}"
-            raise LabError(f"{problem}: see {_log(lab)}")
+            raise LabError(f"cannot reach the registry at {lab.registry}: see {_log(lab)}")
         time.sleep(POLL_INTERVAL)
 
 
@@ -62,7 +60,7 @@ def is_ready(lab: LabLayout) -> bool:
     )
     try:
         connection.request("GET", "/v2/")
-        return connection.getresponse().status == HTTP_OK
+        return connection.getresponse().status == http.client.OK
     except (OSError, http.client.HTTPException):
         return False
     finally:
@@ -71,27 +69,22 @@ def is_ready(lab: LabLayout) -> bool:
 
 def stop(lab: LabLayout) -> None:
     """Stop the registry, even if its process record was lost."""
-    process = processes.load_record(_record(lab))
-    if process is not None:
-        processes.terminate(process, within=STOP_TIMEOUT)
+    processes.stop_recorded(_record(lab), within=STOP_TIMEOUT)
     processes.kill_matching(processes.with_arguments(PROGRAM, str(_config(lab))))
-    files.remove(_record(lab))
 
 
 def _render_config(lab: LabLayout) -> str:
     # JSON is valid YAML. Binding to one address keeps it off the host's other networks.
-    return json.dumps(
-        {
-            "version": "0.1",
-            "log": {"level": "warn", "accesslog": {"disabled": True}},
-            "storage": {
-                "filesystem": {"rootdirectory": str(lab.registry_folder / "content")},
-                "delete": {"enabled": True},
-            },
-            "http": {"addr": lab.registry},
+    config = {
+        "version": "0.1",
+        "log": {"level": "warn", "accesslog": {"disabled": True}},
+        "storage": {
+            "filesystem": {"rootdirectory": str(lab.registry_folder / "content")},
+            "delete": {"enabled": True},
         },
-        indent=2,
-    )
+        "http": {"addr": lab.registry},
+    }
+    return json.dumps(config, indent=2)
 
 
 def _config(lab: LabLayout) -> Path:
