@@ -85,8 +85,8 @@ class SimBroker:
     def wipe(self) -> None:
         """Lose all retained messages and disconnect every client."""
         self.retained.clear()
-        for _, each in sorted(self.sessions.items()):
-            self._disconnect(each)
+        for _, session in sorted(self.sessions.items()):
+            self._disconnect(session)
 
     def _check_link(self, session: MqttSession) -> None:
         is_link_up = self.network.is_connected(session.client, BROKER)
@@ -97,8 +97,8 @@ class SimBroker:
         elif is_link_up:
             session.timeout_at = None
             waiting, session.pending = session.pending, []
-            for each in waiting:
-                self._transmit(session, each)
+            for delivery in waiting:
+                self._transmit(session, delivery)
         elif session.timeout_at is None:
             session.timeout_at = now + self.rng.uniform(*KEEPALIVE_TIMEOUT)
         elif now >= session.timeout_at:
@@ -128,17 +128,14 @@ class SimBroker:
             self.retained[topic] = payload
         elif retain:
             self.retained.pop(topic, None)
-        for _, each in sorted(self.sessions.items()):
-            if each.is_up and _is_subscribed(each, topic):
-                self._deliver(each, topic, payload, is_retained=False)
+        for _, session in sorted(self.sessions.items()):
+            if session.is_up and _is_subscribed(session, topic):
+                self._deliver(session, topic, payload, is_retained=False)
 
     def _deliver(
         self, session: MqttSession, topic: str, payload: bytes, *, is_retained: bool
     ) -> None:
-        def receive() -> None:
-            session.receive(topic, payload, is_retained)
-
-        self._transmit(session, receive)
+        self._transmit(session, lambda: session.receive(topic, payload, is_retained))
 
     def _transmit(self, session: MqttSession, arrive: Callable[[], None]) -> None:
         """Deliver over a client's link in order, or queue while the link is down."""

@@ -60,19 +60,15 @@ class TraceEntry:
 
 @dataclass(slots=True)
 class SimTrace:
-    """A simulation's timeline, and a digest of everything added to the trace."""
+    """A simulation's timeline, and its digest."""
 
     lines: list[TraceEntry] = field(default_factory=list)
     _hash: "hashlib._Hash" = field(default_factory=hashlib.sha256)
 
-    def add_to_digest(self, at: float, text: str) -> None:
-        """Include an event in the digest, but not in the timeline."""
-        self._hash.update(b"%.6f %s\n" % (at, text.encode()))
-
     def add(self, line: TraceEntry) -> None:
         """Add an event to the timeline and the digest."""
         text = f"{line.kind} {line.node} {line.slot} {line.term} {line.text}"
-        self.add_to_digest(line.at, text)
+        self._hash.update(b"%.6f %s\n" % (line.at, text.encode()))
         self.lines.append(line)
 
     @property

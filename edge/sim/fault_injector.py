@@ -1,7 +1,8 @@
 """Start and end the faults of a scenario in a running simulation."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
 from edge.sim import network
 from edge.sim.broker import SimBroker
@@ -41,8 +42,10 @@ class SimFaultInjector:
 
     def schedule(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
         """Schedule the faults, the stalls of ``busy`` devices and the disk backups."""
-        for each in faults:
-            self._schedule_fault(each)
+        for fault in faults:
+            self.kernel.at(fault.at, partial(self._begin, fault))
+            if fault.until is not None:
+                self.kernel.at(fault.until, partial(self._end, fault))
         for name in busy:
             self._stall(self._nodes[name])
         for at in BACKUP_TIMES:
@@ -52,18 +55,15 @@ class SimFaultInjector:
     def _nodes(self) -> Mapping[str, SimDevice]:
         return self.operator.nodes
 
-    def _schedule_fault(self, fault: SimFault) -> None:
-        self.kernel.at(fault.at, lambda: self._begin(fault))
-        if fault.until is not None:
-            self.kernel.at(fault.until, lambda: self._end(fault))
-
     def _begin(self, fault: SimFault) -> None:
         if fault.kind not in {"kill", "suspend", "old-disk"}:
             self.log(f"fault {fault.kind}", fault.node, fault.text or fault.kind)
-        begin = self._device_fault(fault) if fault.node else self._global_fault(fault)
-        begin()
+        if fault.node:
+            self._begin_on_device(fault)
+        else:
+            self._begin_global(fault)
 
-    def _device_fault(self, fault: SimFault) -> Callable[[], None]:
+    def _begin_on_device(self, fault: SimFault) -> None:
         node = self._nodes[fault.node]
         until = fault.until if fault.until is not None else float("inf")
         actions: dict[str, Callable[[], None]] = {
@@ -78,21 +78,20 @@ class SimFaultInjector:
             "leave": lambda: node.daemon.leave() if node.daemon else None,
             "stop": lambda: self._stop(node),
         }
-        return actions[fault.kind]
+        actions[fault.kind]()
 
-    def _global_fault(self, fault: SimFault) -> Callable[[], None]:
+    def _begin_global(self, fault: SimFault) -> None:
         match fault.kind:
             case "cut":
-                return lambda: self.network.cut(fault.pairs)
+                self.network.cut(fault.pairs)
             case "weather":
-                return lambda: self._set_packet_loss(fault)
+                self.network.link_quality = replace(self.link_quality, loss=fault.value)
             case "wipe":
-                return self.broker.wipe
+                self.broker.wipe()
             case "restart":
-                return self.operator.hub.restart
+                self.operator.hub.restart()
             case _:
-                site = self._nodes[fault.names[0]].spec.site
-                return lambda: self.operator.toggle_voter(site, fault.names[0])
+                self.operator.toggle_voter(self._nodes[fault.names[0]].spec.site, fault.names[0])
 
     def _end(self, fault: SimFault) -> None:
         node = self._nodes.get(fault.node)
@@ -148,11 +147,6 @@ class SimFaultInjector:
     def _stop(self, node: SimDevice) -> None:
         for container in sorted(node.containers.running)[:1]:
             node.containers.crash(container)
-
-    def _set_packet_loss(self, fault: SimFault) -> None:
-        self.network.link_quality = LinkQuality(
-            loss=fault.value, delay=self.link_quality.delay, jitter=self.link_quality.jitter
-        )
 
     @property
     def _all_hosts(self) -> list[str]:

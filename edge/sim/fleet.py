@@ -6,32 +6,20 @@ hub and devices verify these documents like those of a real operator.
 
 import functools
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from edge import documents, envelope, model, sealing
-from edge.documents import (
-    Deployment,
-    DeviceKeys,
-    Document,
-    KeySet,
-    Member,
-    Node,
-    Operator,
-    Secret,
-    SecretValue,
-    Trust,
-    Voters,
-    Voucher,
-)
+from edge.documents import Deployment, DeviceKeys, Document, KeySet, Member
 from edge.sealing import OpeningKey, SigningKey
+from edge.trust import ledger
 from edge.trust.device_rules import device_id
-from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
+from edge.units import DAY, GIB
 
 FLEET_NAME = "simulated"
 START_TIME = 1_800_000_000.0
 """The wall clock time at which a simulation starts: January 2027."""
-YEAR = 365 * 86_400.0
+YEAR = 365 * DAY
 MESH_PORT = 7946
 """The simulated mesh's UDP port. Any number would do."""
 
@@ -61,7 +49,7 @@ class DeviceSpec:
     site: str
     address: str
     labels: Mapping[str, str] = field(default_factory=dict)
-    memory: int = 2048 * model.MIB
+    memory: int = 2 * GIB
     cpus: int = 4
 
     @property
@@ -85,9 +73,7 @@ class DeviceSpec:
     @property
     def facts(self) -> model.Facts:
         """Return the hardware facts that the device reports."""
-        return model.Facts(
-            architecture="amd64", memory=self.memory, cpus=self.cpus, disk=16 * 1024 * model.MIB
-        )
+        return model.Facts(architecture="amd64", memory=self.memory, cpus=self.cpus, disk=16 * GIB)
 
 
 @functools.cache
@@ -109,7 +95,7 @@ def _keys(name: str) -> DeviceKeys:
 @functools.cache
 def root_fingerprint() -> str:
     """Return the fingerprint of the fleet's root key."""
-    return ledger_root_fingerprint(KeySet(keys=(signing_key("root").public,)))
+    return ledger.root_fingerprint(KeySet(keys=(signing_key("root").public,)))
 
 
 def device_specs(
@@ -122,8 +108,7 @@ def device_specs(
             name = f"n{len(specs) + 1}"
             address = f"10.{row}.0.{index + 10}"
             own_labels = (labels or {}).get(name, {})
-            machine = DeviceSpec(name=name, site=site, address=address, labels=own_labels)
-            specs.append(machine)
+            specs.append(DeviceSpec(name=name, site=site, address=address, labels=own_labels))
     return tuple(specs)
 
 
@@ -135,13 +120,13 @@ def signed_trust() -> bytes:
         url="https://hub.example:8443",
         broker="mqtts://hub.example:8883",
     )
-    operator = Operator(
+    operator = documents.Operator(
         name="operator",
         key=signing_key("operator").public,
         seal=opening_key("operator").public,
         expires_at=START_TIME + YEAR,
     )
-    document = Trust(
+    document = documents.Trust(
         fleet=FLEET_NAME,
         version=1,
         issued_at=START_TIME,
@@ -155,7 +140,7 @@ def signed_trust() -> bytes:
 @functools.cache
 def signed_voucher(site: str) -> bytes:
     """Return the signed enrolment voucher of a site."""
-    document = Voucher(
+    document = documents.Voucher(
         fleet=FLEET_NAME,
         id=f"v-{site}",
         key=signing_key(f"join {site}").public,
@@ -183,42 +168,31 @@ def signed_member(name: str, site: str) -> tuple[Member, bytes]:
     return document, data
 
 
-def signed_node(machine: DeviceSpec, version: int = 1, scheduling: str = "active") -> bytes:
+def signed_node(spec: DeviceSpec) -> bytes:
     """Return the operator's signed approval of a device."""
-    labels = tuple(sorted(machine.labels.items()))
-    return _node(machine.name, machine.site, labels, version, scheduling)
+    return _signed_node(spec.name, spec.site, tuple(sorted(spec.labels.items())))
 
 
 @functools.cache
-def _node(
-    name: str,
-    site: str,
-    labels: tuple[tuple[str, str], ...],
-    version: int,
-    scheduling: documents.Scheduling,
-) -> bytes:
-    document = Node(
+def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> bytes:
+    member = signed_member(name, site)[0]
+    document = documents.Node(
         fleet=FLEET_NAME,
         name=name,
         device=_device(name),
-        version=version,
-        member=_digest(signed_member(name, site)[0]),
+        version=1,
+        member=envelope.digest(documents.type_of(member), documents.encode(member)),
         site=site,
         issued_at=START_TIME,
         labels=dict(labels),
-        scheduling=scheduling,
     )
     return sign_as_operator(document)
 
 
-def signed_voters(site: str, names: Iterable[str], version: int = 1) -> bytes:
-    """Return the signed list of the devices that vote on a site's leases."""
-    return _voters(site, tuple(sorted(names)), version)
-
-
 @functools.cache
-def _voters(site: str, names: tuple[str, ...], version: int) -> bytes:
-    document = Voters(
+def signed_voters(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
+    """Return the signed list of the devices that vote on a site's leases."""
+    document = documents.Voters(
         fleet=FLEET_NAME,
         site=site,
         version=version,
@@ -246,7 +220,7 @@ def signed_deployment(
 @functools.cache
 def signed_secret(name: str, device: str) -> bytes:
     """Return a dummy secret called ``name``, sealed for a device and signed."""
-    value = SecretValue(
+    value = documents.SecretValue(
         fleet=FLEET_NAME,
         name=name,
         version=1,
@@ -255,7 +229,7 @@ def signed_secret(name: str, device: str) -> bytes:
     )
     inside = documents.sign(value, signing_key("operator"))
     box = sealing.to_text(sealing.seal(opening_key(device).public, inside))
-    document = Secret(
+    document = documents.Secret(
         fleet=FLEET_NAME,
         name=name,
         version=1,
@@ -279,8 +253,3 @@ def fake_image(reference: str) -> model.Image:
 
 def sign_as_operator(document: Document) -> bytes:
     return documents.sign(document, signing_key("operator"))
-
-
-def _digest(document: Document) -> str:
-    kind = documents.type_of(document)
-    return envelope.digest(kind, documents.encode(document))

@@ -88,9 +88,7 @@ class SimHub:
             *events.progress_events(self.state.rollout_records, result.rollout_states),
             *events.blocked_events(evidence, result.evidence, result.rollout_states),
         ):
-            self.trace.add(
-                TraceEntry(at=self.kernel.now, kind="rollout", node=HUB, text=f"{name} {text}")
-            )
+            self._log("rollout", f"{name} {text}")
         signed = tuple(decision.sign_document(each, key) for each in result.documents)
         decision.apply(self.state, result, signed)
         self._wake_at(self.state.next_decision_at)
@@ -113,10 +111,12 @@ class SimHub:
             self.broker.publish(self.session, action.topic, payload, retain=True)
             self.published[action.topic] = action.digests
 
+    def _log(self, kind: str, text: str) -> None:
+        self.trace.add(TraceEntry(at=self.kernel.now, kind=kind, node=HUB, text=text))
+
     def _on_connection(self, is_up: bool) -> None:
         self.published.clear()
-        text = "connected to the broker" if is_up else "lost the broker"
-        self.trace.add(TraceEntry(at=self.kernel.now, kind="hub", node=HUB, text=text))
+        self._log("hub", "connected to the broker" if is_up else "lost the broker")
         if is_up:
             if math.isinf(self.state.subscribed_since):
                 self.state.subscribed_since = self.now

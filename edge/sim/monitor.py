@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from edge.documents import Deployment
 from edge.errors import WireError
+from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
 from node.device.journal import MAX_EVENTS
 from node.failover import owners
@@ -35,22 +36,17 @@ class InvariantMonitor:
         self._counters.pop(node.name, None)
         self._terms.pop(node.name, None)
 
-    def on_daemon_start(self, node: SimDevice) -> None:
-        """Check a daemon that has just loaded its disk."""
-        self.check(node)
-
     def check(self, node: SimDevice) -> None:
         """Compare a device's state with its earlier state."""
         if node.daemon is None:
             return
-        self._check_versions(node)
+        self._check_versions(node, node.daemon)
         self._check_terms(node)
-        self._check_sizes(node)
+        self._check_sizes(node, node.daemon)
 
-    def _check_versions(self, node: SimDevice) -> None:
-        assert node.daemon is not None  # noqa: S101 - checked by the caller
+    def _check_versions(self, node: SimDevice, daemon: SimDaemon) -> None:
         seen = self._counters.setdefault(node.name, {})
-        for stream, head in node.daemon.agent.ledger.heads.items():
+        for stream, head in daemon.agent.ledger.heads.items():
             before = seen.get(stream)
             if before is not None and head.counter < before:
                 self._report(node, f"{stream} went back from {before} to {head.counter}")
@@ -58,25 +54,21 @@ class InvariantMonitor:
 
     def _check_terms(self, node: SimDevice) -> None:
         """Check the terms on the disk, where they are before anything acts on them."""
-        content = node.disk.read_file(STATE_FILE)
-        saved = _read(content)
+        saved = _decode_state(node.disk.read_file(STATE_FILE))
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0):
                 self._report(node, f"the term of {slot} went back to {owner.term}")
             seen[slot] = owner.term
 
-    def _check_sizes(self, node: SimDevice) -> None:
-        assert node.daemon is not None  # noqa: S101 - checked by the caller
-        membership = node.daemon.mesh.membership
-        entries = max(
-            (len(tuple(membership.gossip.entries_of(d))) for d in membership.neighbours), default=0
-        )
+    def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:
+        membership = daemon.mesh.membership
+        counts = (len(tuple(membership.gossip.entries_of(each))) for each in membership.neighbours)
         sizes = {
             "streams": (len(node.disk.content.envelopes), STREAMS_MAX),
             "pending pings": (len(membership.prober.pending), PENDING_PINGS_MAX),
-            "gossip entries": (entries, GOSSIP_ENTRIES_MAX),
-            "events": (len(node.daemon.agent.journal.events), MAX_EVENTS),
+            "gossip entries": (max(counts, default=0), GOSSIP_ENTRIES_MAX),
+            "events": (len(daemon.agent.journal.events), MAX_EVENTS),
         }
         for name, (size, limit) in sizes.items():
             if size > limit:
@@ -87,7 +79,7 @@ class InvariantMonitor:
         self.violations.append(f"{node.name} at {now:.3f} s: {text}")
 
 
-def _read(content: bytes) -> owners.SavedState:
+def _decode_state(content: bytes) -> owners.SavedState:
     try:
         return owners.decode(content) if content else owners.SavedState()
     except WireError:

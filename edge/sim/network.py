@@ -6,7 +6,7 @@ lost segments are retransmitted and arrive late.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import permutations
 from random import Random
@@ -58,13 +58,9 @@ class SimNetwork:
             if self.cuts[pair] <= 0:
                 del self.cuts[pair]
 
-    def is_open(self, source: str, target: str) -> bool:
-        """Return whether packets can get from ``source`` to ``target``."""
-        return (source, target) not in self.cuts
-
     def is_connected(self, one: str, other: str) -> bool:
         """Return whether packets pass in both directions."""
-        return self.is_open(one, other) and self.is_open(other, one)
+        return (one, other) not in self.cuts and (other, one) not in self.cuts
 
     def datagram_delay(self, source: str, target: str, size: int) -> float | None:
         """Return a datagram's delay in seconds, or None if it is lost."""
@@ -118,7 +114,7 @@ def cut_to_ring(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     shuffled = rng.sample(nodes, len(nodes))
     following = zip(shuffled, [*shuffled[1:], shuffled[0]], strict=True)
     ring_links = set(both_directions(following))
-    return tuple(each for each in _all_links(nodes) if each not in ring_links)
+    return tuple(each for each in permutations(sorted(nodes), 2) if each not in ring_links)
 
 
 def cut_to_bridge(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
@@ -131,7 +127,7 @@ def cut_to_bridge(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
 def cut_to_star(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
     """Return the links to cut so that only those of one central device remain."""
     centre = rng.choice(nodes)
-    return tuple(each for each in _all_links(nodes) if centre not in each)
+    return tuple(each for each in permutations(sorted(nodes), 2) if centre not in each)
 
 
 PARTITION_SHAPES = {
@@ -140,7 +136,3 @@ PARTITION_SHAPES = {
     "bridge": cut_to_bridge,
     "star": cut_to_star,
 }
-
-
-def _all_links(nodes: list[str]) -> Iterator[DirectedLink]:
-    return permutations(sorted(nodes), 2)

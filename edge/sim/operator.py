@@ -26,13 +26,12 @@ class SimOperator:
 
     def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
-        post = self._post
-        post(fleet.signed_trust())
+        self._post(fleet.signed_trust())
         for site in self.scenario.sites:
-            post(fleet.signed_voucher(site))
+            self._post(fleet.signed_voucher(site))
         for _, node in sorted(self.nodes.items()):
-            post(fleet.signed_member(node.name, node.spec.site)[1])
-            post(fleet.signed_node(node.spec))
+            self._post(fleet.signed_member(node.name, node.spec.site)[1])
+            self._post(fleet.signed_node(node.spec))
         for site in self.scenario.sites:
             local = [n.name for n in self.nodes.values() if n.spec.site == site]
             self._set_voters(site, self.scenario.voters.get(site, tuple(local)))

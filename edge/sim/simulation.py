@@ -114,9 +114,8 @@ class Simulation:
             job_failure_rate=self.scenario.job_failure_rate,
         )
         for spec in specs:
-            on_start = self.monitor.on_daemon_start
             self.nodes[spec.name] = SimDevice(
-                spec=spec, environment=self.environment, on_start=on_start
+                spec=spec, environment=self.environment, on_start=self.monitor.check
             )
 
     def _check_devices(self) -> None:

@@ -108,17 +108,17 @@ class SimDisk(StateStore):
 
     def save_documents(self, verdicts: Iterable[Accepted | Known], ledger: Ledger) -> None:
         """Write new documents and their counters atomically."""
-        written = [each for each in verdicts if self._is_wanted(each)]
+        written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
         if not written:
             return
         self._require_space()
-        for each in written:
-            self._track_new_secret(each.document)
-            name = _name(each.document)
-            self.content.envelopes[name] = (each.document, each.envelope)
-            if each.document.stream in self.missing:
-                ledger.record(each)
-                self.missing.discard(each.document.stream)
+        for verdict in written:
+            self._track_new_secret(verdict.document)
+            name = _name(verdict.document)
+            self.content.envelopes[name] = (verdict.document, verdict.envelope)
+            if verdict.document.stream in self.missing:
+                ledger.record(verdict)
+                self.missing.discard(verdict.document.stream)
         self.content.heads = dict(ledger.heads)
         self.content.floor = ledger.floor
 

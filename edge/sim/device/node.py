@@ -70,8 +70,6 @@ class SimDevice:
     wakes_at: float = 0.0
     backups: list[DiskContent] = field(default_factory=list)
     starts: int = 0
-    restore_count: int = 0
-    """How often the disk was restored from an old backup."""
     on_start: Callable[["SimDevice"], None] = lambda _: None
     """Called after each start of the daemon."""
 
@@ -80,12 +78,11 @@ class SimDevice:
         name, shared = self.spec.name, self.environment
         self.disk = SimDisk(shared.kernel.random(f"disk {name}"))
         self._enrol()
-        architecture = self.spec.facts.architecture
         self.containers = SimRuntime(
             host=HostConfig(
                 fleet=fleet.FLEET_NAME,
                 node=name,
-                architecture=architecture,
+                architecture=self.spec.facts.architecture,
                 secrets="/run",
                 logs=LogLocations("/var", "/run"),
             ),

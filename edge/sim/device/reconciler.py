@@ -59,7 +59,7 @@ class SimReconciler:
             snapshot=inventory,
             jobs=self.runs.states,
             secret_digests=dict(self.runtime.provided),
-            verdicts={life: pulse.verdict for life, pulse in self._probes.items()},
+            verdicts={key: probe.verdict for key, probe in self._probes.items()},
             busy=frozenset(self._busy),
             clock=max(agent.device.clock(), agent.ledger.floor),
         )
@@ -96,18 +96,18 @@ class SimReconciler:
 
         In the simulator, a healthy container never becomes unhealthy.
         """
-        checks = {each.slot: each.workload.health for each in replicas}
+        checks = {container.slot: container.workload.health for container in replicas}
         probes: dict[str, ProbeState] = {}
-        for each in self.runtime.created.values():
-            check = checks.get(each.slot)
-            if check is None or not each.is_running:
+        for container in self.runtime.created.values():
+            check = checks.get(container.slot)
+            if check is None or not container.is_running:
                 continue
-            probe = self._probes.get(each.process_key) or health.initial_state(now, check)
+            probe = self._probes.get(container.process_key) or health.initial_state(now, check)
             if probe.verdict != "healthy" and now >= probe.next_at:
-                ready_at = self.runtime.running[each.id].ready_at
+                ready_at = self.runtime.running[container.id].ready_at
                 problem = "" if ready_at <= self.runtime.kernel.now else "no answer"
                 probe = health.record_result(probe, check, now, problem)
-            probes[each.process_key] = probe
+            probes[container.process_key] = probe
         self._probes = probes
         waiting = (e.next_at for e in probes.values() if e.verdict != "healthy")
         return min(waiting, default=NEVER)
@@ -115,11 +115,10 @@ class SimReconciler:
     def _check_rollouts(self, plan: ReconcilePlan, now: float) -> AbstractSet[str]:
         """Roll back revisions that failed their bake time; return their slots."""
         observations = []
-        for each in plan.statuses:
-            trail = plan.history[each.slot]
-            observations.append(
-                health.health_sample(each, trail, self._probes.get(trail.process_key))
-            )
+        for status in plan.statuses:
+            history = plan.history[status.slot]
+            probe = self._probes.get(history.process_key)
+            observations.append(health.health_sample(status, history, probe))
         result = self.agent.evaluate_bake(observations, now)
         for slot, reason in result.failing.items():
             self.agent.fail_revision(slot, reason, "")

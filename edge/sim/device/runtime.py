@@ -17,18 +17,8 @@ from msgspec.structs import replace
 from edge.names import WorkloadName
 from edge.sim import fleet
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
-from node.containers import container_spec
-from node.containers.actions import (
-    Action,
-    Create,
-    ProvideSecrets,
-    Pull,
-    Reload,
-    Remove,
-    Start,
-    Stop,
-    WipeSecrets,
-)
+from node.containers import actions, container_spec
+from node.containers.actions import Action
 from node.containers.config import config_mounts
 from node.containers.container_spec import HostConfig
 from node.containers.replica import Container, JobAttempt
@@ -116,36 +106,36 @@ class SimRuntime:
         terms; a container may have been created in an earlier one.
         """
         match action:
-            case Pull():
+            case actions.Pull():
                 fetch = partial(self.images.add, action.platform.image_id)
                 self._later(self.rng.uniform(*PULL_SECONDS), fetch, done)
                 return
-            case Start():
+            case actions.Start():
                 container, now = self.created[action.container], self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, now)
                 self._later(self.rng.uniform(*START_SECONDS), begin, done)
                 return
-            case Stop() if action.container in self.running:
+            case actions.Stop() if action.container in self.running:
                 self.running[action.container].was_stopped = True
                 duration = self._stop_duration(at_once=action.is_immediate)
                 end = self._exit_action(action.container, "stopped")
                 self._later(duration, end, done)
                 return
-            case Create():
+            case actions.Create():
                 self._create(action)
-            case Remove():
+            case actions.Remove():
                 if action.container in self.running:  # a start was in progress
                     self._exit_action(action.container, "removed")()
                 del self.created[action.container]
                 self.strict.discard(action.container)
-            case Reload():
+            case actions.Reload():
                 texts = config_mounts.digest(action.replica.workload.files)
                 existing = self.created[action.container]
                 self.created[action.container] = replace(existing, files=texts)
-            case ProvideSecrets():
+            case actions.ProvideSecrets():
                 self.provided[action.container] = action.replica.secrets
-            case WipeSecrets():
+            case actions.WipeSecrets():
                 del self.provided[action.container]
         done()
 
@@ -191,8 +181,8 @@ class SimRuntime:
         """Resume the machine. Its containers continue until something ends them."""
         if self.slept_at is None:
             return
-        for each in self.running.values():
-            each.sleeps.append((self.slept_at, self.kernel.now))
+        for run in self.running.values():
+            run.sleeps.append((self.slept_at, self.kernel.now))
         self.slept_at, self.woke_at = None, self.kernel.now
 
     def _stop_duration(self, *, at_once: bool) -> float:
@@ -224,7 +214,7 @@ class SimRuntime:
 
         self.kernel.after(seconds, finish)
 
-    def _create(self, create: Create) -> None:
+    def _create(self, create: actions.Create) -> None:
         replica = create.replica
         self.created[create.container] = Container(
             id=create.container,
@@ -301,8 +291,7 @@ class SimRuntime:
         def end() -> None:
             if run.is_running:
                 del self.running[container]
-                exited = self.created[container]
-                exited = replace(exited, state="exited", is_alive=False)
+                exited = replace(self.created[container], state="exited", is_alive=False)
                 if exited.attempt is not None and code is not None:
                     exited = replace(exited, exit_code=code, exited_at=self._wall)
                 self.created[container] = exited
@@ -314,13 +303,6 @@ class SimRuntime:
         return end
 
     def _log(self, kind: str, run: ContainerRun, text: str) -> None:
-        self.trace.add(
-            TraceEntry(
-                at=self.kernel.now,
-                kind=kind,
-                node=self.host.node,
-                slot=run.slot,
-                term=run.term,
-                text=text,
-            )
-        )
+        now, node = self.kernel.now, self.host.node
+        entry = TraceEntry(at=now, kind=kind, node=node, slot=run.slot, term=run.term, text=text)
+        self.trace.add(entry)

@@ -49,12 +49,9 @@ def summarise_replicas(simulation: Simulation, since: float) -> tuple[ReplicaSum
 
 def running_at(runs: Iterable[ContainerRun], at: float) -> Iterator[ContainerRun]:
     """Yield the container runs that were active at a time, sorted by slot."""
-    active = (
-        each
-        for each in runs
-        if each.began_at <= at and (each.ended_at is None or each.ended_at > at)
-    )
-    yield from sorted(active, key=lambda each: (each.slot, each.node))
+    for run in sorted(runs, key=lambda each: (each.slot, each.node)):
+        if run.began_at <= at and (run.ended_at is None or run.ended_at > at):
+            yield run
 
 
 def _summarise(simulation: Simulation, slot: str, since: float) -> ReplicaSummary:
@@ -67,7 +64,7 @@ def _summarise(simulation: Simulation, slot: str, since: float) -> ReplicaSummar
         job=job,
         gaps=() if job else tuple(_gaps(runs, since, now)),
         takeovers=_takeovers(runs, since),
-        duplicate_seconds=_doubled(runs, since, now),
+        duplicate_seconds=_duplicate_seconds(runs, since, now),
         nodes=tuple(each.node for each in last),
         term=max((each.term for each in last), default=0),
         down_reason="" if last else _down_reason(simulation, slot),
@@ -109,7 +106,7 @@ def _gaps(runs: Iterable[ContainerRun], since: float, now: float) -> Iterator[Ti
             empty_since = at
 
 
-def _doubled(runs: Iterable[ContainerRun], since: float, now: float) -> float:
+def _duplicate_seconds(runs: Iterable[ContainerRun], since: float, now: float) -> float:
     changes = _changes(span for each in runs for span in _awake(each, each.began_at, now))
     count, last, total = 0, since, 0.0
     for at, step in changes:
@@ -121,8 +118,7 @@ def _doubled(runs: Iterable[ContainerRun], since: float, now: float) -> float:
 
 def _down_reason(simulation: Simulation, slot: str) -> str:
     """Return why a replica is not running, according to the devices or the hub."""
-    reason = _device_reason(simulation.nodes, Slot(slot))
-    if reason:
+    if reason := _device_reason(simulation.nodes, Slot(slot)):
         return reason
     for each in simulation.hub.state.placement.unplaced:
         if each.slot == slot:

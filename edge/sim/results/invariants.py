@@ -49,9 +49,9 @@ class StrictOverlap:
 def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[StrictOverlap]:
     """Return every overlap of two unfenced copies of a ``strict`` replica."""
     by_slot: dict[str, list[ContainerRun]] = {}
-    for each in history:
-        if each.is_strict:
-            by_slot.setdefault(each.slot, []).append(each)
+    for run in history:
+        if run.is_strict:
+            by_slot.setdefault(run.slot, []).append(run)
     return [
         overlap
         for _, runs in sorted(by_slot.items())
@@ -82,9 +82,9 @@ def find_wrong_copy_counts(
 ) -> list[str]:
     """Report slots that do not run exactly once; ``is_down`` are unpowered devices."""
     running: dict[str, list[str]] = {slot: [] for slot in slots}
-    for each in history:
-        if each.is_running and each.node not in is_down:
-            running.setdefault(each.slot, []).append(each.node)
+    for run in history:
+        if run.is_running and run.node not in is_down:
+            running.setdefault(run.slot, []).append(run.node)
     return [
         f"{slot} runs on {', '.join(nodes) or 'no device'} at the end"
         for slot, nodes in sorted(running.items())
@@ -109,17 +109,14 @@ def find_repeated_jobs(
         where = f" on {each.node}" if workload.failover == "available" else ""
         key = (each.attempt.run, where)
         starts.setdefault(key, []).append(each)
-        is_done = workload.failover == "none" and _is_done(starts[key][:-1])
+        has_succeeded = any(earlier.exit_code == 0 for earlier in starts[key][:-1])
+        is_done = workload.failover == "none" and has_succeeded
         allowed[key] = 0 if is_done else workload.run.retries + 1
     return [
         f"{run} was started{where} {len(runs)} times, more often than allowed"
         for (run, where), runs in sorted(starts.items())
         if len(runs) > allowed[run, where]
     ]
-
-
-def _is_done(runs: Iterable[ContainerRun]) -> bool:
-    return any(each.exit_code == 0 for each in runs)
 
 
 def find_early_steps(

@@ -37,7 +37,7 @@ def run_scenario(scenario: Scenario) -> SimResult:
     """Run a scenario until it has settled, and check the invariants."""
     simulation = Simulation(scenario).run()
     for _ in range(MAX_EXTENSIONS):
-        if is_settled(simulation):
+        if not _unsettled(simulation):
             break
         simulation.run(simulation.kernel.now + EXTENSION_SECONDS)
     return _result(simulation, check_invariants(simulation))
@@ -49,31 +49,22 @@ def run_quiet_scenario(scenario: Scenario) -> SimResult:
     return _result(simulation, check_invariants(simulation) + false_alarms(simulation))
 
 
-def is_settled(simulation: Simulation) -> bool:
-    """Return whether every replica runs exactly once."""
-    return not _unsettled(simulation)
-
-
 def _unsettled(simulation: Simulation) -> list[str]:
-    problems = invariants.find_wrong_copy_counts(
-        simulation.container_runs, simulation.slots, is_down=frozenset()
-    )
-    problems += invariants.find_unstarted_jobs(simulation.container_runs, simulation.jobs)
-    return problems + invariants.find_split_groups(
-        simulation.container_runs, simulation.scenario.together
-    )
+    """Report replicas that do not run exactly once or together, and jobs that never started."""
+    runs = simulation.container_runs
+    problems = invariants.find_wrong_copy_counts(runs, simulation.slots, is_down=frozenset())
+    problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
+    return problems + invariants.find_split_groups(runs, simulation.scenario.together)
 
 
 def check_invariants(simulation: Simulation) -> list[str]:
     """Return a message for each violated invariant."""
-    now = simulation.kernel.now
-    problems = [str(each) for each in invariants.find_split_brain(simulation.container_runs, now)]
-    sites = {name: each.spec.site for name, each in simulation.nodes.items()}
-    problems += invariants.find_unsigned_runs(
-        simulation.container_runs, simulation.monitor.signed, sites
-    )
-    problems += invariants.find_repeated_jobs(simulation.container_runs, simulation.monitor.signed)
-    problems += invariants.find_early_steps(simulation.container_runs, simulation.monitor.signed)
+    runs, signed = simulation.container_runs, simulation.monitor.signed
+    sites = {name: node.spec.site for name, node in simulation.nodes.items()}
+    problems = [str(each) for each in invariants.find_split_brain(runs, simulation.kernel.now)]
+    problems += invariants.find_unsigned_runs(runs, signed, sites)
+    problems += invariants.find_repeated_jobs(runs, signed)
+    problems += invariants.find_early_steps(runs, signed)
     problems += simulation.monitor.violations
     return problems + _unsettled(simulation)
 

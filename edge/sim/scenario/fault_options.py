@@ -27,26 +27,19 @@ def parse_faults(
     ``cut``, ``partition``, ``boot`` and ``heal``. ``settled`` is the simulated time
     that counts as second 0.
     """
-    parsed = [*_device_faults(options, nodes), *_cuts(options, nodes)]
+    parsed = [
+        faults.parse_device_fault(kind, text, nodes)
+        for kind in DEVICE_FAULT_KINDS
+        for text in options.get(kind, ())
+    ]
+    parsed += [faults.parse_cut(text, nodes) for text in options.get("cut", ())]
+    parsed += [faults.parse_partition(text, nodes) for text in options.get("partition", ())]
     parsed.sort(key=lambda each: each.at)
     for text in options.get("boot", ()):
         _boot(parsed, text, nodes)
     for text in options.get("heal", ()):
         _heal(parsed, text, nodes)
     return tuple(_shifted(_with_restart(each), settled) for each in parsed)
-
-
-def _device_faults(args: Mapping[str, Iterable[str]], nodes: Sequence[str]) -> Iterable[SimFault]:
-    for kind in DEVICE_FAULT_KINDS:
-        for text in args.get(kind, ()):
-            yield faults.parse_device_fault(kind, text, nodes)
-
-
-def _cuts(args: Mapping[str, Iterable[str]], nodes: Sequence[str]) -> Iterable[SimFault]:
-    for text in args.get("cut", ()):
-        yield faults.parse_cut(text, nodes)
-    for text in args.get("partition", ()):
-        yield faults.parse_partition(text, nodes)
 
 
 def _boot(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
@@ -63,8 +56,10 @@ def _heal(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
     is_all = subject == ALL_LINKS
     if is_all:
         heal = faults.parse_cut(f"{HUB}-{BROKER}@{when}", nodes)
+    elif "|" in text:
+        heal = faults.parse_partition(text, nodes)
     else:
-        heal = _parse_links(text, nodes)
+        heal = faults.parse_cut(text, nodes)
     healed = 0
     for index, fault in _ongoing(parsed, heal.at):
         if fault.kind == "cut" and (is_all or set(fault.pairs) == set(heal.pairs)):
@@ -72,11 +67,6 @@ def _heal(parsed: list[SimFault], text: str, nodes: Sequence[str]) -> None:
             healed += 1
     if not healed:
         raise ConfigError(f"cannot heal {text}: no such link is cut at that time")
-
-
-def _parse_links(text: str, nodes: Sequence[str]) -> SimFault:
-    parse = faults.parse_partition if "|" in text else faults.parse_cut
-    return parse(text, nodes)
 
 
 def _ongoing(parsed: Sequence[SimFault], at: float) -> list[tuple[int, SimFault]]:

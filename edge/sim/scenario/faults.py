@@ -11,7 +11,7 @@ seconds since the start of the simulation.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Literal
@@ -19,6 +19,7 @@ from typing import Literal
 from edge.errors import ConfigError
 from edge.sim import network
 from edge.sim.network import BROKER, HUB, DirectedLink
+from edge.units import HOUR, MINUTE
 
 FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
@@ -35,7 +36,7 @@ leave: an orderly shutdown.
 """
 
 DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": MINUTE, "h": HOUR}
 WARM_UP_SECONDS = 15.0
 """Time for the fleet to start up before the first random fault."""
 SETTLE_SECONDS = 90.0
@@ -100,18 +101,15 @@ def parse_partition(text: str, nodes: Sequence[str]) -> SimFault:
     for each in (name for group in groups for name in group):
         _check_host(each, [*nodes, HUB, BROKER], text)
     pairs = network.links_between(*groups)
-    label = f"partition {subject}"
-    return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=label)
+    return SimFault(kind="cut", at=at, until=until, pairs=pairs, text=f"partition {subject}")
 
 
 def parse_percentage(text: str) -> float:
     """Parse ``20%`` into 0.2, or raise `ConfigError`."""
-    number = text.removesuffix("%")
     try:
-        value = float(number) / 100
+        value = float(text.removesuffix("%")) / 100
     except ValueError as error:
-        problem = f"cannot read {text!r} as a percentage; write 20%"
-        raise ConfigError(problem) from error
+        raise ConfigError(f"cannot read {text!r} as a percentage; write 20%") from error
     if not 0 <= value <= 1:
         raise ConfigError(f"cannot use {text} as packet loss: use 0% to 100%")
     return value
@@ -125,7 +123,7 @@ class RandomFaultConfig:
     duration: float
     max_faults: int = 9
     has_voters: bool = True
-    weights: tuple[tuple[FaultKind, int], ...] | None = None
+    weights: Mapping[FaultKind, int] | None = None
     """The relative likelihood of each kind, or None for `GENERAL_WEIGHTS`."""
 
     @property
@@ -147,7 +145,8 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
     duration = rng.choice([rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)])
     until = min(at + duration, config.faults_end_at)
     at, until = round(at, 3), round(until, 3)
-    kind = _kind(config.weights or GENERAL_WEIGHTS, rng)
+    weights = config.weights or GENERAL_WEIGHTS
+    (kind,) = rng.choices(list(weights), list(weights.values()))
     if kind in _ON_NODE:
         value = rng.choice([-1e9, -3600.0, 40.0, 86400.0, 1e9])
         node = rng.choice(config.nodes)
@@ -162,55 +161,22 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
 
 
 _ON_NODE = frozenset(
-    {
-        "kill", "crash", "pause", "suspend", "clock", "full", "old-disk", "stop",
-        "address",
-    }
-)  # fmt: skip
-GENERAL_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
-    ("kill", 6),
-    ("crash", 4),
-    ("pause", 5),
-    ("suspend", 3),
-    ("clock", 1),
-    ("full", 1),
-    ("cut", 14),
-    ("wipe", 1),
-    ("old-disk", 1),
-    ("restart", 1),
-    ("weather", 3),
-    ("stop", 2),
-    ("address", 1),
+    {"kill", "crash", "pause", "suspend", "clock", "full", "old-disk", "stop", "address"}
 )
-STRICT_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
-    ("kill", 6),
-    ("crash", 5),
-    ("pause", 8),
-    ("suspend", 8),
-    ("cut", 16),
-    ("weather", 2),
-    ("stop", 1),
-    ("old-disk", 1),
-)
+GENERAL_WEIGHTS: Mapping[FaultKind, int] = {
+    "kill": 6, "crash": 4, "pause": 5, "suspend": 3, "clock": 1, "full": 1, "cut": 14,
+    "wipe": 1, "old-disk": 1, "restart": 1, "weather": 3, "stop": 2, "address": 1,
+}  # fmt: skip
+STRICT_WEIGHTS: Mapping[FaultKind, int] = {
+    "kill": 6, "crash": 5, "pause": 8, "suspend": 8, "cut": 16, "weather": 2, "stop": 1,
+    "old-disk": 1,
+}  # fmt: skip
 """The faults that might make a ``strict`` replica run twice (split brain)."""
-JOBS_WEIGHTS: tuple[tuple[FaultKind, int], ...] = (
-    ("kill", 12),
-    ("crash", 8),
-    ("pause", 4),
-    ("suspend", 2),
-    ("clock", 2),
-    ("full", 2),
-    ("cut", 8),
-    ("restart", 1),
-    ("weather", 1),
-    ("stop", 4),
-)
+JOBS_WEIGHTS: Mapping[FaultKind, int] = {
+    "kill": 12, "crash": 8, "pause": 4, "suspend": 2, "clock": 2, "full": 2, "cut": 8,
+    "restart": 1, "weather": 1, "stop": 4,
+}  # fmt: skip
 """The faults that might start a job too often, or never. Disks keep their data."""
-
-
-def _kind(weights: tuple[tuple[FaultKind, int], ...], rng: Random) -> FaultKind:
-    kinds = [kind for kind, _ in weights]
-    return rng.choices(kinds, [weight for _, weight in weights])[0]
 
 
 def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:
@@ -255,5 +221,4 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
 
 def _check_host(name: str, hosts: Sequence[str], text: str) -> None:
     if name not in hosts:
-        listing = ", ".join(hosts)
-        raise ConfigError(f"cannot read {text!r}: there is no {name!r} among {listing}")
+        raise ConfigError(f"cannot read {text!r}: there is no {name!r} among {', '.join(hosts)}")

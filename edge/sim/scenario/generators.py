@@ -10,11 +10,12 @@ from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.scenario import Scenario
+from edge.units import HOUR
 
 GENERAL_SECONDS = 200.0
 STRICT_SECONDS = 360.0
 JOBS_SECONDS = 300.0
-QUIET_SECONDS = 3600.0
+QUIET_SECONDS = HOUR
 BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """20 % loss and 50 to 250 ms: the worst that must not cause a false failover."""
 
@@ -33,16 +34,16 @@ def general_scenario(seed: int) -> Scenario:
     fixed = fake_workload("fixed", "none", 1)
     quality = rng.choice([GOOD_LAN, GOOD_LAN, LinkQuality(loss=0.05), BAD_NETWORK])
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
-    scenario = Scenario(
+    names = tuple(each.name for each in fleet.device_specs(sites))
+    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1)
+    return Scenario(
         seed=seed,
         sites=sites,
         deployments={"web": (web, fixed), "rec": (rec,)},
         duration=GENERAL_SECONDS,
         link_quality=quality,
+        faults=faults.random_faults(config, rng),
     )
-    names = tuple(each.name for each in fleet.device_specs(sites))
-    config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=len(sites) == 1)
-    return replace(scenario, faults=faults.random_faults(config, rng))
 
 
 def sites_scenario(seed: int) -> Scenario:
@@ -58,10 +59,8 @@ def sites_scenario(seed: int) -> Scenario:
     till = fake_workload("till", "strict", lease=_lease(quality, rng), every="site")
     fixed = fake_workload("fixed", "none", sites=("a",), every="site")
     web = fake_workload("web", "available", rng.randint(1, 2))
-    shop = [
-        fake_workload(name, "available", count, rejoin=policy)
-        for name, count in (("db", 1), ("api", 2))
-    ]
+    db = fake_workload("db", "available", 1, rejoin=policy)
+    api = fake_workload("api", "available", 2, rejoin=policy)
     near = [fake_workload(each, "available", every="site") for each in ("log", "view")]
     names = tuple(each.name for each in fleet.device_specs(sizes))
     config = RandomFaultConfig(nodes=names, duration=GENERAL_SECONDS, has_voters=False)
@@ -72,7 +71,7 @@ def sites_scenario(seed: int) -> Scenario:
             "iot": (broker, fixed),
             "till": (till,),
             "web": (web,),
-            "shop": tuple(shop),
+            "shop": (db, api),
             "near": tuple(near),
         },
         together=frozenset({"shop", "near"}),
