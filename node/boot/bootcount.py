@@ -48,8 +48,7 @@ def wait_until_stable(settings: Settings, pause: Callable[[float], None]) -> Non
         last_pid, remaining = pid, remaining - POLL_INTERVAL
         pause(POLL_INTERVAL)
     problem = f"edge-node and Podman were not stable within {BOOT_TIMEOUT:.0f} s"
-    advice = "see `edge-node status`"
-    raise RuntimeFailure(f"cannot mark this boot as good: {problem}; {advice}")
+    raise RuntimeFailure(f"cannot mark this boot as good: {problem}; see `edge-node status`")
 
 
 def mark_boot_good() -> None:

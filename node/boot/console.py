@@ -20,13 +20,14 @@ from pathlib import Path
 from typing import Any
 
 from edge import text_utils
+from edge.units import MIB
 
 POLL_INTERVAL = 3.0
 """Seconds. Each poll costs three small reads."""
 NODE_RUN_DIR = Path("/run/tutti-node")
 BOOT_RUN_DIR = Path("/run/tutti")
 """Where earlier boot services report problems with the card and the disk."""
-MAX_STATUS_BYTES = 1024 * 1024
+MAX_STATUS_BYTES = MIB
 SIOCGIFADDR = 0x8915  # netdevice(7)
 IFREQ_FORMAT = "256s"
 CLEAR_SCREEN = "\x1b[2J\x1b[H"

@@ -20,8 +20,8 @@ from edge.settings import FILE_MAX, update_text
 from edge.text_utils import decode_text
 from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
-from node.device import device as devices
 from node.device import nft
+from node.device.device import is_member, pinned_fleet
 from node.settings import DEFAULT_FILE, Settings
 
 PROGRAM, UNIT_NAME = "edge-node", "edge-node.service"
@@ -50,36 +50,34 @@ class InstallOptions(Struct, frozen=True, kw_only=True):
     as_json: bool = False
 
 
-def install(opts: InstallOptions) -> int:
+def install(options: InstallOptions) -> int:
     """Set up the machine, test Podman, start the daemon and wait for enrolment."""
-    if not opts.dry_run:
+    if not options.dry_run:
         system.require_root("install a device")
     system.require_extra("node")
-    needs = _requirements(_read_join_file(opts), _settings_file(opts))
+    needs = _requirements(_read_join_file(options), _settings_file(options))
     pending = steps.plan(needs, system.inspect(needs))
     starts = tuple(each for each in pending if isinstance(each, StartUnit))
     before = [each for each in pending if each not in starts]
-    if opts.join is not None and opts.join.is_file() and str(opts.join) != JOIN_FILE:
-        before.append(RemoveFile(str(opts.join.absolute())))  # a secret, and already copied
-    # Reload on every run: an earlier run may have stopped right after writing the
-    # rules.
+    if options.join is not None and options.join.is_file() and str(options.join) != JOIN_FILE:
+        before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
+    # Reload on every run: an earlier run may have stopped right after writing the rules.
     reload = (APPARMOR_STEP,) if apparmor.loaded_podman_profiles() else ()
-    if opts.dry_run:
-        runner.print_plan((*before, *reload, SELFTEST_STEP, *starts), as_json=opts.as_json)
+    if options.dry_run:
+        runner.print_plan((*before, *reload, SELFTEST_STEP, *starts), as_json=options.as_json)
         return 0
-    runner.perform_steps(before, assume_yes=opts.assume_yes)
+    runner.perform_steps(before, assume_yes=options.assume_yes)
     if reload:
         runner.print_progress(APPARMOR_STEP)
         selftest.reload_profiles()
     runner.print_progress(SELFTEST_STEP)
     selftest.check_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):
-        runner.print_progress(
-            f"{firewalls.describe_problem(blocker)}; to allow them: {firewalls.fix_command(blocker)}"
-        )
+        problem = firewalls.describe_problem(blocker)
+        runner.print_progress(f"{problem}; to allow them: {firewalls.fix_command(blocker)}")
     runner.perform_steps(starts, assume_yes=True)
     if system.SYSTEMD_RUN_DIR.exists():
-        runner.print_progress(_wait_for_enrolment(opts))
+        runner.print_progress(_wait_for_enrolment(options.settings.state, options.status))
     return 0
 
 
@@ -91,7 +89,7 @@ def _read_join_file(options: InstallOptions) -> str:
     state, named = options.settings.state, options.join
     path = named if named is not None and named.exists() else Path(JOIN_FILE)
     if not path.exists():
-        if devices.is_member(state):
+        if is_member(state):
             return ""
         problem = "cannot install: this device is not in a fleet yet"
         detail = f", and there is no join file {named}" if named else ""
@@ -103,10 +101,10 @@ def _read_join_file(options: InstallOptions) -> str:
     except (OSError, ValueError) as error:
         raise ConfigError(f"cannot read the join file {path}: {error}") from error
     fleet = joinfile.parse(text).fleet
-    if not devices.is_member(state):
+    if not is_member(state):
         return text
-    if devices.pinned_fleet(state) != fleet:
-        problem = f"cannot join {fleet!r}: this device is in {devices.pinned_fleet(state)!r}"
+    if (current := pinned_fleet(state)) != fleet:
+        problem = f"cannot join {fleet!r}: this device is in {current!r}"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
 
@@ -139,27 +137,21 @@ def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> Requirem
     )
 
 
-def _wait_for_enrolment(opts: InstallOptions) -> str:
-    """Wait until the device is enrolled and has a status; return a message.
+def _wait_for_enrolment(state: Path, status: Path | None) -> str:
+    """Wait until the device is enrolled and has a status file; return a message.
 
     Raises `Unreachable` with the daemon's last log line on timeout.
     """
     deadline = time.monotonic() + JOIN_TIMEOUT
-    state = opts.settings.state
-    while not (is_member := devices.is_member(state)) or _no_status(opts):
+    while not (has_joined := is_member(state)) or (status and not status.exists()):
         if time.monotonic() > deadline:
-            if is_member:
+            if has_joined:
                 break
             log = system.run_command("journalctl", "-u", UNIT_NAME, "-n", "1", "-o", "cat").strip()
             problem = f"cannot join yet: {log or 'edge-node has logged nothing'}"
-            advice = f"it keeps trying, see `journalctl -u {UNIT_NAME}`"
-            raise Unreachable(f"{problem}; {advice}")
+            raise Unreachable(f"{problem}; it keeps trying, see `journalctl -u {UNIT_NAME}`")
         time.sleep(POLL_INTERVAL)
     return "this device has joined its fleet; see `edge-node status` for details"
-
-
-def _no_status(options: InstallOptions) -> bool:
-    return options.status is not None and not options.status.exists()
 
 
 def uninstall(options: InstallOptions, *, purge: bool) -> int:
@@ -172,10 +164,9 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
         runner.print_plan((*pending, *purge_steps), as_json=options.as_json)
         return 0
     system.require_root("uninstall")
-    if purge and not options.assume_yes:
-        question = f"Remove this device's identity in {state}, and its containers?"
-        if not runner.confirm(question):
-            raise ConfigError("cancelled; nothing was changed")
+    question = f"Remove this device's identity in {state}, and its containers?"
+    if purge and not options.assume_yes and not runner.confirm(question):
+        raise ConfigError("cancelled; nothing was changed")
     runner.perform_steps(pending, assume_yes=True)
     if purge:
         runner.print_progress(purge_steps[0])

@@ -18,9 +18,8 @@ from edge import files, text_utils
 from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreError, TemporaryError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
-from node.device import device as devices
 from node.device import systemd
-from node.device.device import Device
+from node.device.device import Device, open_device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
 
@@ -67,8 +66,7 @@ class UnattendedEnrolment:
 
     def run(self) -> Device:
         """Retry until the device is enrolled, then return it."""
-        settings = self.settings
-        settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
+        self.settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         while True:
             try:
                 device = self._attempt()
@@ -87,13 +85,12 @@ class UnattendedEnrolment:
         """Make one enrolment attempt; raise `EdgeError` if it fails."""
         if (self.settings.state / QUARANTINE_DIR / STAGING_DIR).exists():
             quarantine_state(self.settings.state)
-        device = self._enrolled_device()
-        if device is not None:
+        if (device := self._enrolled_device()) is not None:
             return device
         join, problem = self._read_join_file()
         if join is None:
             raise problem or ConfigError("cannot join: there is no join file on the card")
-        device = devices.open_device(self.settings, join, os.urandom, self.deps.clock)
+        device = open_device(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
         return device
@@ -108,7 +105,7 @@ class UnattendedEnrolment:
     def _enrolled_device(self) -> Device | None:
         """Return the device if it is already enrolled, regardless of the card."""
         try:
-            device = devices.open_device(self.settings, None, os.urandom, self.deps.clock)
+            device = open_device(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:
             raise
         except ConfigError:
@@ -161,8 +158,7 @@ class UnattendedEnrolment:
         return enrolment_name(self.settings, self.name_conflicts)
 
     def _wait(self) -> None:
-        # Jitter, so that a thousand devices do not contact a new hub in the same
-        # second.
+        # Jitter, so that a thousand devices do not contact a new hub in the same second.
         self.deps.sleep(self.retry_delay * (1.0 + self.deps.random()) / 2)
         self.retry_delay = min(2 * self.retry_delay, RETRY_MAX)
 
