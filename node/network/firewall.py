@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
+from edge.units import KIB
 from node.network import commands, nft_table
 from node.network.nft_table import NftTable
 
@@ -20,7 +21,10 @@ NEW_TABLE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
 DELETE_TABLE = NEW_TABLE | 2  # NFT_MSG_DELTABLE
 NETLINK_HEADER = struct.Struct("=IHHII")
 TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
-RECEIVE_BYTES = 64 * 1024
+RECEIVE_BYTES = 64 * KIB
+NETFILTER_DIR = Path("/proc/sys/net/netfilter")
+CONNTRACK_FULL_RATIO = 0.95
+"""Usage that counts as full: one second of new connections may fill the rest."""
 
 
 class Firewall:
@@ -42,7 +46,8 @@ class Firewall:
         if commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split()).returncode:
             self._was_missing = True
             commands.run_checked("nft", "-f", "-", text=self._rules)
-        self._open_monitor()
+        with suppress(OSError):  # without the monitor, a flush is not repaired
+            self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_GROUP)
 
     def load(self, desired: NftTable) -> None:
         """Write the whole table atomically; raise `RuntimeFailure` on failure.
@@ -50,9 +55,8 @@ class Firewall:
         Connections made while the table was missing are dropped, because the rules
         check only new connections.
         """
-        commands.run_checked(
-            "nft", "-f", "-", text=self._rules + nft_table.diff_script(desired, {})
-        )
+        script = self._rules + nft_table.diff_script(desired, {})
+        commands.run_checked("nft", "-f", "-", text=script)
         for address in nft_table.protected_addresses(desired) if self._was_missing else ():
             family = "ipv6" if ":" in address else "ipv4"
             _drop_connections("--family", family, "--orig-dst", address)
@@ -79,14 +83,6 @@ class Firewall:
             _drop_connections("--reply-src", address)
         self._targets &= alive
 
-    def _open_monitor(self) -> None:
-        """Subscribe to table changes. Without this, a flush is not repaired."""
-        with suppress(OSError):
-            kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-            monitor = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
-            monitor.bind((0, NFTABLES_GROUP))
-            self.monitor = monitor
-
     def is_up_to_date(self, desired: NftTable, alive: frozenset[str]) -> bool:
         """Return whether `update` and `drop_stale_connections` have nothing to do."""
         return desired == self.applied and self._targets <= alive
@@ -105,6 +101,27 @@ class Firewall:
             deleted = _is_deleted_after(messages, before=deleted)
         self._was_missing |= deleted
         return deleted
+
+
+def conntrack_warning(folder: Path = NETFILTER_DIR) -> str:
+    """Return a warning if the conntrack table is full, which drops new connections, else ""."""
+    try:
+        count, limit = (
+            int((folder / f"nf_conntrack_{name}").read_text()) for name in ("count", "max")
+        )
+    except (OSError, ValueError):  # a kernel without connection tracking
+        return ""
+    if not limit or count < limit * CONNTRACK_FULL_RATIO:
+        return ""
+    problem = f"the kernel's conntrack table is full ({count} of {limit})"
+    return f"{problem}: connections are dropped; raise net.netfilter.nf_conntrack_max"
+
+
+def open_netlink(protocol: int, groups: int) -> socket.socket:
+    """Return a non-blocking netlink socket that receives these multicast groups."""
+    monitor = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
+    monitor.bind((0, groups))
+    return monitor
 
 
 def _drop_connections(*filters: str) -> None:

@@ -2,14 +2,13 @@
 
 import asyncio
 import socket
-import struct
 from collections.abc import Callable
 from contextlib import suppress
 
+from node.network.firewall import NETLINK_HEADER, RECEIVE_BYTES, open_netlink
+
 RTMGRP_LINK = 1
 RTM_DELLINK = 17
-NETLINK_HEADER = struct.Struct("=IH")  # length and type; more follows
-RECEIVE_BYTES = 64 * 1024
 
 
 def watch_deletions(on_delete: Callable[[], None]) -> None:
@@ -18,11 +17,8 @@ def watch_deletions(on_delete: Callable[[], None]) -> None:
     Without netlink, the next periodic refresh notices the deletion.
     """
     with suppress(OSError):
-        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        monitor = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
-        monitor.bind((0, RTMGRP_LINK))
-        loop = asyncio.get_running_loop()
-        loop.add_reader(monitor, lambda: _read_event(monitor, on_delete))
+        monitor = open_netlink(socket.NETLINK_ROUTE, RTMGRP_LINK)
+        asyncio.get_running_loop().add_reader(monitor, _read_event, monitor, on_delete)
 
 
 def _read_event(monitor: socket.socket, on_delete: Callable[[], None]) -> None:

@@ -26,11 +26,11 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import BLUE_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import conntrack, link_monitor, nft_table
+from node.network import link_monitor, nft_table
 from node.network.backends import select_backends
 from node.network.dns import etc_files
 from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_args, lan_args
-from node.network.firewall import Firewall
+from node.network.firewall import Firewall, conntrack_warning
 from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
 from node.network.overlay import Overlay
 
@@ -49,7 +49,6 @@ WARNING_PREFIX_CHARS = 40
 DEVICE_HOSTS = Path("/etc/hosts")
 RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 PROC_NET = Path("/proc/net")
-LOOPBACK = "127.0.0.1"
 
 ContainerServices = Mapping[str, ServiceNames]
 """Container name → the services that it may call."""
@@ -123,7 +122,7 @@ class NetworkManager:
         return await asyncio.to_thread(self._overlay.tunnel_status)
 
     def container_info(self, container: str) -> ContainerNetworkInfo:
-        endpoint = next((e for e in self._veths.endpoints if e.name == container), None)
+        endpoint = self._endpoint(container)
         devices = self._overlay.device_subnets() if self._overlay else {}
         return ContainerNetworkInfo(
             endpoint=endpoint, table=self._firewall.applied, devices=devices
@@ -134,9 +133,7 @@ class NetworkManager:
 
         Raises `RuntimeFailure` if that fails; the container must not start then.
         """
-        names = {each.id: each.name for each in self._agent.observed.containers}
-        name = names.get(container, container)
-        endpoint = next((e for e in self._veths.endpoints if e.name == name), None)
+        endpoint = self._endpoint(self._name_of(container))
         if endpoint is None:  # on Podman's network or the host network
             return
         if endpoint.ports:
@@ -150,20 +147,17 @@ class NetworkManager:
 
         Waits briefly, so that the announcement reaches the other devices.
         """
-        names = {each.id: each.name for each in self._agent.observed.containers}
-        name = names.get(container, container)
-        endpoint = next((e for e in self._veths.endpoints if e.name == name), None)
+        endpoint = self._endpoint(self._name_of(container))
         if endpoint is None or not self._has_remote_callers(endpoint):
             return
-        self._draining |= {name}
+        self._draining |= {endpoint.name}
         with suppress(EdgeError):  # the container is stopped anyway
             await self._refresh(is_fresh=False)
             await asyncio.sleep(DRAIN_DELAY)
 
     def cancel_drain(self, container: str) -> None:
         """Send connections to a drained container again, if it is still running."""
-        names = {each.id: each.name for each in self._agent.observed.containers}
-        self._draining -= {names.get(container, container)}
+        self._draining -= {self._name_of(container)}
         self._wake.set()
 
     def set_function_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
@@ -172,6 +166,14 @@ class NetworkManager:
         # The first table has to wait until the containers are known.
         if self._is_loaded or self._lock.locked():
             self._wake.set()
+
+    def _name_of(self, container: str) -> str:
+        """Return the name of a container, given its ID or its name."""
+        names = {each.id: each.name for each in self._agent.observed.containers}
+        return names.get(container, container)
+
+    def _endpoint(self, name: str) -> ContainerEndpoint | None:
+        return next((each for each in self._veths.endpoints if each.name == name), None)
 
     def _has_remote_callers(self, endpoint: ContainerEndpoint) -> bool:
         deployment = self._agent.ledger.deployments.get(endpoint.deployment)
@@ -184,9 +186,9 @@ class NetworkManager:
     async def run(self) -> None:
         """Apply changes as they happen, until cancelled."""
         while self._veths.is_ready:
-            timeout, is_fresh = REFRESH_INTERVAL, False
+            is_fresh = False
             try:
-                async with asyncio.timeout(timeout):
+                async with asyncio.timeout(REFRESH_INTERVAL):
                     await self._wake.wait()
             except TimeoutError:
                 is_fresh = True
@@ -194,7 +196,7 @@ class NetworkManager:
             try:
                 await self._refresh(is_fresh=is_fresh)
                 await self._repair_veths()
-                self._warn_once(conntrack.table_full_warning())
+                self._warn_once(conntrack_warning())
             except (EdgeError, OSError) as error:
                 self._agent.emit_event("failed", "network", str(error))
                 await asyncio.sleep(RETRY_DELAY)
@@ -260,9 +262,9 @@ class NetworkManager:
         A container that has just exited has none either, so each is checked twice.
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
-        here = self._agent.observed
-        changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in here.busy}
-        running = (e for e in here.containers if e.is_running and e.slot not in changing)
+        observed = self._agent.observed
+        changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
+        running = (e for e in observed.containers if e.is_running and e.slot not in changing)
         missing = {
             each.name: each
             for each in running
@@ -282,19 +284,20 @@ class NetworkManager:
     def _snapshot(
         self, endpoints: tuple[ContainerEndpoint, ...], allowed: AllowedServices
     ) -> NetworkState:
-        agent, here = self._agent, self._agent.observed
-        busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in here.busy}
+        agent, observed = self._agent, self._agent.observed
+        busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
-        running = [each.name for each in here.containers if each.is_running]
-        running.sort(reverse=True)
+        running = sorted(
+            (each.name for each in observed.containers if each.is_running), reverse=True
+        )
         by_name = {each.name: each for each in endpoints}
         started = (by_name[name] for name in running if name in by_name)
         newer = {each.slot: each for each in agent.replicas()}
         # After the traffic switch, the old (blue) replica is kept only for rollback.
         retained = agent.rollouts.bake.state.elders
         old = {e.slot: e for e in agent.blue_replicas() if not retained[e.slot].is_expiring}
-        healthy = select_backends(here.containers, here.statuses, newer, old)
-        self._draining &= {each.name for each in here.containers if each.is_running}
+        healthy = select_backends(observed.containers, observed.statuses, newer, old)
+        self._draining &= set(running)
         return NetworkState(
             endpoints=endpoints,
             published=(*self._starting.values(), *started),
@@ -307,7 +310,7 @@ class NetworkManager:
         """Return the addresses of all existing containers, local and remote."""
         local = (each.address for each in state.published)
         remote = ((each.address, *each.draining) for each in state.remotes)
-        own = (LOOPBACK, nft_table.device_address(state))
+        own = (nft_table.LOOPBACK, nft_table.device_address(state))
         return frozenset((*own, *local, *(each for group in remote for each in group)))
 
     def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
@@ -351,7 +354,7 @@ class NetworkManager:
             first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""
             resolv_conf = etc_files.render_resolv_conf(*servers, first=first)
             own = (endpoint.address, endpoint.host_name)
-            gateway = veth.GATEWAY_ADDRESS if endpoint.address else LOOPBACK
+            gateway = veth.GATEWAY_ADDRESS if endpoint.address else nft_table.LOOPBACK
             extra_hosts = policy.extra_hosts(documents, endpoint.deployment, endpoint.workload)
             hosts = etc_files.render_hosts(
                 device, own, gateway, services[endpoint.name], extra_hosts
@@ -376,12 +379,10 @@ async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
 
 def _port_in_use(endpoint: ContainerEndpoint) -> str:
     """Return one of the container's host ports that is in use, or ""."""
-    conflicts = (
-        ports.format_port(each)
-        for each in facts.ports_in_use(PROC_NET, ())
-        if any(ports.conflicts(each, own) for own in endpoint.ports)
-    )
-    return next(conflicts, "")
+    for port in facts.ports_in_use(PROC_NET, ()):
+        if any(ports.conflicts(port, own) for own in endpoint.ports):
+            return ports.format_port(port)
+    return ""
 
 
 def _read_or_empty(path: Path) -> str:

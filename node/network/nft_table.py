@@ -38,6 +38,8 @@ SET_NAMES = (
     *("functions", "devices_may_start"),
 )
 
+SetEntry = tuple[str, str, str]
+"""Set or map name, element and value."""
 NftTable = Mapping[str, Mapping[str, str]]
 """Set or map name → element → value ("" in a set)."""
 AllowedServices = Mapping[tuple[str, str], Collection[ServiceRecord]]
@@ -100,8 +102,8 @@ def build_table(state: NetworkState) -> NftTable:
     return sets
 
 
-def _entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
-    """Yield (set name, element, value) for the whole table."""
+def _entries(state: NetworkState) -> Iterator[SetEntry]:
+    """Yield the entries of the whole table."""
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
     for endpoint in state.published:
         is_unhealthy = endpoint.name not in state.healthy
@@ -122,13 +124,13 @@ def _entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
 
 def _load_balancing(
     state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
-) -> Iterator[tuple[str, str, str]]:
+) -> Iterator[SetEntry]:
     """Yield the backends of services and of site-wide ingress ports."""
     for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
         addresses = _backends(service, state)
         for served in service.serves:
-            key = f"{service.address} . {served.protocol} . {served.port}"
+            key = _destination(service.address, served)
             backends = [f"{each} . {served.port}" for each in addresses]
             if (served.port, served.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _local_listeners(workload, state) or _remote_listeners(workload, state)
@@ -144,7 +146,7 @@ def _load_balancing(
                 yield from _buckets("shared_to", key, backends)
 
 
-def _site_entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
+def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the entries for other sites, test connections and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
@@ -152,21 +154,21 @@ def _site_entries(state: NetworkState) -> Iterator[tuple[str, str, str]]:
     if state.lan_dns_port:
         yield "lan_asks", "udp", str(state.lan_dns_port)
     for service in state.remote_services:
-        for each in service.serves:
-            element = f"{service.address} . {each.protocol} . {each.port}"
-            yield "elsewhere", element, ""
+        for served in service.serves:
+            yield "elsewhere", _destination(service.address, served), ""
     for gateway in state.remote_gateways:
         for protocol in ("tcp", "udp"):
             yield "far", f"{gateway} . {protocol}", ""
     for gateway, service in state.allowed_inbound:
-        for each in service.serves:
-            element = f"{gateway} . {service.address} . {each.protocol} . {each.port}"
-            yield "welcome", element, ""
+        for served in service.serves:
+            yield "welcome", f"{gateway} . {_destination(service.address, served)}", ""
 
 
-def _container_entries(
-    endpoint: ContainerEndpoint, state: NetworkState
-) -> Iterator[tuple[str, str, str]]:
+def _destination(address: str, served: Serve) -> str:
+    return f"{address} . {served.protocol} . {served.port}"
+
+
+def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield a container's entries for NAT, DNS and network policy."""
     address, ipv6 = endpoint.address, veth.ipv6_address(endpoint.address)
     yield "itself", f"{address} . {address}", ""
@@ -175,8 +177,7 @@ def _container_entries(
         yield "asks", address, f"{LOOPBACK} . {state.dns_ports[endpoint.name]}"
     for name in state.allowed.get((endpoint.deployment, endpoint.workload), ()):
         for served in name.service.serves:
-            target = f"{name.address} . {served.protocol} . {served.port}"
-            yield "may_call", f"{address} . {target}", ""
+            yield "may_call", f"{address} . {_destination(name.address, served)}", ""
     if state.number:
         overlay_address = f"{peers.subnet_prefix(state.number)}{veth.host_number(address)}"
         yield "inbound", overlay_address, address
@@ -184,13 +185,11 @@ def _container_entries(
         yield from _inbound_entries(endpoint, state)
 
 
-def _inbound_entries(
-    endpoint: ContainerEndpoint, state: NetworkState
-) -> Iterator[tuple[str, str, str]]:
+def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield the ports of a container that other devices may connect to."""
     key = (endpoint.deployment, endpoint.workload)
     for served in state.served.get(key, ()):
-        element = f"{endpoint.address} . {served.protocol} . {served.port}"
+        element = _destination(endpoint.address, served)
         yield "may_enter", element, ""
         if key in state.open_to_devices:
             yield "devices_may_enter", element, ""
@@ -267,7 +266,7 @@ def revoked_connections(desired: NftTable, current: NftTable) -> Iterator[tuple[
         yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
-def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[tuple[str, str, str]]:
+def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
     key = f"{port.protocol} . {port.host}"
     ipv4 = f"{endpoint.address} . {port.container}"
     ipv6 = f"{veth.ipv6_address(endpoint.address)} . {port.container}"
@@ -287,7 +286,7 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
     return {(each.deployment, each.workload): each for each in services}.values()
 
 
-def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[tuple[str, str, str]]:
+def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:
     """Yield map entries that assign the buckets of ``key`` to backends in turn."""
     for bucket in range(BUCKET_COUNT if backends else 0):
         yield (map_name, f"{key} . {BUCKET_MARK + bucket}", backends[bucket % len(backends)])

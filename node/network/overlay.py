@@ -142,20 +142,16 @@ class Overlay:
         """Add the ports that local containers and functions serve to ``state``."""
         ledger = self._agent.ledger
         attached = ((each.deployment, each.workload) for each in state.endpoints)
-        local = frozenset[tuple[str, str]](
-            (*attached, *(e.workload_key for e in state.function_ports))
-        )
+        functions = (each.workload_key for each in state.function_ports)
+        local = frozenset[tuple[str, str]]((*attached, *functions))
         if self._cache_key != (ledger.revision, local):
             self._cache_key = (ledger.revision, local)
             self._update_cache(local)
+        listeners = [e for e in state.function_ports if e.workload_key in self._callable_functions]
         return replace(
             state,
             served=self._served,
-            function_ports=[
-                each
-                for each in state.function_ports
-                if each.workload_key in self._callable_functions
-            ],
+            function_ports=listeners,
             http_ports=self._http,
             open_to_devices=self._open_to_devices,
             site_ports=self._shared,
@@ -215,17 +211,17 @@ class Overlay:
 def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return the gossip entry of each local replica that peers may call."""
     running: dict[str, list[ContainerEndpoint]] = {}
-    for each in state.published:
-        if each.address and (each.deployment, each.workload) in state.served:
-            running.setdefault(f"{peers.ENDPOINT_PREFIX}{each.slot}", []).append(each)
+    for endpoint in state.published:
+        if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
+            running.setdefault(f"{peers.ENDPOINT_PREFIX}{endpoint.slot}", []).append(endpoint)
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
         announced = peers.strip_function_port(before.get(key, b""))
         draining = {
-            each.address
-            for each in copies
-            if each.address != first and veth.host_number(each.address) in announced
+            endpoint.address
+            for endpoint in copies
+            if endpoint.address != first and veth.host_number(endpoint.address) in announced
         }
         if first or draining:
             bodies[key] = peers.encode_endpoints(first, sorted(draining)[: peers.MAX_ENDPOINTS - 1])

@@ -111,14 +111,12 @@ def tunnel_peers(
         if member is None or device == ledger.me or ledger.is_revoked(device):
             continue
         peer = view.peers.get(device)
-        address = peer.address[0] if peer and peer.address else ""
-        key = member.member.keys.wireguard
         peers.append(
             TunnelPeer(
                 device=device,
                 number=number,
-                key=key,
-                address=address,
+                key=member.member.keys.wireguard,
+                address=peer.address[0] if peer and peer.address else "",
                 services=routed_services.get(device, ()),
             )
         )

@@ -96,17 +96,17 @@ class WireGuardInterface:
     def _config(self, links: Iterable[TunnelPeer]) -> str:
         key = base64.b64encode(self._key).decode()
         lines = ["[Interface]", f"PrivateKey = {key}", f"ListenPort = {self._port}"]
-        for each in links:
-            public = _wireguard_key(each.key)
+        for peer in links:
+            public = _wireguard_key(peer.key)
             # At another site, only the gateway is addressed, never a container.
-            suffix = "1/32" if each.port else "0/24"
-            allowed = [f"{peers.subnet_prefix(each.number)}{suffix}", *each.services]
+            suffix = "1/32" if peer.port else "0/24"
+            allowed = [f"{peers.subnet_prefix(peer.number)}{suffix}", *peer.services]
             lines += ["[Peer]", f"PublicKey = {public}"]
             lines.append(f"AllowedIPs = {', '.join(allowed)}")
-            if address := each.address:
+            if address := peer.address:
                 host = f"[{address}]" if ":" in address else address
-                lines.append(f"Endpoint = {host}:{each.port or self._port}")
-            if each.port:
+                lines.append(f"Endpoint = {host}:{peer.port or self._port}")
+            if peer.port:
                 lines.append(f"PersistentKeepalive = {KEEPALIVE_INTERVAL}")
         return "\n".join(lines) + "\n"
 
@@ -120,16 +120,16 @@ def parse_dump(dump: str, links: Iterable[TunnelPeer]) -> tuple[TunnelStats, ...
     lines = (line.split("\t") for line in dump.splitlines()[1:])
     by_key = {fields[0]: fields for fields in lines if len(fields) >= DUMP_FIELD_COUNT}
     stats = []
-    for each in links:
-        fields = by_key.get(_wireguard_key(each.key))
+    for peer in links:
+        fields = by_key.get(_wireguard_key(peer.key))
         if fields is None:
-            stats.append(TunnelStats(device=each.device))
+            stats.append(TunnelStats(device=peer.device))
             continue
         handshake, received, sent = map(int, fields[4:DUMP_FIELD_COUNT])
         endpoint = "" if fields[2] == "(none)" else fields[2]
         stats.append(
             TunnelStats(
-                device=each.device,
+                device=peer.device,
                 endpoint=endpoint,
                 last_handshake=handshake,
                 received=received,

@@ -11,7 +11,7 @@ dnsmasq is optional: programs that read /etc/hosts work without it.
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 
 from msgspec import Struct
@@ -81,7 +81,13 @@ def container_args(names: ServiceNames) -> DnsmasqArgs:
 
     An SRV record looks like ``_5432._tcp.db.shop.internal``.
     """
-    return (*CONTAINER_ARGS, *_records(names))
+    args = [*CONTAINER_ARGS]
+    for record in names:
+        args.append(f"--host-record={record.name},{record.address}")
+        for served in record.service.serves if record.name.endswith(SERVICE_DOMAIN) else ():
+            label = f"_{served.port}._{served.protocol}"
+            args.append(f"--srv-host={label}.{record.name},{record.name},{served.port}")
+    return tuple(args)
 
 
 def lan_args(names: LanRecords) -> DnsmasqArgs:
@@ -93,14 +99,6 @@ def lan_args(names: LanRecords) -> DnsmasqArgs:
             number = port.partition(".")[0].removeprefix("_")
             args.append(f"--srv-host={port}.{name},{name},{number}")
     return tuple(args)
-
-
-def _records(names: ServiceNames) -> Iterator[str]:
-    for each in names:
-        yield f"--host-record={each.name},{each.address}"
-        for served in each.service.serves if each.name.endswith(SERVICE_DOMAIN) else ():
-            record = f"_{served.port}._{served.protocol}.{each.name}"
-            yield f"--srv-host={record},{each.name},{served.port}"
 
 
 def _free_port() -> int:

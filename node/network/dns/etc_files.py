@@ -42,7 +42,7 @@ def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:
     for line in hosts.splitlines():
         address, *names = line.partition("#")[0].split() or [""]
         remaining = [name for name in names if name not in taken]
-        if remaining and _is_address(address):
+        if remaining and is_address(address):
             has_localhost |= "localhost" in remaining
             yield f"{address}\t{' '.join(remaining)}"
     if not has_localhost:
@@ -58,7 +58,7 @@ def render_resolv_conf(*texts: str, first: str = "") -> str:
     preferred = [f"nameserver {first}"] if first else []
     for text in texts:
         lines = [line for line in text.splitlines() if not _is_unreachable(line)]
-        if any(line.split()[:1] == ["nameserver"] for line in lines):
+        if any(map(_is_server, lines)):
             return "\n".join([*preferred, *lines]) + "\n"
     options = [line for line in (texts or ("",))[0].splitlines() if not _is_server(line)]
     fallback = (f"nameserver {each}" for each in FALLBACK_SERVERS)
@@ -74,12 +74,12 @@ def _is_unreachable(line: str) -> bool:
     if not _is_server(line) or len(fields) == 1:
         return False
     address = fields[1].partition("%")[0]
-    return not _is_address(address) or ipaddress.ip_address(address).is_loopback
+    return not is_address(address) or ipaddress.ip_address(address).is_loopback
 
 
-def _is_address(word: str) -> bool:
+def is_address(text: str) -> bool:
     try:
-        ipaddress.ip_address(word)
+        ipaddress.ip_address(text)
     except ValueError:
         return False
     return True

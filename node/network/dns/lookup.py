@@ -1,9 +1,10 @@
 """Resolve a host name in the background, so that slow DNS blocks nothing."""
 
 import asyncio
-import ipaddress
 import socket
 from collections.abc import Callable
+
+from node.network.dns.etc_files import is_address
 
 CACHE_TTL = 50.0
 """Seconds. Callers ask for the address at least once a minute."""
@@ -20,7 +21,7 @@ class CachedLookup:
 
     def address(self, host: str) -> str:
         """Return the address of a host, or "" if it is not resolved yet."""
-        if not host or _is_address(host):
+        if not host or is_address(host):
             return host
         loop = asyncio.get_running_loop()
         last_host, queried_at = self._last_query
@@ -44,11 +45,3 @@ def _resolve(host: str) -> tuple[str, str]:
     except OSError:
         return host, ""
     return host, str(results[0][4][0])
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
