@@ -1,0 +1,31 @@
+"""The simulated device subclasses the real one, and must follow its renames.
+
+A method whose original was renamed overrides nothing, and the real I/O would run instead.
+"""
+
+import inspect
+
+import pytest
+
+from edge.sim.device.disk import SimDisk, SimJournal
+from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLeaseFiles
+from edge.sim.device.jobs import SimRuns
+
+SIMULATOR_ONLY = {
+    SimDisk: {
+        *("snapshot", "restore", "write_unsynced", "write_synced", "fsync", "power_cut"),
+        *("read_file", "_require_space"),
+    },
+    SimJournal: set(),
+    SimLeaseFiles: set(),
+    SimFailoverStore: set(),
+    SimFailoverLoop: {"admit_now"},
+    SimRuns: set(),
+}
+"""Each subclass, and its methods that are not meant to override anything."""
+
+
+@pytest.mark.parametrize("subclass", SIMULATOR_ONLY)
+def test_overridden_methods_exist_in_the_base_class(subclass):
+    methods = {name for name, value in vars(subclass).items() if inspect.isfunction(value)}
+    assert methods - set(dir(subclass.__base__)) == SIMULATOR_ONLY[subclass]
