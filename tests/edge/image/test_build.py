@@ -1,4 +1,4 @@
-"""An image and its lists appear together; the work before leaves nothing."""
+"""Writing an image and its sidecar files."""
 
 import subprocess
 from pathlib import Path
@@ -15,23 +15,21 @@ from tests.support import images
 
 
 @pytest.fixture
-def work(tmp_path, monkeypatch):
-    """The place for temporary files, to see what is left in it."""
-    made = tmp_path / "tmp"
-    made.mkdir()
-    monkeypatch.setenv("TMPDIR", str(made))
-    # A gigabyte of empty slots takes seconds to pack and to sum up.
+def work_dir(tmp_path, monkeypatch):
+    """The directory for temporary files, to check for leftovers."""
+    folder = tmp_path / "tmp"
+    folder.mkdir()
+    monkeypatch.setenv("TMPDIR", str(folder))
+    # A gigabyte of empty slots takes seconds to compress and to hash.
     monkeypatch.setattr(gpt, "MIN_SLOT_SIZE", gpt.SLOT_SIZE_STEP)
-    return made
+    return folder
 
 
-def listed(folder: Path) -> list[str]:
-    """The names in a folder."""
+def list_names(folder: Path) -> list[str]:
     return sorted(each.name for each in folder.iterdir())
 
 
-def finish(tmp_path: Path, name: str) -> build.BuildResult:
-    """Make an image of small parts."""
+def write_small_image(tmp_path: Path, name: str) -> build.BuildResult:
     (tmp_path / "out").mkdir(exist_ok=True)
     parts = images.parts(tmp_path / "parts")
     card = CardContents(join=images.join_text())
@@ -40,45 +38,41 @@ def finish(tmp_path: Path, name: str) -> build.BuildResult:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["shop.img", "shop.img.zst"])
-def test_the_name_says_whether_it_is_packed(tmp_path, work, name):
-    """And lists, SBOM and checksum lie beside it."""
-    built = finish(tmp_path, name)
+def test_compresses_by_file_suffix_and_writes_sidecar_files(tmp_path, work_dir, name):
+    built = write_small_image(tmp_path, name)
     assert compression.is_compressed(built.image) == name.endswith(".zst")
-    found = {each.name: each.stat().st_mode & 0o777 for each in built.sidecar_files}
-    assert found == {f"{name}.packages": 0o644, f"{name}.spdx.json": 0o644, f"{name}.sha256": 0o644}
-    assert len(listed(tmp_path / "out")) == 4
-    assert listed(work) == []
+    modes = {each.name: each.stat().st_mode & 0o777 for each in built.sidecar_files}
+    assert modes == {f"{name}.packages": 0o644, f"{name}.spdx.json": 0o644, f"{name}.sha256": 0o644}
+    assert len(list_names(tmp_path / "out")) == 4
+    assert list_names(work_dir) == []
     assert built.image.stat().st_mode & 0o777 == 0o600
 
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_two_builds_of_the_same_parts_are_the_same_file(tmp_path, work):
-    """Packed as well; whoever downloads one checks it without our tools."""
-    first = finish(tmp_path, "one.img.zst")
-    assert finish(tmp_path, "two.img.zst").sha256 == first.sha256
+def test_compressed_image_is_reproducible(tmp_path, work_dir):
+    first = write_small_image(tmp_path, "one.img.zst")
+    assert write_small_image(tmp_path, "two.img.zst").sha256 == first.sha256
     command = ["sha256sum", "--check", "one.img.zst.sha256"]
     subprocess.run(command, cwd=first.image.parent, check=True)
     assert first.sha256 in (tmp_path / "out/one.img.zst.sha256").read_text()
 
 
-def test_a_failure_leaves_nothing(tmp_path, work):
-    """Neither in the work folder nor beside the image that was."""
+def test_failed_write_keeps_the_old_image_and_cleans_up(tmp_path, work_dir):
     (tmp_path / "out").mkdir()
     output = tmp_path / "out/shop.img.zst"
-    output.write_text("of yesterday")
+    output.write_text("old image")
     parts = images.parts(tmp_path / "parts")
     parts.initrd.unlink()
     with pytest.raises(ImageError):
         build.write_image(parts, CardContents(), output, images.silent)
-    assert listed(tmp_path / "out") == ["shop.img.zst"]
-    assert output.read_text() == "of yesterday"
-    assert listed(work) == []
+    assert list_names(tmp_path / "out") == ["shop.img.zst"]
+    assert output.read_text() == "old image"
+    assert list_names(work_dir) == []
 
 
-def test_a_build_that_fails_leaves_nothing(tmp_path, work):
-    """Here for want of a recipe's files."""
-    nowhere = Recipe(
+def test_failed_build_removes_its_work_directory(tmp_path, work_dir):
+    incomplete = Recipe(
         name="x",
         common=tmp_path / "common",
         title="x",
@@ -89,22 +83,22 @@ def test_a_build_that_fails_leaves_nothing(tmp_path, work):
         options="",
     )
     with pytest.raises(ImageError):
-        build.build(nowhere, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent)
-    assert listed(work) == []
+        build.build(incomplete, BuildOptions(), CardContents(), tmp_path / "x.img", images.silent)
+    assert list_names(work_dir) == []
 
 
-def test_a_file_that_cannot_be_written_is_noticed_first(tmp_path):
-    """Not after four minutes."""
+def test_rejects_an_unwritable_output_path(tmp_path):
     with pytest.raises(ImageError, match="name a file in a folder that exists"):
         build.check_output_path(tmp_path / "nowhere" / "x.img")
     with pytest.raises(ImageError, match="name a file"):
         build.check_output_path(tmp_path)
 
 
-def test_the_progress_of_a_step_is_a_part_of_the_whole():
-    """One bar from the first package to the last byte."""
-    seen = []
-    report = build.scale_progress(lambda what, share: seen.append((what, share)), 0.5, 1.0)
+def test_scales_a_steps_progress_into_its_range():
+    reports = []
+    report = build.scale_progress(
+        lambda activity, fraction: reports.append((activity, fraction)), 0.5, 1.0
+    )
     report("x", 0.0)
     report("x", 0.5)
-    assert seen == [("x", 0.5), ("x", 0.75)]
+    assert reports == [("x", 0.5), ("x", 0.75)]

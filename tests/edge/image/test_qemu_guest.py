@@ -1,7 +1,4 @@
-"""A real QEMU with real firmware, and an image in which nothing boots.
-
-What an image does is the subject of the image test; here it is the machine's power.
-"""
+"""Power control of a real QEMU with real firmware, and an image that cannot boot."""
 
 import os
 import signal
@@ -13,9 +10,9 @@ from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import QemuGuest
 from tests.support import images
 
-FIRMWARE_WITHIN = 40.0
-"""Seconds for OVMF to say a word in software, on a machine that does other things."""
-SAYS = "BdsDxe"
+FIRMWARE_TIMEOUT = 40.0
+"""Seconds until an emulated OVMF prints its first output on a busy machine."""
+FIRMWARE_OUTPUT = "BdsDxe"
 
 
 @pytest.fixture
@@ -23,41 +20,39 @@ def guest(tmp_path):
     """A device that is off."""
     image, _ = images.image(tmp_path)
     hardware = VmHardware(architecture="amd64", serial="s1", mac="52:54:00:00:00:01")
-    made = QemuGuest(image, tmp_path / "g1", hardware)
-    yield made
-    made.factory_reset()
+    guest = QemuGuest(image, tmp_path / "g1", hardware)
+    yield guest
+    guest.factory_reset()
 
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_power_goes_on_and_off_and_the_disk_stays(guest):
-    """A power cut takes nothing that is on the disk."""
+def test_disk_survives_a_power_cycle(guest):
     guest.start()
     assert guest.is_running
-    assert SAYS in guest.wait_for(SAYS, FIRMWARE_WITHIN)
+    assert FIRMWARE_OUTPUT in guest.wait_for(FIRMWARE_OUTPUT, FIRMWARE_TIMEOUT)
     guest.kill()
     assert not guest.is_running
     disk = guest.folder / "disk.qcow2"
     before = disk.stat().st_ino
     guest.start()
-    assert SAYS not in guest.console()
+    assert FIRMWARE_OUTPUT not in guest.console()
     assert guest.is_running
     assert disk.stat().st_ino == before
-    # Nothing that listens to the button has booted.
+    # No operating system has booted, so the power button is ignored.
     guest.power_off(0.1)
     assert not guest.is_running
 
 
-def test_a_guest_that_ends_is_noticed(guest):
-    """Not waited for until the time is over."""
+def test_wait_for_fails_at_once_if_qemu_has_exited(guest):
     guest.start()
     os.kill(guest.pid, signal.SIGKILL)
     with pytest.raises(ImageError, match=r"'never said' on the console of g1 \(powered off"):
         guest.wait_for("never said", 30)
 
 
-def test_another_image_is_another_device(guest, tmp_path):
-    """A disk on top of an image that changed under it would be garbage."""
+def test_changed_image_recreates_the_disk(guest, tmp_path):
+    """An overlay on a changed base image would be corrupt."""
     guest.start()
     guest.kill()
     before = (guest.folder / "image").read_text()
@@ -66,8 +61,7 @@ def test_another_image_is_another_device(guest, tmp_path):
     assert (guest.folder / "image").read_text() != before
 
 
-def test_what_qemu_refuses_is_repeated(guest, tmp_path):
-    """A tap that is not there, for example."""
+def test_start_error_quotes_qemus_output(guest, tmp_path):
     hardware = VmHardware(architecture="amd64", serial="s", mac="52:54:00:00:00:01")
     broken = QemuGuest(tmp_path / "made.img", tmp_path / "g2", hardware, ("env", "-i", "PATH=/"))
     with pytest.raises(ImageError, match=r"cannot power on g2: .*qemu"):

@@ -1,32 +1,30 @@
-"""What is decided before anything is installed; `tests/firmware` does install it."""
+"""The mmdebstrap command; `tests/firmware` runs the real installation."""
 
 from pathlib import Path
 
 from edge.image.content import debian, recipe
 from edge.image.content.parts import BuildOptions
 
-OURS = Path(__file__).parents[4] / "firmware-images"
-AMD64 = recipe.read(OURS, "debian-amd64")
+RECIPES = Path(__file__).parents[4] / "firmware-images"
+AMD64 = recipe.read(RECIPES, "debian-amd64")
 
 
-def test_the_command_names_what_is_wished_for(tmp_path):
-    """Non-free packages need their part of Debian's archive."""
+def test_firmware_option_adds_the_non_free_component(tmp_path):
     plain = debian.mmdebstrap_command(AMD64, BuildOptions(), tmp_path)
-    rich = debian.mmdebstrap_command(AMD64, BuildOptions(has_firmware=True), tmp_path)
+    with_firmware = debian.mmdebstrap_command(AMD64, BuildOptions(has_firmware=True), tmp_path)
     assert "--components=main" in plain
-    assert "--components=main,non-free-firmware" in rich
+    assert "--components=main,non-free-firmware" in with_firmware
     assert plain[-2:] == ["bookworm", str(tmp_path / "root.tar")]
 
 
-def test_no_mirror_is_named(tmp_path):
-    """The builder's own configuration says where packages come from."""
+def test_command_names_no_mirror(tmp_path):
+    """The build machine's apt configuration chooses it."""
     assert not any(
         "://" in word for word in debian.mmdebstrap_command(AMD64, BuildOptions(), tmp_path)
     )
 
 
-def test_what_a_board_s_rom_reads_goes_beside_the_loader(tmp_path):
-    """By its path on the ESP; a machine whose ROM reads nothing has none."""
+def test_lists_extra_esp_files_by_relative_path(tmp_path):
     assert debian.extra_esp_files(tmp_path / "none") == ()
     (tmp_path / "overlays").mkdir()
     for name in ("start4.elf", "overlays/a.dtbo"):

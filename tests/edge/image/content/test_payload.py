@@ -1,19 +1,19 @@
-"""The payload is the same whoever builds, and holds nothing nobody asked for."""
+"""The files that an image adds to Debian."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from edge.image.content import payload as payloads
+from edge.image.content import payload
 from edge.image.content.parts import BuildOptions
 from edge.install import apparmor
 
 SOURCE = Path(__file__).parents[4]
-OURS = SOURCE / "firmware-images"
+RECIPES = SOURCE / "firmware-images"
 WRITABLE = ("/dev", "/run", "/tmp", "/var")
-"""Where a device with a read-only root makes folders itself."""
-PLACES = {
+"""Writable directories, in which systemd creates missing folders itself."""
+DIRECTORY_SETTINGS = {
     "CacheDirectory": "/var/cache",
     "ConfigurationDirectory": "/etc",
     "LogsDirectory": "/var/log",
@@ -23,83 +23,78 @@ PLACES = {
     "ReadWritePaths": "",
     "WorkingDirectory": "",
 }
-"""Settings that keep a unit from starting where the folder cannot be had, and where
-systemd looks for it; "" for settings that name the whole path."""
+"""Unit settings that name a required folder → its parent, or "" for an absolute path."""
 
 
-def test_an_epoch_that_is_set_counts(monkeypatch):
-    """As reproducible-builds.org defines the variable."""
+def test_uses_source_date_epoch_if_set(monkeypatch):
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "1234567890")
-    assert payloads.source_date_epoch(OURS / "common") == 1234567890
+    assert payload.source_date_epoch(RECIPES / "common") == 1234567890
 
 
-def test_without_history_the_epoch_is_fixed(tmp_path, monkeypatch):
-    """An unpacked archive builds the same twice as well."""
+def test_falls_back_to_a_fixed_epoch_without_git_history(tmp_path, monkeypatch):
     monkeypatch.delenv("SOURCE_DATE_EPOCH", raising=False)
-    assert payloads.source_date_epoch(tmp_path) == payloads.FALLBACK_EPOCH
+    assert payload.source_date_epoch(tmp_path) == payload.FALLBACK_EPOCH
 
 
 @pytest.fixture
-def payload(tmp_path: Path) -> Path:
-    """Return a payload with what only SSH needs."""
+def ssh_files(tmp_path: Path) -> Path:
+    """Return a payload that has only the SSH files."""
     (tmp_path / "etc" / "ssh" / "sshd_config.d").mkdir(parents=True)
-    units = tmp_path / payloads.UNIT_DIR
+    units = tmp_path / payload.UNIT_DIR
     units.mkdir(parents=True)
     (units / "tutti-ssh-keys.service").touch()
     return tmp_path
 
 
-def test_without_a_key_nothing_of_ssh_is_there(payload):
-    """No server, no settings of one."""
-    payloads.configure_ssh(payload, BuildOptions())
-    assert not (payload / "etc" / "ssh").exists()
-    assert not (payload / payloads.UNIT_DIR / "tutti-ssh-keys.service").exists()
+def test_removes_ssh_files_without_a_key(ssh_files):
+    payload.configure_ssh(ssh_files, BuildOptions())
+    assert not (ssh_files / "etc" / "ssh").exists()
+    assert not (ssh_files / payload.UNIT_DIR / "tutti-ssh-keys.service").exists()
 
 
-def test_a_key_is_where_the_server_looks(payload):
-    """`AuthorizedKeysFile` of the tree."""
-    payloads.configure_ssh(payload, BuildOptions(ssh_key="ssh-ed25519 AAAA me"))
-    tree = OURS / "common" / "tree" / "etc" / "ssh" / "sshd_config.d" / "tutti.conf"
+def test_writes_the_key_where_sshd_reads_it(ssh_files):
+    payload.configure_ssh(ssh_files, BuildOptions(ssh_key="ssh-ed25519 AAAA me"))
+    tree = RECIPES / "common" / "tree" / "etc" / "ssh" / "sshd_config.d" / "tutti.conf"
     assert "/etc/tutti/authorized_keys" in tree.read_text()
-    keys = payload / "etc" / "tutti" / "authorized_keys"
+    keys = ssh_files / "etc" / "tutti" / "authorized_keys"
     assert keys.read_text() == "ssh-ed25519 AAAA me\n"
 
 
-def test_a_read_only_root_has_the_folders_of_every_unit(tmp_path):
-    """One that lacks a folder has a unit that never starts, on every device."""
+def test_creates_the_directories_that_units_need_on_a_read_only_root(tmp_path):
+    """A unit never starts if one is missing."""
     root = tmp_path / "root"
-    payloads.copy_system_files(SOURCE, OURS / "common", root)
-    units = [path for path in (root / payloads.UNIT_DIR).rglob("*") if path.is_file()]
-    wanted = {(unit.name, each) for unit in units for each in folders(unit)}
-    assert ("edge-node.service", "/etc/tutti") in wanted
-    fixed = {each for each in wanted if not each[1].startswith(WRITABLE)}
+    payload.copy_system_files(SOURCE, RECIPES / "common", root)
+    units = [path for path in (root / payload.UNIT_DIR).rglob("*") if path.is_file()]
+    required = {(unit.name, each) for unit in units for each in required_folders(unit)}
+    assert ("edge-node.service", "/etc/tutti") in required
+    fixed = {each for each in required if not each[1].startswith(WRITABLE)}
     assert {each for each in fixed if not (root / each[1][1:]).is_dir()} == set()
 
 
 def test_an_image_has_the_apparmor_rules(tmp_path):
     """Its /etc is read-only, and `edge-node install` never runs there."""
-    payloads.copy_system_files(SOURCE, OURS / "common", tmp_path / "root")
+    payload.copy_system_files(SOURCE, RECIPES / "common", tmp_path / "root")
     rules = tmp_path / "root" / apparmor.RULES_FILE.path[1:]
     assert rules.read_text() == apparmor.RULES_FILE.text
 
 
-def folders(unit: Path) -> Iterator[str]:
-    """Give the folders without which a unit does not start."""
+def required_folders(unit: Path) -> Iterator[str]:
+    """Yield the folders that a unit needs to start."""
     for line in unit.read_text().splitlines():
         setting, _, value = line.partition("=")
-        if setting in PLACES:
+        if setting in DIRECTORY_SETTINGS:
             for name in value.split():
-                if not name.startswith("-"):  # content without it
-                    yield f"{PLACES[setting]}/{name}".replace("//", "/")
+                if not name.startswith("-"):  # a dash marks it as optional
+                    yield f"{DIRECTORY_SETTINGS[setting]}/{name}".replace("//", "/")
 
 
-def test_the_payload_is_the_same_whoever_builds(tmp_path):
-    """Modes and times of a clone depend on umask and clock."""
+def test_normalises_file_modes_and_timestamps(tmp_path):
+    """Those of a clone depend on the umask and the clock."""
     (tmp_path / "sub").mkdir(mode=0o700)
     (tmp_path / "sub" / "script").write_text("")
     (tmp_path / "sub" / "script").chmod(0o700)
     (tmp_path / "text").write_text("")
     (tmp_path / "text").chmod(0o600)
-    payloads.normalise_metadata(tmp_path, 1000)
-    seen = {p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime) for p in tmp_path.rglob("*")}
-    assert seen == {"sub": (0o755, 1000), "script": (0o755, 1000), "text": (0o644, 1000)}
+    payload.normalise_metadata(tmp_path, 1000)
+    metadata = {p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime) for p in tmp_path.rglob("*")}
+    assert metadata == {"sub": (0o755, 1000), "script": (0o755, 1000), "text": (0o644, 1000)}

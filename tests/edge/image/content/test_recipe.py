@@ -1,4 +1,4 @@
-"""Recipes are checked before anything is fetched; ours are the ones tried here."""
+"""Reading and validating image recipes."""
 
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -9,8 +9,8 @@ from edge.errors import ImageError
 from edge.image.content import recipe
 from edge.image.content.parts import BuildOptions
 
-OURS = Path(__file__).parents[4] / "firmware-images"
-GOOD = """\
+RECIPES = Path(__file__).parents[4] / "firmware-images"
+VALID_RECIPE = """\
 title = "Test"
 suite = "bookworm"
 architecture = "amd64"
@@ -20,7 +20,7 @@ options = "console=ttyS0"
 """
 
 
-def made(folder: Path, text: str) -> Path:
+def write_recipe(folder: Path, text: str) -> Path:
     """Write a recipe named ``test``."""
     (folder / "test").mkdir()
     (folder / "common").mkdir()
@@ -30,42 +30,43 @@ def made(folder: Path, text: str) -> Path:
     return folder
 
 
-def test_ours_are_named():
-    """`common` is no recipe."""
-    assert recipe.list_recipes(OURS) == ["debian-amd64", "debian-arm64"]
+def test_lists_the_bundled_recipes():
+    assert recipe.list_recipes(RECIPES) == ["debian-amd64", "debian-arm64"]
 
 
-@pytest.mark.parametrize("name", recipe.list_recipes(OURS))
-def test_ours_can_be_read(name):
-    """And each installs a kernel, Podman and Python."""
-    of = recipe.read(OURS, name)
-    installed = recipe.debian_packages(of, BuildOptions())
-    assert {"podman", "python3", f"linux-image-{of.architecture}"} <= set(installed)
+@pytest.mark.parametrize("name", recipe.list_recipes(RECIPES))
+def test_bundled_recipes_install_a_kernel_podman_and_python(name):
+    spec = recipe.read(RECIPES, name)
+    installed = recipe.debian_packages(spec, BuildOptions())
+    assert {"podman", "python3", f"linux-image-{spec.architecture}"} <= set(installed)
     assert recipe.SSH_PACKAGE not in installed
-    assert "root=PARTLABEL=tutti-root-a" in recipe.kernel_cmdline(of)
+    assert "root=PARTLABEL=tutti-root-a" in recipe.kernel_cmdline(spec)
 
 
-def test_wishes_add_packages(tmp_path):
-    """SSH and firmware are there for whoever asked."""
-    of = recipe.read(made(tmp_path, GOOD), "test")
-    assert recipe.debian_packages(of, BuildOptions()) == ("linux-image-amd64", "nftables", "podman")
+def test_ssh_and_firmware_options_add_packages(tmp_path):
+    spec = recipe.read(write_recipe(tmp_path, VALID_RECIPE), "test")
+    assert recipe.debian_packages(spec, BuildOptions()) == (
+        "linux-image-amd64",
+        "nftables",
+        "podman",
+    )
     everything = recipe.debian_packages(
-        of, BuildOptions(ssh_key="ssh-ed25519 A", has_firmware=True)
+        spec, BuildOptions(ssh_key="ssh-ed25519 A", has_firmware=True)
     )
     assert {"openssh-server", "firmware-iwlwifi"} <= set(everything)
 
 
-def test_exclusions_keep_their_order(tmp_path):
-    """For dpkg the last match counts."""
-    of = recipe.read(made(tmp_path, GOOD), "test")
-    assert recipe.dpkg_path_filters(of) == (
+def test_path_filters_keep_their_order(tmp_path):
+    """In dpkg, the last match wins."""
+    spec = recipe.read(write_recipe(tmp_path, VALID_RECIPE), "test")
+    assert recipe.dpkg_path_filters(spec) == (
         "path-exclude=/usr/share/doc/*",
         "path-include=/usr/share/doc/c",
     )
 
 
 @pytest.mark.parametrize(
-    ("module", "stays"),
+    ("module", "expected"),
     [
         ("sound/core/snd-pcm.ko", True),
         ("sound/pci/hda/snd-hda-intel.ko", True),
@@ -77,14 +78,14 @@ def test_exclusions_keep_their_order(tmp_path):
         ("sound/pci/snd-fm801.ko", False),
     ],
 )
-def test_drivers_stay_for_devices_that_containers_ask_for(module, stays):
-    """Our pages name /dev/snd and /dev/dri; as dpkg matches, a "*" takes slashes."""
-    file, is_there = f"/lib/modules/6.1.0-9-amd64/kernel/{module}", True
-    for rule in recipe.dpkg_path_filters(recipe.read(OURS, "debian-amd64")):
+def test_keeps_drivers_for_devices_that_containers_use(module, expected):
+    """The docs name /dev/snd and /dev/dri. In dpkg's patterns, "*" also matches slashes."""
+    file, is_included = f"/lib/modules/6.1.0-9-amd64/kernel/{module}", True
+    for rule in recipe.dpkg_path_filters(recipe.read(RECIPES, "debian-amd64")):
         kind, _, pattern = rule.partition("=")
         if fnmatchcase(file, pattern):
-            is_there = kind == "path-include"
-    assert is_there == stays
+            is_included = kind == "path-include"
+    assert is_included == expected
 
 
 @pytest.mark.parametrize(
@@ -98,22 +99,19 @@ def test_drivers_stay_for_devices_that_containers_ask_for(module, stays):
         ("title =", "title", "cannot read the recipe"),
     ],
 )
-def test_a_bad_recipe_says_what_is_wrong(tmp_path, old, new, problem):
-    """With its path, before an hour of building."""
-    folder = made(tmp_path, GOOD.replace(old, new, 1))
+def test_rejects_an_invalid_recipe(tmp_path, old, new, problem):
+    folder = write_recipe(tmp_path, VALID_RECIPE.replace(old, new, 1))
     with pytest.raises(ImageError, match=problem):
         recipe.read(folder, "test")
 
 
-def test_an_unknown_recipe_names_the_known(tmp_path):
-    """And a name is no path."""
-    made(tmp_path, GOOD)
+def test_unknown_recipe_error_lists_the_known_ones(tmp_path):
+    write_recipe(tmp_path, VALID_RECIPE)
     with pytest.raises(ImageError, match="found: test"):
         recipe.read(tmp_path, "../tmp")
 
 
-def test_a_huge_recipe_is_refused(tmp_path):
-    """Nothing is read without a limit."""
-    folder = made(tmp_path, GOOD + "#" * recipe.FILE_MAX)
+def test_rejects_an_oversized_recipe(tmp_path):
+    folder = write_recipe(tmp_path, VALID_RECIPE + "#" * recipe.FILE_MAX)
     with pytest.raises(ImageError, match="longer than"):
         recipe.read(folder, "test")

@@ -1,4 +1,4 @@
-"""The environment of a device: what runs there, and nothing of the builder."""
+"""The Python environment of a device image."""
 
 import subprocess
 import zipfile
@@ -14,11 +14,11 @@ NOT_ON_DEVICES = ("hub", "edge/ctl", "edge/lab", "edge/image", "edge/manifest")
 
 
 @pytest.fixture(scope="module")
-def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the environment of a device of another machine than this one, perhaps."""
+def venv(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return an arm64 environment, built on any machine."""
     folder = tmp_path_factory.mktemp("wheels") / "payload"
     lock = folder.parent / "lock"
-    # One wheel: what is installed is ours, the rest is uv's affair.
+    # One dependency is enough: installing more would only test uv.
     text = (ROOT / "requirements.lock").read_text()
     start = text.index("ifaddr==")
     lock.write_text(text[start : text.index("\nimport-linter==", start)])
@@ -26,37 +26,33 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / wheels.VENV_DIR
 
 
-def test_what_a_device_runs_is_there(made):
-    """The daemon and what it imports, ours and others'."""
+def test_contains_the_daemon_and_its_dependencies(venv):
     for name in ("node/cli.py", "edge/trust", "netmesh", "ifaddr"):
-        assert (made / wheels.SITE_PACKAGES / name).exists()
+        assert (venv / wheels.SITE_PACKAGES / name).exists()
 
 
-def test_what_only_operators_and_hubs_use_is_not(made):
-    """Less to attack, less to store."""
+def test_omits_hub_and_operator_modules(venv):
     for name in NOT_ON_DEVICES:
-        assert not (made / wheels.SITE_PACKAGES / name).exists()
+        assert not (venv / wheels.SITE_PACKAGES / name).exists()
 
 
-def test_nothing_tells_where_it_was_built(made):
-    """Or the same input would make other bytes in another folder."""
-    said = subprocess.run(
-        ["grep", "-rl", str(made.parent), str(made)], capture_output=True, check=False
+def test_contains_no_build_paths(venv):
+    """They would make the build depend on its directory."""
+    matches = subprocess.run(
+        ["grep", "-rl", str(venv.parent), str(venv)], capture_output=True, check=False
     )
-    assert said.stdout == b""
-    assert not list(made.rglob("direct_url.json"))
+    assert matches.stdout == b""
+    assert not list(venv.rglob("direct_url.json"))
 
 
-def test_the_command_is_python_s_own(made):
-    """As `ExecStart=/opt/tutti/bin/edge-node` of the units expects it."""
-    assert (made / "bin" / "python").readlink() == Path("/usr/bin/python3.11")
-    assert (made / "bin" / "edge-node").stat().st_mode & 0o777 == 0o755
-    script = (made / "bin" / "edge-node").read_text()
+def test_has_the_python_link_and_the_edge_node_script(venv):
+    assert (venv / "bin" / "python").readlink() == Path("/usr/bin/python3.11")
+    assert (venv / "bin" / "edge-node").stat().st_mode & 0o777 == 0o755
+    script = (venv / "bin" / "edge-node").read_text()
     assert "from node.entry_point import main" in script
 
 
-def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):
-    """Nobody needs a clone to build an image."""
+def test_installs_from_site_packages_without_a_clone(tmp_path):
     installed, target = tmp_path / "site-packages", tmp_path / "target"
     with zipfile.ZipFile(wheels.build(ROOT, tmp_path)) as wheel:
         wheel.extractall(installed)
@@ -70,8 +66,7 @@ def test_an_installed_edgectl_has_all_that_devices_run(tmp_path):
     )
 
 
-def test_a_wheel_that_is_too_large_is_refused(tmp_path, monkeypatch):
-    """A zip can say anything of itself."""
+def test_rejects_an_oversized_wheel(tmp_path, monkeypatch):
     with zipfile.ZipFile(tmp_path / "a.whl", "w") as archive:
         archive.writestr("node/a.py", "x" * 100)
     monkeypatch.setattr(wheels, "WHEEL_MAX", 10)

@@ -1,4 +1,4 @@
-"""What gets on a card was read by the code that reads it on the device."""
+"""Validating the join and network files of the card (the configuration partition)."""
 
 import tomllib
 
@@ -13,32 +13,27 @@ from tests.support import images
 WIFI = '[[wifi]]\nssid = "shop"\npassword = "12345678"\n'
 
 
-def test_a_good_join_file_passes_unchanged():
-    """With the lines that tell a person what it is worth."""
+def test_valid_join_file_is_unchanged():
     text = images.join_text()
     assert card.prepare_join_file(text, (), now=1.0) == text
 
 
-def test_other_hubs_replace_those_of_the_join_file():
-    """The address that devices see is not the one the operator sees."""
+def test_replaces_the_hubs_of_a_join_file():
     text = card.prepare_join_file(images.join_text(), ("https://10.0.0.1:8443",), now=1.0)
     assert joinfile.parse(text).hubs == ("https://10.0.0.1:8443",)
 
 
-def test_an_expired_voucher_does_not_get_on_cards():
-    """It would be noticed in the field otherwise."""
-    with pytest.raises(ConfigError, match=r"expired at 2001-09-09 01:46 UTC; make a"):
+def test_rejects_an_expired_voucher():
+    with pytest.raises(ConfigError, match=r"expired at 2001-09-09 01:46 UTC; create a"):
         card.prepare_join_file(images.join_text(), (), now=images.CLOSES_AT)
 
 
-def test_a_damaged_join_file_is_refused():
-    """With the reason the device would give."""
+def test_rejects_a_damaged_join_file():
     with pytest.raises(ConfigError, match="cannot use the join file: it is damaged"):
         card.prepare_join_file("fleet = ", (), now=1.0)
 
 
-def test_wifi_is_added_to_the_network():
-    """The password may live in a file of its own, and comments stay."""
+def test_appends_wifi_networks_and_keeps_comments():
     text = card.prepare_network_file(card.NETWORK_TEMPLATE, WIFI)
     assert tomllib.loads(text) == tomllib.loads(WIFI)
     assert text.startswith(card.NETWORK_TEMPLATE.rstrip())
@@ -54,28 +49,24 @@ def test_wifi_is_added_to_the_network():
         (WIFI, WIFI, "already has some"),
     ],
 )
-def test_a_network_that_no_device_reads_is_refused(network, wifi, problem):
-    """A device with a wrong network file cannot even complain."""
+def test_rejects_an_invalid_network_file(network, wifi, problem):
     with pytest.raises(ConfigError, match=problem):
         card.prepare_network_file(network, wifi)
 
 
-def test_the_example_can_be_used():
-    """Once its marks are removed, it is a network file."""
+def test_uncommented_template_is_a_valid_network_file():
     lines = card.NETWORK_TEMPLATE.split("Uncomment the lines you need:")
     text = "\n".join(line.removeprefix("# ").rstrip("#") for line in lines[1].split("\n"))
     assert tomllib.loads(text)["hostname"] == "till-7"
     assert card.prepare_network_file(text) == text
 
 
-def test_a_card_without_a_key_has_no_join_file():
-    """Somebody puts it there later."""
+def test_default_card_has_no_join_file():
     assert sorted(CardContents().files) == ["README.txt", "network.toml"]
     assert CardContents().voucher is None
 
 
-def test_a_card_knows_its_terms():
-    """Shown while building."""
-    terms = CardContents(join=images.join_text()).voucher
-    assert terms is not None
-    assert (terms.site, terms.uses) == ("store-7", 20)
+def test_card_exposes_the_voucher_of_its_join_file():
+    voucher = CardContents(join=images.join_text()).voucher
+    assert voucher is not None
+    assert (voucher.site, voucher.uses) == ("store-7", 20)

@@ -1,17 +1,16 @@
-"""zstd packs and unpacks, and a file is whole or not there."""
+"""Compression with zstd, and atomic output files."""
 
 import pytest
 
 from edge.errors import ImageError
 from edge.image.layout import compression
+from edge.units import MIB
 from tests.support import images
-
-MIB = 1024 * 1024
 
 
 @pytest.fixture
 def image(tmp_path):
-    """Forty megabytes, most of them a hole."""
+    """A sparse file of 40 MiB."""
     path = tmp_path / "a.img"
     with path.open("xb") as file:
         file.write(bytes(range(256)) * 4096)
@@ -19,8 +18,7 @@ def image(tmp_path):
     return path
 
 
-def test_what_was_packed_is_unpacked(tmp_path, image):
-    """The same bytes; holes stay holes."""
+def test_round_trip_keeps_content_and_sparseness(tmp_path, image):
     packed, back = tmp_path / "a.zst", tmp_path / "b.img"
     compression.compress(image, packed, images.silent)
     assert compression.is_compressed(packed)
@@ -30,18 +28,16 @@ def test_what_was_packed_is_unpacked(tmp_path, image):
     assert back.stat().st_blocks * 512 < 10 * MIB
 
 
-def test_packing_repeats_and_ends_its_progress(tmp_path, image):
-    """The checksum beside an image is worth something; the bar reaches its end."""
-    shares: list[float] = []
-    compression.compress(image, tmp_path / "1", lambda _, share: shares.append(share))
+def test_compression_is_reproducible_and_reports_progress(tmp_path, image):
+    progress: list[float] = []
+    compression.compress(image, tmp_path / "1", lambda _, fraction: progress.append(fraction))
     compression.compress(image, tmp_path / "2", images.silent)
     assert (tmp_path / "1").read_bytes() == (tmp_path / "2").read_bytes()
-    assert shares[-1] == 1.0
-    assert shares == sorted(shares)
+    assert progress[-1] == 1.0
+    assert progress == sorted(progress)
 
 
-def test_a_file_that_was_cut_short_is_refused(tmp_path, image):
-    """A download that ended early does not become a device that half boots."""
+def test_rejects_a_truncated_file(tmp_path, image):
     packed = tmp_path / "a.zst"
     compression.compress(image, packed, images.silent)
     packed.write_bytes(packed.read_bytes()[:-20])
@@ -49,8 +45,7 @@ def test_a_file_that_was_cut_short_is_refused(tmp_path, image):
         compression.decompress(packed, tmp_path / "b", images.silent)
 
 
-def test_a_file_appears_whole(tmp_path):
-    """Until the end the old one is there; afterwards only the new one."""
+def test_atomic_output_replaces_the_target_at_the_end(tmp_path):
     target = tmp_path / "x"
     target.write_text("old")
     with compression.atomic_output(target) as part:
@@ -61,8 +56,7 @@ def test_a_file_appears_whole(tmp_path):
 
 
 @pytest.mark.parametrize("failure", [ImageError("no"), KeyboardInterrupt()])
-def test_a_failure_leaves_nothing(tmp_path, failure):
-    """Nor does Ctrl-C."""
+def test_atomic_output_leaves_nothing_after_a_failure(tmp_path, failure):
 
     def fail() -> None:
         with compression.atomic_output(tmp_path / "x") as part:
@@ -74,8 +68,7 @@ def test_a_failure_leaves_nothing(tmp_path, failure):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_folder_that_is_not_there_is_named(tmp_path):
-    """Not a traceback."""
+def test_atomic_output_reports_a_missing_folder(tmp_path):
     target = tmp_path / "nowhere" / "x"
     with (
         pytest.raises(ImageError, match=r"cannot write .*nowhere/x: No such"),

@@ -1,4 +1,4 @@
-"""The table of an image follows from its root file system."""
+"""The partition table of an image."""
 
 import uuid
 
@@ -9,14 +9,13 @@ from hypothesis import strategies as st
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout import gpt
-from edge.image.layout.gpt import MIB
+from edge.units import MIB
 
 DIGEST = "ab" * 32
 
 
 @given(st.integers(1, 4096 * MIB))
-def test_a_root_fits_its_slot_and_slots_are_aligned(size):
-    """Both slots are equal, or a later version fits one and not the other."""
+def test_root_slots_are_equal_large_enough_and_aligned(size):
     table = gpt.plan_partitions("amd64", size, DIGEST)
     a, b = table[gpt.ROOT_A_NAME], table[gpt.ROOT_B_NAME]
     assert a.size == b.size >= max(size, gpt.MIN_SLOT_SIZE)
@@ -27,8 +26,7 @@ def test_a_root_fits_its_slot_and_slots_are_aligned(size):
     assert table.size == ends[-1] + MIB
 
 
-def test_guids_follow_from_the_root():
-    """The same build twice is the same image; another root is another disk."""
+def test_guids_are_derived_from_the_root_digest():
     first, again = (gpt.plan_partitions("amd64", 1, DIGEST) for _ in range(2))
     other = gpt.plan_partitions("amd64", 1, "cd" * 32)
     assert first == again
@@ -40,20 +38,18 @@ def test_guids_follow_from_the_root():
 
 
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])
-def test_sfdisk_makes_what_was_planned(tmp_path, architecture):
-    """The real tool reads our text and prints our table."""
+def test_sfdisk_creates_the_planned_table(tmp_path, architecture):
     table = gpt.plan_partitions(architecture, 400 * MIB, DIGEST)
     image = tmp_path / "disk"
     with image.open("xb") as file:
         file.truncate(table.size)
     tools.run_command("sfdisk", "--quiet", image, data=gpt.sfdisk_script(table).encode())
-    found = gpt.parse(tools.run_command("sfdisk", "--json", image))
-    assert found.partitions == table.partitions
-    assert found.guid == table.guid
+    parsed = gpt.parse(tools.run_command("sfdisk", "--json", image))
+    assert parsed.partitions == table.partitions
+    assert parsed.guid == table.guid
 
 
-def test_another_kind_of_table_is_refused(tmp_path):
-    """A foreign disk is none of ours."""
+def test_rejects_a_dos_partition_table(tmp_path):
     image = tmp_path / "disk"
     with image.open("xb") as file:
         file.truncate(8 * MIB)
@@ -63,7 +59,6 @@ def test_another_kind_of_table_is_refused(tmp_path):
 
 
 @pytest.mark.parametrize("architecture", ["amd64", "arm64"])
-def test_the_table_says_for_which_machine_it_is(architecture):
-    """So that an image is not tried on another."""
+def test_detects_the_architecture_from_the_table(architecture):
     table = gpt.plan_partitions(architecture, 1, DIGEST)
     assert gpt.detect_architecture(table) == architecture

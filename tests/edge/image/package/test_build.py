@@ -1,4 +1,4 @@
-"""A package without its Python, which takes minutes and a network to fetch."""
+"""Debian packages without their dependencies, which take minutes and a network to fetch."""
 
 import os
 import socket
@@ -21,33 +21,32 @@ from edge.install.steps import FileSpec, Requirements, SystemState
 @pytest.fixture(params=[NODE_PACKAGE, HUB_PACKAGE], ids=lambda each: each.name)
 def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
     """Return a package, and the root file system where dpkg unpacked it."""
-    package, root, made = request.param, tmp_path / "root", tmp_path / "made.deb"
+    package, root, deb = request.param, tmp_path / "root", tmp_path / "made.deb"
     (root / package.venv[1:]).mkdir(parents=True)
     build.add_system_files(package, root)
     build.add_control_files(package, root, debian.render_control(package, "1.0", "amd64", 1))
-    done = tmp_path / "done"
-    for words in (("--build", root, made), ("--raw-extract", made, done)):
-        subprocess.run(["dpkg-deb", *words], check=True, capture_output=True)
-    return package, done
+    unpacked = tmp_path / "unpacked"
+    for args in (("--build", root, deb), ("--raw-extract", deb, unpacked)):
+        subprocess.run(["dpkg-deb", *args], check=True, capture_output=True)
+    return package, unpacked
 
 
-def test_units_start_the_program_of_the_package(installed):
-    """So that `install` needs to copy none, and an upgrade brings new ones."""
+def test_packaged_units_start_the_packaged_program(installed):
+    """So `install` copies no unit, and an upgrade replaces them."""
     package, root = installed
     folder = build.SOURCE_ROOT / package.source / "systemd"
     for unit in package.units:
         text = (root / steps.PACKAGE_UNIT_DIR[1:] / unit).read_text()
         assert f"ExecStart={package.venv}/bin/{package.program}" in text
-        wanted = FileSpec(
+        expected_unit = FileSpec(
             path=unit, text=steps.relocate_unit((folder / unit).read_text(), package.venv)
         )
         path = f"{steps.PACKAGE_UNIT_DIR}/{unit}"
-        there = SystemState(files={path: FileSpec(path=path, text=text)})
-        assert steps.plan(Requirements(packages={}, units=(wanted,)), there) == ()
+        state = SystemState(files={path: FileSpec(path=path, text=text)})
+        assert steps.plan(Requirements(packages={}, units=(expected_unit,)), state) == ()
 
 
-def test_the_command_is_where_people_look(installed):
-    """On the PATH, and beside its Python."""
+def test_links_the_command_into_usr_bin(installed):
     package, root = installed
     link = root / "usr" / "bin" / package.program
     assert (link.parent / link.readlink()).resolve() == (
@@ -55,8 +54,8 @@ def test_the_command_is_where_people_look(installed):
     )
 
 
-def test_settings_of_the_machine_s_owner_survive_an_upgrade(installed):
-    """Dpkg asks before it replaces a conffile."""
+def test_files_in_etc_are_conffiles(installed):
+    """A conffile is not replaced by an upgrade without asking."""
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
     paths = (
@@ -72,11 +71,11 @@ def wheel(tmp_path_factory) -> Path:
     return wheels.build(build.SOURCE_ROOT, tmp_path_factory.mktemp("wheel"))
 
 
-def start(package, wheel, home, *words) -> subprocess.Popen[str]:
+def start(package, wheel, home, *args) -> subprocess.Popen[str]:
     """Run a package's built command on its own modules and our libraries."""
     build.add_program(package, wheel, home)
     return subprocess.Popen(
-        [sys.executable, home / "bin" / package.program, *words],
+        [sys.executable, home / "bin" / package.program, *args],
         env={**os.environ, "PYTHONPATH": str(home / build.SITE_PACKAGES), "EDGE_HOME": "."},
         cwd=home,
         stdin=subprocess.DEVNULL,
@@ -134,7 +133,7 @@ def test_the_manual_has_no_pictures(installed):
 
 @pytest.mark.slow
 def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch):
-    """Only the entry point of pyproject.toml does, and the benchmarks measure that."""
+    """The benchmarks measure the entry point in pyproject.toml, so the package must use it."""
     monkeypatch.chdir(tmp_path)  # the path of a socket has a length limit
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(client.SOCKET)
@@ -145,11 +144,12 @@ def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch)
             assert command.wait() == 42
 
 
-def test_sums_are_what_sha256sum_reads(tmp_path):
-    """And what an operator's machine compares a device's package with."""
+def test_checksums_are_in_sha256sum_format(tmp_path):
     (tmp_path / "a.deb").write_bytes(b"a")
     (tmp_path / "b.deb").write_bytes(b"b")
     text = build.render_checksums(tmp_path)
-    done = subprocess.run(["sha256sum", "--check"], input=text, cwd=tmp_path, text=True, check=True)
-    assert done.returncode == 0
+    result = subprocess.run(
+        ["sha256sum", "--check"], input=text, cwd=tmp_path, text=True, check=True
+    )
+    assert result.returncode == 0
     assert text.count("\n") == 2

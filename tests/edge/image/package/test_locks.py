@@ -16,19 +16,17 @@ screen==3.0 \\
 """
 
 
-def needed(extra):
-    """Return what our distribution needs with an extra."""
+def dependencies_of(extra):
+    """Return the dependencies of the distribution "us" with an extra."""
     return locks.transitive_dependencies("us", extra, lambda name: REQUIRED.get(name, ()))
 
 
-def test_what_an_extra_needs_is_found_through_others():
-    """By the names of the lock, for the Python of every Debian we are for."""
-    assert needed("hub") == {"crypto", "c-bindings", "web", "loop", "us"}
-    assert needed("cli") == {"crypto", "c-bindings", "screen"}
+def test_finds_the_transitive_dependencies_of_an_extra():
+    assert dependencies_of("hub") == {"crypto", "c-bindings", "web", "loop", "us"}
+    assert dependencies_of("cli") == {"crypto", "c-bindings", "screen"}
 
 
-def test_entries_keep_their_hashes():
-    """What was reviewed is what gets installed."""
+def test_filtered_entries_keep_their_hashes():
     assert locks.filter_lock(LOCK, frozenset({"loop"})) == (
         "loop==2.0 ; sys_platform != 'win32' \\\n    --hash=sha256:bb\n"
     )
