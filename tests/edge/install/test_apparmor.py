@@ -1,4 +1,4 @@
-"""Which profiles need a reload; tests/firmware/test_debian.py tries the rules."""
+"""Listing Podman's AppArmor profiles; tests/firmware/test_debian.py tests the rules."""
 
 from edge.install import apparmor
 
@@ -19,6 +19,5 @@ def test_every_loaded_profile_of_podman_is_listed(tmp_path):
     )
 
 
-def test_a_machine_without_apparmor_has_none(tmp_path):
-    """The kernel has no list there."""
+def test_lists_no_profiles_without_apparmor(tmp_path):
     assert apparmor.loaded_podman_profiles(tmp_path / "missing") == ()

@@ -1,4 +1,4 @@
-"""What tells Podman whom to call."""
+"""The OCI hook file for Podman."""
 
 import json
 import re
@@ -7,16 +7,14 @@ from pathlib import Path
 from edge.install import oci_hook
 
 
-def test_podman_calls_the_hook_for_our_annotation():
-    """And for no other container."""
-    told = json.loads(oci_hook.render("/opt/tutti/lib"))
-    (name,) = told["when"]["annotations"]
+def test_hook_matches_only_the_address_annotation():
+    config = json.loads(oci_hook.render("/opt/tutti/lib"))
+    (name,) = config["when"]["annotations"]
     assert re.search(name, oci_hook.ADDRESS_ANNOTATION)
     assert not re.search(name, "tuttixaddress")
-    assert told["hook"]["args"][1] == "/opt/tutti/lib/node/containers/network/cable.sh"
+    assert config["hook"]["args"][1] == "/opt/tutti/lib/node/containers/network/cable.sh"
 
 
-def test_the_program_is_where_it_says():
-    """In whatever folder our packages are."""
+def test_hook_script_exists():
     (_, script) = json.loads(oci_hook.render())["hook"]["args"]
     assert Path(script).read_text(encoding="ascii").startswith("#!/bin/sh\n")

@@ -1,4 +1,4 @@
-"""What shows that a package is there has to be what Debian's package brings."""
+"""Detecting installed Debian packages."""
 
 import pytest
 
@@ -7,12 +7,11 @@ from edge.install.steps import Requirements
 
 
 @pytest.mark.parametrize("needed", [packages.DEVICE_PACKAGES, packages.HUB_PACKAGES])
-def test_what_is_installed_is_found(needed):
-    """`./dev` installed it all here; a wrong name would ask for it for ever."""
+def test_finds_installed_packages(needed):
+    """`./dev` installs all of them, so a miss means a wrong program name."""
     assert system.inspect(Requirements(packages=needed)).missing_packages == ()
 
 
-def test_what_is_not_there_is_missed():
-    """By the name that apt knows."""
+def test_reports_a_missing_package_by_its_debian_name():
     needs = Requirements(packages={"iptables": ("no-such-program",), "podman": ("podman",)})
     assert system.inspect(needs).missing_packages == ("iptables",)

@@ -36,8 +36,8 @@ DONE = SystemState(
 )
 
 
-def test_a_bare_machine_gets_everything_in_order() -> None:
-    """Packages bring the folders and units that later steps rely on."""
+def test_plans_all_steps_in_order_on_a_new_machine() -> None:
+    """Packages provide the folders and units that later steps rely on."""
     assert steps.plan(NEEDS, SystemState(missing_packages=("podman",))) == (
         InstallPackages(("podman",)),
         WriteFile(CONF),
@@ -50,56 +50,51 @@ def test_a_bare_machine_gets_everything_in_order() -> None:
 
 
 def test_a_second_run_changes_nothing() -> None:
-    """Whoever is not sure runs it again."""
     assert steps.plan(NEEDS, DONE) == ()
 
 
-def test_what_a_power_cut_left_out_is_made_good() -> None:
-    """Each step is looked at by itself, not by how far the last run came."""
-    cut = replace(DONE, files={CONF.path: CONF}, started=frozenset({"podman.socket"}))
-    assert steps.plan(NEEDS, cut) == (
+def test_resumes_an_interrupted_install() -> None:
+    partial = replace(DONE, files={CONF.path: CONF}, started=frozenset({"podman.socket"}))
+    assert steps.plan(NEEDS, partial) == (
         WriteFile(COPY),
         ReloadSystemd(),
         StartUnit("edge-node.service"),
     )
 
 
-def test_a_program_at_another_place_is_started_again() -> None:
-    """A unit that runs goes on with what it was started from."""
+def test_restarts_a_service_whose_unit_changed() -> None:
     old = replace(COPY, text=steps.relocate_unit("ExecStart=/opt/tutti/bin/edge-node", "/x"))
-    seen = replace(DONE, files={**DONE.files, COPY.path: old})
-    assert steps.plan(NEEDS, seen) == (
+    state = replace(DONE, files={**DONE.files, COPY.path: old})
+    assert steps.plan(NEEDS, state) == (
         WriteFile(COPY),
         ReloadSystemd(),
         StartUnit("edge-node.service", restart=True),
     )
 
 
-def test_a_key_that_others_can_read_is_written_again() -> None:
-    """The right text with the wrong mode is not right."""
-    wide = replace(CONF, mode=0o666)
-    seen = replace(DONE, files={**DONE.files, CONF.path: wide})
-    assert steps.plan(NEEDS, seen) == (WriteFile(CONF),)
+def test_rewrites_a_file_with_the_wrong_mode() -> None:
+    world_writable = replace(CONF, mode=0o666)
+    state = replace(DONE, files={**DONE.files, CONF.path: world_writable})
+    assert steps.plan(NEEDS, state) == (WriteFile(CONF),)
 
 
-def test_a_package_s_unit_needs_no_copy() -> None:
-    """A copy would stay as it is at the next upgrade."""
+def test_does_not_copy_a_packaged_unit() -> None:
+    """A copy would not be replaced by the next upgrade."""
     files = {each.path: each for each in (CONF, PACKAGED)}
     assert steps.plan(NEEDS, replace(DONE, files=files)) == ()
 
 
-def test_a_copy_that_hides_the_package_s_unit_is_kept_aside() -> None:
-    """It would go on starting the release from before; somebody may have changed it."""
-    seen = replace(DONE, files={**DONE.files, PACKAGED.path: PACKAGED})
-    assert steps.plan(NEEDS, seen) == (
+def test_backs_up_a_unit_that_overrides_the_packaged_one() -> None:
+    """It would keep starting the old release, but may hold local changes."""
+    state = replace(DONE, files={**DONE.files, PACKAGED.path: PACKAGED})
+    assert steps.plan(NEEDS, state) == (
         BackUpUnit(COPY.path),
         ReloadSystemd(),
         StartUnit("edge-node.service", restart=True),
     )
 
 
-def test_all_of_it_is_taken_back_but_what_others_use() -> None:
-    """Podman may run containers of somebody else."""
+def test_uninstall_leaves_shared_services_running() -> None:
     assert steps.plan_uninstall(NEEDS, DONE) == (
         StopUnit("edge-node.service"),
         RemoveFile(COPY.path),
@@ -110,14 +105,13 @@ def test_all_of_it_is_taken_back_but_what_others_use() -> None:
     assert steps.plan_uninstall(NEEDS, SystemState()) == ()
 
 
-def test_a_link_to_something_else_is_not_ours() -> None:
-    """Two environments on one machine, and the other one is still in use."""
-    seen = SystemState(links={LINK: "/srv/other/bin/edge-node"})
-    assert steps.plan_uninstall(NEEDS, seen) == ()
+def test_uninstall_keeps_a_link_to_another_environment() -> None:
+    state = SystemState(links={LINK: "/srv/other/bin/edge-node"})
+    assert steps.plan_uninstall(NEEDS, state) == ()
 
 
-def test_a_step_says_what_it_does_and_keeps_secrets() -> None:
-    """A join file is a key to the fleet; plans end up in logs."""
+def test_step_description_omits_the_file_content() -> None:
+    """A join file is a secret, and plans end up in logs."""
     step = WriteFile(FileSpec(path="/etc/tutti/join.toml", text="seed", mode=0o600))
     assert str(step) == "write /etc/tutti/join.toml"
     assert "seed" not in repr(step)
