@@ -1,4 +1,4 @@
-"""Processes are started detached, known exactly, and ended for sure."""
+"""Starting, identifying and stopping detached processes."""
 
 import os
 import signal
@@ -15,13 +15,13 @@ from edge.lab import processes
 from edge.lab.processes import ProcessRecord
 
 SLEEP = ("sleep", "60.1234")
-STUBBORN = ("sh", "-c", "trap '' TERM; echo ready; while :; do sleep 0.05; done")
+IGNORE_SIGTERM = ("sh", "-c", "trap '' TERM; echo ready; while :; do sleep 0.05; done")
 
 
-def within(seconds: float, fact: Callable[[], bool]) -> bool:
-    """Whether it comes true in time."""
+def within(seconds: float, condition: Callable[[], bool]) -> bool:
+    """Return whether the condition becomes true in time."""
     deadline = time.monotonic() + seconds
-    while not fact():
+    while not condition():
         if time.monotonic() > deadline:
             return False
         time.sleep(0.01)
@@ -29,34 +29,30 @@ def within(seconds: float, fact: Callable[[], bool]) -> bool:
 
 
 def has_lines(log: Path, count: int) -> bool:
-    """Whether that much was written."""
     return log.read_text().count("\n") == count
 
 
 def start(log: Path, *argv: str, **environ: str) -> ProcessRecord:
-    """A detached process with that environment."""
     return processes.start(argv, environ=environ, log=log)
 
 
-def test_a_process_runs_detached(tmp_path: Path) -> None:
-    """It belongs to init: the command that started it may leave."""
+def test_process_is_not_a_child_of_the_caller(tmp_path: Path) -> None:
     process = start(tmp_path / "log", *SLEEP)
     parent = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[1]
     processes.terminate(process, within=1)
     assert int(parent) != os.getpid()
 
 
-def test_it_is_known_by_the_number_it_keeps(tmp_path: Path) -> None:
-    """The shell in between becomes the program."""
+def test_recorded_pid_is_that_of_the_program(tmp_path: Path) -> None:
+    """The launching shell execs the program."""
     process = start(tmp_path / "log", *SLEEP)
     command = Path(f"/proc/{process.pid}/cmdline")
-    became = within(1, lambda: command.read_bytes().startswith(b"sleep\0"))
+    has_execed = within(1, lambda: command.read_bytes().startswith(b"sleep\0"))
     processes.terminate(process, within=1)
-    assert became
+    assert has_execed
 
 
-def test_its_output_is_appended_to_the_log(tmp_path: Path) -> None:
-    """An earlier run's last words stay readable."""
+def test_output_is_appended_to_the_log(tmp_path: Path) -> None:
     log = tmp_path / "logs" / "log"
     for lines in (2, 4):
         start(log, "sh", "-c", "echo out; echo err >&2; exec sleep 0.2")
@@ -64,10 +60,7 @@ def test_its_output_is_appended_to_the_log(tmp_path: Path) -> None:
     assert log.read_text() == "out\nerr\nout\nerr\n"
 
 
-def test_nothing_of_our_environment_reaches_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A machine must not know who started it."""
+def test_environment_is_not_inherited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("EDGE_SECRET", "x")
     log = tmp_path / "log"
     start(log, "sh", "-c", "env; exec sleep 0.2", EDGE_MINE="1")
@@ -75,35 +68,32 @@ def test_nothing_of_our_environment_reaches_it(
     assert "EDGE_SECRET" not in log.read_text()
 
 
-def test_ending_asks_first(tmp_path: Path) -> None:
-    """A daemon may tidy up on SIGTERM."""
+def test_terminate_sends_sigterm_first(tmp_path: Path) -> None:
     log = tmp_path / "log"
-    told = "trap 'echo bye; exit' TERM; echo ready; while :; do sleep 0.02; done"
-    process = start(log, "sh", "-c", told)
+    script = "trap 'echo bye; exit' TERM; echo ready; while :; do sleep 0.02; done"
+    process = start(log, "sh", "-c", script)
     assert within(1, lambda: "ready" in log.read_text())
     processes.terminate(process, within=2)
     assert log.read_text() == "ready\nbye\n"
 
 
-def test_ending_kills_what_does_not_listen(tmp_path: Path) -> None:
-    """A process that ignores SIGTERM is gone all the same."""
+def test_terminate_kills_a_process_that_ignores_sigterm(tmp_path: Path) -> None:
     log = tmp_path / "log"
-    process = start(log, *STUBBORN)
+    process = start(log, *IGNORE_SIGTERM)
     assert within(1, lambda: "ready" in log.read_text())
     processes.terminate(process, within=0.1)
     assert not processes.is_alive(process)
 
 
-def test_ending_twice_is_fine(tmp_path: Path) -> None:
-    """The second `down` finds nothing."""
+def test_terminate_is_idempotent(tmp_path: Path) -> None:
     process = start(tmp_path / "log", *SLEEP)
     for _ in range(2):
         processes.terminate(process, within=1)
     assert not processes.is_alive(process)
 
 
-def test_a_number_given_away_again_is_not_ended() -> None:
-    """Our own number with another start time is somebody else's process."""
+def test_terminate_spares_a_reused_pid() -> None:
+    """The same PID with another start time is another process."""
     myself = processes.identify(os.getpid())
     assert myself is not None
     processes.terminate(msgspec.structs.replace(myself, started=1), within=0.1)
@@ -111,14 +101,12 @@ def test_a_number_given_away_again_is_not_ended() -> None:
 
 
 def test_a_process_of_an_earlier_boot_is_not_alive() -> None:
-    """The host was restarted: numbers begin again."""
     myself = processes.identify(os.getpid())
     assert myself is not None
     assert not processes.is_alive(msgspec.structs.replace(myself, boot="earlier"))
 
 
-def test_a_recorded_process_is_recalled(tmp_path: Path) -> None:
-    """Another command, later, must find it."""
+def test_loads_a_saved_record(tmp_path: Path) -> None:
     myself = processes.identify(os.getpid())
     assert myself is not None
     processes.save_record(tmp_path / "me", myself)
@@ -126,19 +114,16 @@ def test_a_recorded_process_is_recalled(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"\0" * 9999])
-def test_a_damaged_record_recalls_nothing(tmp_path: Path, content: bytes) -> None:
-    """It names nobody we could end with a clear conscience."""
+def test_damaged_record_loads_as_none(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "me").write_bytes(content)
     assert processes.load_record(tmp_path / "me") is None
 
 
-def test_a_missing_record_recalls_nothing(tmp_path: Path) -> None:
-    """It was never started."""
+def test_missing_record_loads_as_none(tmp_path: Path) -> None:
     assert processes.load_record(tmp_path / "me") is None
 
 
-def test_every_process_that_belongs_is_killed(tmp_path: Path) -> None:
-    """Found by a word on the command line, as a lab's own two are."""
+def test_kills_all_matching_processes(tmp_path: Path) -> None:
     mark = f"mark-{tmp_path.name}-{os.getpid()}"
     wait = "while :; do sleep 0.05; done"
     pair = [start(tmp_path / "log", "sh", "-c", wait, "sh", mark) for _ in range(2)]
@@ -146,11 +131,10 @@ def test_every_process_that_belongs_is_killed(tmp_path: Path) -> None:
     assert not any(processes.is_alive(process) for process in pair)
 
 
-def test_who_starts_them_again_from_outside_holds_nobody_up(tmp_path: Path) -> None:
-    """A supervisor is quicker than any look through all processes."""
+def test_kill_returns_while_a_supervisor_respawns_processes(tmp_path: Path) -> None:
     mark = f"4.{os.getpid()}"
-    again = f"while :; do sleep {mark} & done"
-    outside = start(tmp_path / "log", "sh", "-c", again)
+    respawn = f"while :; do sleep {mark} & done"
+    outside = start(tmp_path / "log", "sh", "-c", respawn)
     try:
         processes.kill_matching(processes.with_arguments("sleep", mark), within=0.3)
     finally:
@@ -158,34 +142,32 @@ def test_who_starts_them_again_from_outside_holds_nobody_up(tmp_path: Path) -> N
         processes.kill_matching(processes.with_arguments("sleep", mark))
 
 
-def test_a_zombie_does_not_hold_up_a_kill(tmp_path: Path) -> None:
-    """Its parent may take its time; there is nothing left to kill."""
+def test_kill_does_not_wait_for_a_zombie(tmp_path: Path) -> None:
     child = os.posix_spawn("/bin/sleep", ["sleep", "60.4321"], {})
     os.kill(child, signal.SIGKILL)
     processes.kill_matching(lambda pid: pid == child)
     os.waitpid(child, 0)
 
 
-def test_who_is_on_the_way_into_a_network_is_found(tmp_path: Path) -> None:
-    """It has opened the namespace, whose place may be gone by then."""
-    place = tmp_path / "namespace"
-    place.touch()
-    network = processes.namespace_id(place)
+def test_finds_a_process_that_is_entering_a_namespace(tmp_path: Path) -> None:
+    """It holds the namespace open, although the file may be gone."""
+    path = tmp_path / "namespace"
+    path.touch()
+    network = processes.namespace_id(path)
     assert network is not None
     hold = 'exec 3< "$0"; rm "$0"; echo in; sleep 60.1234'
-    words = ("sh", "-c", hold, str(place), f"--net={place}")
+    argv = ("sh", "-c", hold, str(path), f"--net={path}")
     log = tmp_path / "log"
-    process = start(log, *words)
+    process = start(log, *argv)
     opened = within(5, lambda: has_lines(log, 1))
-    enters = processes.entering_namespace(place, network)
-    found = enters(process.pid), enters(os.getpid())
+    enters = processes.entering_namespace(path, network)
+    matches = enters(process.pid), enters(os.getpid())
     processes.terminate(process, within=1)
     assert opened
-    assert found == (True, False)
+    assert matches == (True, False)
 
 
-def test_what_cannot_be_started_says_where_to_look(tmp_path: Path) -> None:
-    """A log that cannot be written is the first thing to go wrong."""
+def test_start_error_names_the_log(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.mkdir()
     with pytest.raises(LabError, match=f"cannot start sleep 60.1234: see {log}"):

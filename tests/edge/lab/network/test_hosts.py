@@ -3,29 +3,27 @@ from pathlib import Path
 from edge.lab import layout
 from edge.lab.network import hosts
 
-OWN = "127.0.0.1 localhost\n# printer\n10.0.0.9\tprinter\n"
+ORIGINAL = "127.0.0.1 localhost\n# printer\n10.0.0.9\tprinter\n"
 
 
 def lab(name: str, hubs: int):
-    """A lab with so many hubs."""
-    places, more = layout.parse_nodes(1, None), layout.parse_servers(hubs, None, None)
-    return layout.plan_lab(name, "10.90.0.0/24", places, Path("/labs"), more)
+    """Return a lab with this number of hubs."""
+    nodes, servers = layout.parse_nodes(1, None), layout.parse_servers(hubs, None, None)
+    return layout.plan_lab(name, "10.90.0.0/24", nodes, Path("/labs"), servers)
 
 
-def test_labs_leave_the_file_as_they_found_it(tmp_path: Path) -> None:
-    """Each has its own lines, once."""
+def test_each_lab_adds_and_removes_only_its_own_entries(tmp_path: Path) -> None:
     path = tmp_path / "hosts"
-    path.write_text(OWN)
+    path.write_text(ORIGINAL)
     for name in ("a", "ab", "ab"):
         hosts.add_entries(lab(name, 2), path)
     hosts.remove(lab("a", 1), path)
-    lines = [e.split()[:2] for e in path.read_text().removeprefix(OWN).splitlines()]
+    lines = [e.split()[:2] for e in path.read_text().removeprefix(ORIGINAL).splitlines()]
     assert lines == [[f"10.90.0.{n}", "hub.ab.tutti.test"] for n in (2, 5)]
     hosts.remove(lab("ab", 2), path)
-    assert path.read_text() == OWN
+    assert path.read_text() == ORIGINAL
 
 
-def test_an_ordinary_lab_needs_no_such_file(tmp_path: Path) -> None:
-    """One hub is known by its address."""
+def test_lab_with_one_hub_writes_no_entries(tmp_path: Path) -> None:
     hosts.add_entries(lab("a", 1), tmp_path / "hosts")
     assert not [*tmp_path.iterdir()]
