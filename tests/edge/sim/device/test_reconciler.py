@@ -1,4 +1,4 @@
-"""Simulated containers are treated as the real plans say."""
+"""Simulated containers follow the real reconcile planner."""
 
 from itertools import pairwise
 
@@ -7,32 +7,33 @@ from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 
 
-def alone():
-    """A device on its own with one replica, which runs by now."""
-    given = {"web": (fake_workload("web", "none", 1),)}
-    made = Simulation(Scenario(seed=1, sites={"a": 1}, duration=100.0, deployments=given))
-    return made.run(20.0)
+def run_single_device():
+    """Simulate one device until its only replica is running."""
+    deployments = {"web": (fake_workload("web", "none", 1),)}
+    simulation = Simulation(
+        Scenario(seed=1, sites={"a": 1}, duration=100.0, deployments=deployments)
+    )
+    return simulation.run(20.0)
 
 
-def test_a_copy_that_keeps_ending_is_started_later_each_time():
-    """By the real back-off: at once, then after 1 s, 2 s, 4 s; a start takes 0.2 s."""
-    world = alone()
-    box = world.nodes["n1"].containers
-    while len(world.container_runs) < 5:
-        for each in tuple(box.running):
-            box.crash(each)
-        world.run(world.kernel.now + 0.1)
-    pauses = [later.began_at - run.ended_at for run, later in pairwise(world.container_runs)]
+def test_crashing_container_restarts_with_backoff():
+    """The real backoff: at once, then after 1 s, 2 s and 4 s. A start takes 0.2 s."""
+    simulation = run_single_device()
+    runtime = simulation.nodes["n1"].containers
+    while len(simulation.container_runs) < 5:
+        for each in tuple(runtime.running):
+            runtime.crash(each)
+        simulation.run(simulation.kernel.now + 0.1)
+    pauses = [later.began_at - run.ended_at for run, later in pairwise(simulation.container_runs)]
     assert [int(each) for each in pauses] == [0, 1, 2, 4]
 
 
-def test_a_container_outlives_a_power_cut_and_is_started_again():
-    """It is on the disk; only its run is over."""
-    world = alone()
-    node = world.nodes["n1"]
-    made = set(node.containers.created)
+def test_container_is_restarted_after_a_power_cut():
+    simulation = run_single_device()
+    node = simulation.nodes["n1"]
+    created = set(node.containers.created)
     node.kill()
     node.boot()
-    world.run(world.kernel.now + 20.0)
-    assert set(node.containers.created) == made
-    assert [each.is_running for each in world.container_runs] == [False, True]
+    simulation.run(simulation.kernel.now + 20.0)
+    assert set(node.containers.created) == created
+    assert [each.is_running for each in simulation.container_runs] == [False, True]

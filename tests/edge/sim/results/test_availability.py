@@ -1,4 +1,4 @@
-"""What is said of each replica of a simulated world."""
+"""The summary of each replica after a simulation."""
 
 from edge import model
 from edge.sim import fleet
@@ -11,7 +11,7 @@ from edge.sim.simulation import Simulation
 
 
 def run(node, began, ended=None, term=1, sleeps=()):
-    """One run of web/web.1 that answers half a second after its start."""
+    """One run of web/web.1 that is ready half a second after its start."""
     return ContainerRun(
         slot="web/web.1",
         node=node,
@@ -25,70 +25,64 @@ def run(node, began, ended=None, term=1, sleeps=()):
     )
 
 
-def world(*record, lasts=100.0, **asked):
-    """A world in which only this ran, or in which a workload really runs."""
-    made = Simulation(Scenario(seed=1, sites={"a": 3}, duration=lasts, **asked))
-    made.container_runs.extend(record)
-    return made
+def simulate(*runs, duration=100.0, **options):
+    """Return a simulation with these container runs already recorded."""
+    simulation = Simulation(Scenario(seed=1, sites={"a": 3}, duration=duration, **options))
+    simulation.container_runs.extend(runs)
+    return simulation
 
 
-def fate(*record):
-    """The fate of what ran so, looked at from second 10 to second 100."""
-    made = world(*record, deployments={})
-    made.kernel.now = 100.0
-    (found,) = availability.summarise_replicas(made, 10.0)
-    return found
+def summarise(*runs):
+    """Summarise these runs from second 10 to second 100."""
+    simulation = simulate(*runs, deployments={})
+    simulation.kernel.now = 100.0
+    (summary,) = availability.summarise_replicas(simulation, 10.0)
+    return summary
 
 
-def test_a_replica_that_runs_through_has_nothing_to_tell():
-    """No gap, no takeover."""
-    found = fate(run("n1", 5.0))
-    assert (found.gaps, found.takeovers, found.duplicate_seconds) == ((), 0, 0.0)
-    assert (found.nodes, found.term, found.down_reason) == (("n1",), 1, "")
+def test_uninterrupted_replica_has_no_gaps_or_takeovers():
+    summary = summarise(run("n1", 5.0))
+    assert (summary.gaps, summary.takeovers, summary.duplicate_seconds) == ((), 0, 0.0)
+    assert (summary.nodes, summary.term, summary.down_reason) == (("n1",), 1, "")
 
 
-def test_a_gap_lasts_until_the_next_copy_answers():
-    """Starting is not answering."""
-    found = fate(run("n1", 5.0, 20.0), run("n2", 22.0, term=2))
-    assert found.gaps == ((20.0, 22.5),)
-    assert found.downtime == 2.5
-    assert found.takeovers == 1
-    assert found.nodes == ("n2",)
+def test_gap_lasts_until_the_next_copy_is_ready():
+    summary = summarise(run("n1", 5.0, 20.0), run("n2", 22.0, term=2))
+    assert summary.gaps == ((20.0, 22.5),)
+    assert summary.downtime == 2.5
+    assert summary.takeovers == 1
+    assert summary.nodes == ("n2",)
 
 
-def test_a_restart_on_the_same_device_is_no_takeover():
-    """Only another device in a higher term takes over."""
-    assert fate(run("n1", 5.0, 20.0), run("n1", 22.0)).takeovers == 0
+def test_restart_on_the_same_device_is_not_a_takeover():
+    assert summarise(run("n1", 5.0, 20.0), run("n1", 22.0)).takeovers == 0
 
 
-def test_two_copies_count_in_seconds():
-    """From the start of the second to the end of the first."""
-    found = fate(run("n1", 5.0, 30.0), run("n2", 22.0, term=2))
-    assert found.duplicate_seconds == 8.0
-    assert found.gaps == ()
+def test_counts_the_seconds_with_two_copies():
+    summary = summarise(run("n1", 5.0, 30.0), run("n2", 22.0, term=2))
+    assert summary.duplicate_seconds == 8.0
+    assert summary.gaps == ()
 
 
-def test_a_copy_on_a_sleeping_machine_is_not_there():
-    """It answers nobody, and it is no second copy either."""
-    found = fate(run("n1", 5.0, sleeps=[(20.0, 30.0)]), run("n2", 22.0, 29.0, term=2))
-    assert found.duplicate_seconds == 0.0
-    assert found.gaps == ((20.0, 22.5), (29.0, 30.0))
+def test_copy_on_a_suspended_machine_does_not_count():
+    summary = summarise(run("n1", 5.0, sleeps=[(20.0, 30.0)]), run("n2", 22.0, 29.0, term=2))
+    assert summary.duplicate_seconds == 0.0
+    assert summary.gaps == ((20.0, 22.5), (29.0, 30.0))
 
 
-def test_what_ended_before_anybody_looked_is_a_gap_from_then_on():
-    """And nobody runs it at the end."""
-    found = fate(run("n1", 5.0, 8.0))
-    assert found.gaps == ((10.0, 100.0),)
-    assert found.nodes == ()
-    assert found.down_reason
+def test_gap_starts_no_earlier_than_the_observation():
+    summary = summarise(run("n1", 5.0, 8.0))
+    assert summary.gaps == ((10.0, 100.0),)
+    assert summary.nodes == ()
+    assert summary.down_reason
 
 
-def test_a_device_says_why_nobody_runs_a_replica():
-    """Two devices have no majority of two while one is lost."""
+def test_down_reason_comes_from_the_surviving_device():
+    """One of two voters is not a majority."""
     workload = model.Workload(
         name="web", image=fleet.fake_image("web:1"), replicas=1, failover="strict"
     )
-    made = Simulation(
+    simulation = Simulation(
         Scenario(
             seed=1,
             sites={"a": 2},
@@ -97,23 +91,21 @@ def test_a_device_says_why_nobody_runs_a_replica():
             faults=(SimFault(kind="kill", at=30.0, node="n1"),),
         )
     ).run()
-    (found,) = availability.summarise_replicas(made, 29.0)
-    assert found.nodes == ()
-    assert "waiting for the lease: 1 of 2 grants" in found.down_reason
+    (summary,) = availability.summarise_replicas(simulation, 29.0)
+    assert summary.nodes == ()
+    assert "waiting for the lease: 1 of 2 grants" in summary.down_reason
 
 
-def test_what_runs_at_a_moment_is_listed_by_replica():
-    """What began or ended elsewhere in time is not."""
-    record = [run("n1", 5.0, 20.0), run("n2", 22.0)]
-    assert [each.node for each in availability.running_at(record, 10.0)] == ["n1"]
-    assert [each.node for each in availability.running_at(record, 21.0)] == []
-    assert [each.node for each in availability.running_at(record, 50.0)] == ["n2"]
+def test_lists_the_runs_active_at_a_time():
+    runs = [run("n1", 5.0, 20.0), run("n2", 22.0)]
+    assert [each.node for each in availability.running_at(runs, 10.0)] == ["n1"]
+    assert [each.node for each in availability.running_at(runs, 21.0)] == []
+    assert [each.node for each in availability.running_at(runs, 50.0)] == ["n2"]
 
 
-def test_a_job_tells_how_its_run_went_and_has_no_gaps():
-    """It is over: nobody is missing."""
+def test_job_has_a_state_and_no_gaps():
     clean = generators.fake_workload("clean", "none", 1, run=model.Run())
-    made = world(deployments={"night": (clean,)}, lasts=60.0).run()
-    (found,) = availability.summarise_replicas(made, 10.0)
-    assert found.job.split(" in ")[0] in {f"n{each} · done · done" for each in (1, 2, 3)}
-    assert (found.gaps, found.nodes) == ((), ())
+    simulation = simulate(deployments={"night": (clean,)}, duration=60.0).run()
+    (summary,) = availability.summarise_replicas(simulation, 10.0)
+    assert summary.job.split(" in ")[0] in {f"n{each} · done · done" for each in (1, 2, 3)}
+    assert (summary.gaps, summary.nodes) == ((), ())
