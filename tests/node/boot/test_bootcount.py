@@ -1,4 +1,4 @@
-"""A boot is good when daemon and Podman were there for a while; not before."""
+"""Marking a boot as good once the daemon and Podman are stable."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from edge.errors import ConfigError, RuntimeFailure
 from node.boot import bootcount
 from node.settings import Settings
 
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nOK"
+PING_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nOK"
 
 
 @pytest.fixture
@@ -29,68 +29,63 @@ def device(tmp_path):
                 return
             with caller:
                 caller.recv(4096)
-                caller.sendall(ANSWER)
+                caller.sendall(PING_RESPONSE)
 
     threading.Thread(target=serve, daemon=True).start()
-    note = {"pid": os.getpid()}
-    (tmp_path / "status.json").write_text(json.dumps(note))
+    status = {"pid": os.getpid()}
+    (tmp_path / "status.json").write_text(json.dumps(status))
     yield Settings(run=tmp_path, podman=f"unix://{tmp_path}/podman.sock")
     listener.shutdown(socket.SHUT_RDWR)
     listener.close()
 
 
-def test_a_steady_boot_is_good(device):
-    """After as long as it has to be steady for."""
+def test_waits_for_the_stable_period(device):
     pauses: list[float] = []
     bootcount.wait_until_stable(device, pauses.append)
     assert sum(pauses) == bootcount.STABLE_SECONDS
 
 
-def test_a_daemon_that_starts_again_begins_anew(device):
-    """One that crashes every few seconds is not steady."""
+def test_daemon_restart_resets_the_stable_period(device):
     pauses: list[float] = []
 
     def pause(seconds):
         pauses.append(seconds)
-        if len(pauses) == 3:  # another process: our parent lives too
-            note = {"pid": os.getppid()}
-            (device.run / "status.json").write_text(json.dumps(note))
+        if len(pauses) == 3:  # any other live PID looks like a restart
+            status = {"pid": os.getppid()}
+            (device.run / "status.json").write_text(json.dumps(status))
 
     bootcount.wait_until_stable(device, pause)
     assert sum(pauses) == bootcount.STABLE_SECONDS + 3 * bootcount.POLL_INTERVAL
 
 
-def test_without_podman_no_boot_is_good(device):
-    """It is what a device is for."""
+def test_fails_without_podman(device):
     (device.run / "podman.sock").unlink()
     with pytest.raises(RuntimeFailure, match="not stable"):
         bootcount.wait_until_stable(device, lambda _: None)
 
 
-@pytest.mark.parametrize("note", ["", "[]", '{"pid": "x"}', '{"pid": 4194305}'])
-def test_a_note_without_a_living_process_is_no_daemon(tmp_path, note):
-    """Old, damaged, or of a process that is gone (above PID_MAX_LIMIT)."""
-    (tmp_path / "status.json").write_text(note)
+@pytest.mark.parametrize("status", ["", "[]", '{"pid": "x"}', '{"pid": 4194305}'])
+def test_daemon_pid_is_zero_without_a_live_process(tmp_path, status):
+    """The status file is damaged, or its PID is above PID_MAX_LIMIT."""
+    (tmp_path / "status.json").write_text(status)
     assert bootcount.daemon_pid(tmp_path) == 0
 
 
-def test_a_daemon_that_still_joins_counts(tmp_path):
-    """A hub that is away says nothing about the system on this disk."""
+def test_daemon_that_is_still_enrolling_counts_as_running(tmp_path):
+    """An unreachable hub is not a fault of the installed system."""
     (tmp_path / "enrolment.json").write_text(json.dumps({"pid": os.getpid()}))
     assert bootcount.daemon_pid(tmp_path) == os.getpid()
 
 
-def test_counting_is_seen_by_the_loader_s_variable(tmp_path):
-    """Without it there is nothing to say."""
+def test_detects_boot_counting_from_the_efi_variable(tmp_path):
     assert not bootcount.is_boot_counted(tmp_path)
     (tmp_path / bootcount.BOOT_COUNT_EFIVAR).parent.mkdir(parents=True)
     (tmp_path / bootcount.BOOT_COUNT_EFIVAR).touch()
     assert bootcount.is_boot_counted(tmp_path)
 
 
-def test_a_helper_that_fails_is_told(monkeypatch):
-    """With its own words."""
-    words = ("sh", "-c", "echo no ESP >&2; exit 1")
-    monkeypatch.setattr(bootcount, "BLESS_COMMAND", words)
+def test_bless_error_quotes_its_output(monkeypatch):
+    command = ("sh", "-c", "echo no ESP >&2; exit 1")
+    monkeypatch.setattr(bootcount, "BLESS_COMMAND", command)
     with pytest.raises(ConfigError, match="cannot mark this boot as good: no ESP"):
         bootcount.mark_boot_good()

@@ -1,4 +1,4 @@
-"""Before the network: whatever is on the card, the device gets a name and goes on."""
+"""Host name and network configuration at boot, with any card or none."""
 
 import json
 from pathlib import Path
@@ -15,21 +15,19 @@ def root(tmp_path):
     return tmp_path
 
 
-def note(root):
-    """Return what the console is told of the card."""
+def card_problem(root):
+    """Return the problem with the card that the console would show."""
     return json.loads((root / firstboot.CARD_STATUS_FILE).read_text())["problem"]
 
 
-def test_an_empty_card_is_a_good_card(root):
-    """DHCP, and a name of its own."""
+def test_empty_card_gives_a_default_hostname(root):
     name = firstboot.write_boot_config(root, Path.is_dir)
     assert firstboot.HOSTNAME_PATTERN.fullmatch(name)
     assert (root / "run" / network_config.NODE_SETTINGS_FILE).read_text() == f'name = "{name}"\n'
-    assert note(root) == ""
+    assert card_problem(root) == ""
 
 
-def test_what_the_card_says_is_done(root):
-    """A person's name for it comes first."""
+def test_applies_the_cards_network_settings(root):
     card = root / firstboot.CARD_DIR / "network.toml"
     card.write_text('hostname = "till-7"\nntp = ["10.0.0.1"]\n')
     assert firstboot.write_boot_config(root, Path.is_dir) == "till-7"
@@ -37,16 +35,15 @@ def test_what_the_card_says_is_done(root):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_any_editor_will_do(root, encoding):
-    """Some put a mark before the text, and end lines their own way."""
+def test_accepts_a_byte_order_mark_and_crlf(root, encoding):
     card = root / firstboot.CARD_DIR / "network.toml"
     card.write_bytes('hostname = "till-7"\r\n'.encode(encoding))
     assert firstboot.write_boot_config(root, Path.is_dir) == "till-7"
-    assert note(root) == ""
+    assert card_problem(root) == ""
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "problem"),
     [
         (b"hostname = ", "damaged"),
         (b"\n# \xfcber", "cannot read network.toml: it is not UTF-8 text in line 2"),
@@ -54,34 +51,31 @@ def test_any_editor_will_do(root, encoding):
         (b"#" * 100_000, "larger than"),
     ],
 )
-def test_a_bad_file_is_said_and_passed_by(root, content, said):
-    """The device uses DHCP rather than nothing."""
+def test_invalid_network_file_is_reported_and_ignored(root, content, problem):
     (root / firstboot.CARD_DIR / "network.toml").write_bytes(content)
     name = firstboot.write_boot_config(root, Path.is_dir)
     assert firstboot.HOSTNAME_PATTERN.fullmatch(name)
-    assert said in note(root)
+    assert problem in card_problem(root)
     assert (root / "run" / network_config.REGISTRIES_FILE).read_text() == ""
 
 
-def test_a_card_that_is_not_there_is_said(tmp_path):
-    """Pulled out, or its table of files gone."""
+def test_reports_a_missing_card(tmp_path):
     (tmp_path / firstboot.CARD_DIR).mkdir(parents=True)
     firstboot.write_boot_config(tmp_path)  # nothing is mounted on the folder
-    assert note(tmp_path) == firstboot.NO_CARD_MESSAGE
+    assert card_problem(tmp_path) == firstboot.NO_CARD_MESSAGE
 
 
-def test_a_card_that_fails_when_touched_stops_nothing(root):
-    """A worn-out card answers with EIO, and a device without a name is nobody."""
+def test_io_error_on_the_card_does_not_stop_the_boot(root):
 
-    def fails(_):
+    def raise_io_error(_):
         raise OSError(5, "Input/output error")
 
-    assert firstboot.HOSTNAME_PATTERN.fullmatch(firstboot.write_boot_config(root, fails))
-    assert note(root) == firstboot.NO_CARD_MESSAGE
+    assert firstboot.HOSTNAME_PATTERN.fullmatch(firstboot.write_boot_config(root, raise_io_error))
+    assert card_problem(root) == firstboot.NO_CARD_MESSAGE
 
 
-def test_a_name_comes_from_the_hardware_and_stays(root):
-    """A network card found late, or exchanged, does not rename a device."""
+def test_hostname_is_derived_from_the_hardware_and_saved(root):
+    """A network card that is detected late or replaced must not rename the device."""
     serial = root / "sys/class/dmi/id/product_serial"
     serial.parent.mkdir(parents=True)
     serial.write_text("G6BN\n")
@@ -92,23 +86,21 @@ def test_a_name_comes_from_the_hardware_and_stays(root):
     assert firstboot.default_hostname(root) == name
 
 
-def test_two_devices_without_a_serial_differ(root, tmp_path_factory):
-    """Luck, where hardware has nothing to say; kept as well."""
+def test_devices_without_a_serial_get_distinct_saved_hostnames(root, tmp_path_factory):
     other = tmp_path_factory.mktemp("other")
     assert firstboot.default_hostname(root) != firstboot.default_hostname(other)
     assert firstboot.default_hostname(root) == firstboot.default_hostname(root)
 
 
-def test_a_kept_name_that_is_damaged_is_made_again(root):
-    """It becomes part of a settings file."""
+def test_replaces_a_damaged_saved_hostname(root):
+    """The name is written into a settings file."""
     path = root / firstboot.HOSTNAME_FILE
     path.parent.mkdir(parents=True)
     path.write_text('x"\nhub = "https://evil')
     assert firstboot.HOSTNAME_PATTERN.fullmatch(firstboot.default_hostname(root))
 
 
-def test_passwords_are_root_s_alone(root):
-    """What wpa_supplicant reads nobody else does."""
+def test_only_root_can_read_the_wifi_file(root):
     card = root / firstboot.CARD_DIR / "network.toml"
     card.write_text('[[wifi]]\nssid = "shop"\npassword = "correct horse"\n')
     firstboot.write_boot_config(root, Path.is_dir)

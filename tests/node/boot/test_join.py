@@ -1,4 +1,4 @@
-"""Nobody looks on: whatever is wrong is said, waited for, and never final.
+"""Unattended enrolment reports every error and retries.
 
 Enrolment with a real hub: `tests/integration/test_unattended.py`.
 """
@@ -14,14 +14,14 @@ from edge.errors import ConfigError, Damaged, RequestError, Unreachable
 from edge.names import is_name
 from node.boot import join
 from node.boot.join import JoinDependencies, UnattendedEnrolment
-from node.device import device as devices
+from node.device import device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
 from tests.support import builders as a
 
 
-class Enough(BaseException):
-    """Ends what would wait for ever."""
+class StopRetrying(BaseException):
+    """Ends the endless retry loop."""
 
 
 JOIN = joinfile.JoinFile(
@@ -33,69 +33,64 @@ JOIN = joinfile.JoinFile(
 )
 
 
-class Bench:
-    """A device on its way, whose every wait is counted."""
+class EnrolmentHarness:
+    """Runs the enrolment loop, and records its waits and log lines."""
 
     def __init__(self, folder, waits):
         self.settings = Settings(state=folder / "state", run=folder / "run", name="n1")
         self.settings.state.mkdir()
         self.path = folder / "join.toml"
-        self.waits, self.said, self.join = waits, [], None
-        self.before_wait = lambda: None
+        self.waits, self.logged, self.join = waits, [], None
 
     def read(self, path):
-        """Return what is on the card, or raise it."""
+        """Return the join file, or raise the configured error."""
         assert path == self.path
         if isinstance(self.join, Exception):
             raise self.join
         return self.join
 
     def pause(self, seconds):
-        """Count a wait; the last one ends the test."""
+        """Record a wait; the eighth ends the loop."""
         self.waits.append(seconds)
-        self.before_wait()
         if len(self.waits) == 8:
-            raise Enough
+            raise StopRetrying
 
     def run(self):
-        """Join until there is nothing left to wait for."""
-        world = JoinDependencies(
+        dependencies = JoinDependencies(
             read=self.read,
             clock=lambda: a.NOW,
             sleep=self.pause,
             random=lambda: 1.0,
-            log=self.said.append,
+            log=self.logged.append,
         )
-        joining = UnattendedEnrolment(self.settings, self.path, world)
-        return joining.run()
+        enrolment = UnattendedEnrolment(self.settings, self.path, dependencies)
+        return enrolment.run()
 
     @property
-    def note(self):
-        """Return what the console reads."""
+    def status(self):
+        """Return the status that the console reads."""
         return json.loads((self.settings.run / join.STATUS_FILE).read_text())
 
 
 @pytest.fixture
-def bench(tmp_path):
+def harness(tmp_path):
     """Return a device that was never started."""
-    return Bench(tmp_path, [])
+    return EnrolmentHarness(tmp_path, [])
 
 
-def test_without_a_join_file_it_waits(bench):
-    """Longer each time, a minute at most: a card may come any time."""
-    with pytest.raises(Enough):
-        bench.run()
-    assert bench.waits == [2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0, 60.0]
-    assert bench.note["state"] == "waiting"
-    assert "no join file on the card" in bench.note["text"]
+def test_retries_with_backoff_without_a_join_file(harness):
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert harness.waits == [2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0, 60.0]
+    assert harness.status["state"] == "waiting"
+    assert "no join file on the card" in harness.status["text"]
 
 
-def test_a_bad_join_file_is_said(bench):
-    """With what the parser said, not "no file"."""
-    bench.join = ConfigError("cannot use the join file: it is damaged")
-    with pytest.raises(Enough):
-        bench.run()
-    assert bench.note["text"] == "cannot use the join file: it is damaged"
+def test_reports_an_invalid_join_file(harness):
+    harness.join = ConfigError("cannot use the join file: it is damaged")
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert harness.status["text"] == "cannot use the join file: it is damaged"
 
 
 @pytest.mark.parametrize(
@@ -105,98 +100,92 @@ def test_a_bad_join_file_is_said(bench):
         (RequestError(403, "closed", "cannot enrol: the voucher closed"), "refused"),
     ],
 )
-def test_a_hub_that_is_away_or_says_no_is_asked_again(bench, monkeypatch, error, state):
-    """A hub may come back, and an operator may think again."""
-    asked = []
+def test_retries_after_an_unreachable_or_refusing_hub(harness, monkeypatch, error, state):
+    attempts = []
 
     def refuse(*_):
-        asked.append(1)
+        attempts.append(1)
         raise error
 
     monkeypatch.setattr(enrol, "enrol", refuse)
     monkeypatch.setattr(hub_discovery, "candidate_urls", lambda *_: iter(()))
-    bench.join = JOIN
-    with pytest.raises(Enough):
-        bench.run()
-    assert len(asked) == 8
-    assert bench.note["state"] == state
-    assert bench.note["device"].startswith("d-")
-    assert bench.note["text"] == str(error)
+    harness.join = JOIN
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert len(attempts) == 8
+    assert harness.status["state"] == state
+    assert harness.status["device"].startswith("d-")
+    assert harness.status["text"] == str(error)
 
 
-def test_a_name_that_is_taken_gets_a_number(bench, monkeypatch):
-    """A device whose disk was lost comes back beside the one the fleet remembers."""
-    asked = []
+def test_numbers_the_name_after_a_conflict(harness, monkeypatch):
+    """After a disk loss, the fleet still knows the old device under that name."""
+    attempts = []
 
     def refuse(_device, _join, name, _hubs):
-        asked.append(name)
+        attempts.append(name)
         raise RequestError(409, "name-taken", "cannot enrol: the name is taken")
 
     monkeypatch.setattr(enrol, "enrol", refuse)
-    bench.join = JOIN
-    with pytest.raises(Enough):
-        bench.run()
-    assert asked[:3] == ["n1", "n1-2", "n1-3"]
+    harness.join = JOIN
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert attempts[:3] == ["n1", "n1-2", "n1-3"]
 
 
-def test_what_a_stranger_answers_is_one_line(bench, monkeypatch):
-    """Whoever calls itself a hub chooses the words of a refusal."""
+def test_sanitises_error_text_from_an_untrusted_hub(harness, monkeypatch):
 
     def refuse(*_):
         raise RequestError(403, "no", "cannot enrol: no\ndevice  d-evil\x1b[2J")
 
     monkeypatch.setattr(enrol, "enrol", refuse)
-    bench.join = JOIN
-    with pytest.raises(Enough):
-        bench.run()
-    assert bench.note["text"] == "cannot enrol: no device d-evil [2J"
-    assert bench.said[-1] == bench.note["text"]
+    harness.join = JOIN
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert harness.status["text"] == "cannot enrol: no device d-evil [2J"
+    assert harness.logged[-1] == harness.status["text"]
 
 
-def test_the_same_device_asks_each_time(bench, monkeypatch):
-    """Keys are made once, before anyone hears of them."""
-    seen = set()
+def test_every_attempt_uses_the_same_keys(harness, monkeypatch):
+    device_ids = set()
 
-    def refuse(device, *_):
-        seen.add(device.identity.device)
+    def refuse(enrolling, *_):
+        device_ids.add(enrolling.identity.device)
         raise Unreachable("no")
 
     monkeypatch.setattr(enrol, "enrol", refuse)
-    bench.join = JOIN
-    with pytest.raises(Enough):
-        bench.run()
-    assert len(seen) == 1
+    harness.join = JOIN
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert len(device_ids) == 1
 
 
-def test_keys_that_are_damaged_are_kept_aside(bench):
-    """And the device begins anew, with whatever the card allows."""
-    bench.join = JOIN
-    devices.open_device(bench.settings, JOIN, lambda n: b"k" * n, lambda: a.NOW)
-    keys = bench.settings.state / devices.KEYS_FILE
-    for path in bench.settings.state.glob("keys*"):
+def test_quarantines_damaged_keys(harness):
+    harness.join = JOIN
+    device.open_device(harness.settings, JOIN, lambda n: b"k" * n, lambda: a.NOW)
+    keys = harness.settings.state / device.KEYS_FILE
+    for path in harness.settings.state.glob("keys*"):
         path.write_bytes(b"\0" * 100)
     with pytest.raises(Damaged):
-        devices.open_device(bench.settings, None, lambda n: b"k" * n, lambda: a.NOW)
-    bench.join = None
-    with pytest.raises(Enough):
-        bench.run()
-    kept = bench.settings.state / join.QUARANTINE_DIR / "1"
-    assert (kept / devices.KEYS_FILE).read_bytes() == b"\0" * 100
+        device.open_device(harness.settings, None, lambda n: b"k" * n, lambda: a.NOW)
+    harness.join = None
+    with pytest.raises(StopRetrying):
+        harness.run()
+    moved = harness.settings.state / join.QUARANTINE_DIR / "1"
+    assert (moved / device.KEYS_FILE).read_bytes() == b"\0" * 100
     assert not keys.exists()
-    assert any("damaged" in each for each in bench.said)
+    assert any("damaged" in each for each in harness.logged)
 
 
-def test_a_device_that_begins_anew_has_another_name(bench):
-    """The fleet still knows the one that was."""
-    assert join.enrolment_name(bench.settings) == "n1"
-    join.quarantine_state(bench.settings.state)
-    assert join.enrolment_name(bench.settings) == "n1-2"
-    join.quarantine_state(bench.settings.state)
-    assert join.enrolment_name(bench.settings) == "n1-3"
+def test_name_is_numbered_after_each_quarantine(harness):
+    assert join.enrolment_name(harness.settings) == "n1"
+    join.quarantine_state(harness.settings.state)
+    assert join.enrolment_name(harness.settings) == "n1-2"
+    join.quarantine_state(harness.settings.state)
+    assert join.enrolment_name(harness.settings) == "n1-3"
 
 
-def test_setting_aside_keeps_everything(tmp_path):
-    """Folders too; what was aside before stays where it is."""
+def test_quarantine_keeps_all_files_and_earlier_quarantines(tmp_path):
     (tmp_path / "documents").mkdir()
     (tmp_path / "documents" / "a.json").write_text("a")
     first = join.quarantine_state(tmp_path)
@@ -207,68 +196,64 @@ def test_setting_aside_keeps_everything(tmp_path):
     assert [each.name for each in tmp_path.iterdir()] == [join.QUARANTINE_DIR]
 
 
-def test_a_power_cut_while_state_is_set_aside_is_finished(bench):
-    """Half a state says neither who the device is nor that it is nobody yet."""
-    kept = bench.settings.state / join.QUARANTINE_DIR / join.STAGING_DIR
-    kept.mkdir(parents=True)
-    (kept / devices.ANCHOR_FILE).write_text("moved before the cut")
-    (bench.settings.state / devices.CERTIFICATE_FILE).write_text("left by the cut")
-    with pytest.raises(Enough):
-        bench.run()
-    whole = bench.settings.state / join.QUARANTINE_DIR / "1"
-    assert {each.name for each in whole.iterdir()} == {
-        devices.ANCHOR_FILE,
-        devices.CERTIFICATE_FILE,
+def test_resumes_an_interrupted_quarantine(harness):
+    moved = harness.settings.state / join.QUARANTINE_DIR / join.STAGING_DIR
+    moved.mkdir(parents=True)
+    (moved / device.ANCHOR_FILE).write_text("moved before the cut")
+    (harness.settings.state / device.CERTIFICATE_FILE).write_text("left by the cut")
+    with pytest.raises(StopRetrying):
+        harness.run()
+    quarantined = harness.settings.state / join.QUARANTINE_DIR / "1"
+    assert {each.name for each in quarantined.iterdir()} == {
+        device.ANCHOR_FILE,
+        device.CERTIFICATE_FILE,
     }
-    assert not kept.exists()
-    assert bench.note["name"] == "n1-2"
+    assert not moved.exists()
+    assert harness.status["name"] == "n1-2"
 
 
-def test_a_member_that_forgot_its_fleet_is_kept_aside(bench):
-    """An anchor of nothing would refuse every card for ever."""
-    devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    (bench.settings.state / devices.CERTIFICATE_FILE).write_text("pem")
-    (bench.settings.state / devices.ANCHOR_FILE).write_bytes(b"")
-    with pytest.raises(Enough):
-        bench.run()
-    assert (bench.settings.state / join.QUARANTINE_DIR / "1" / devices.KEYS_FILE).exists()
+def test_quarantines_an_empty_trust_anchor(harness):
+    """It would otherwise reject every join file."""
+    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    (harness.settings.state / device.CERTIFICATE_FILE).write_text("pem")
+    (harness.settings.state / device.ANCHOR_FILE).write_bytes(b"")
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert (harness.settings.state / join.QUARANTINE_DIR / "1" / device.KEYS_FILE).exists()
 
 
-def test_keys_that_cannot_be_read_now_are_not_given_up(bench):
-    """A card that stumbles once must not make another device of this one."""
-    devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    keys = bench.settings.state / devices.KEYS_FILE
+def test_does_not_quarantine_keys_after_a_read_error(harness):
+    """A transient I/O error must not change the device's identity."""
+    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    keys = harness.settings.state / device.KEYS_FILE
     keys.unlink()
-    keys.mkdir()  # reading it is an error of the system's, as EIO is
-    with pytest.raises(Enough):
-        bench.run()
+    keys.mkdir()  # reading it raises OSError, as EIO would
+    with pytest.raises(StopRetrying):
+        harness.run()
     assert keys.exists()
-    assert "cannot read" in bench.note["text"]
+    assert "cannot read" in harness.status["text"]
 
 
-def test_a_disk_that_takes_nothing_is_waited_for(bench):
-    """It is said, and looked at again: nothing ends this."""
-    devices.open_device(bench.settings, JOIN, os.urandom, lambda: a.NOW)
-    (bench.settings.state / devices.KEYS_FILE).write_bytes(bytes(100))
-    (bench.settings.state / join.QUARANTINE_DIR).write_text("no folder")
-    with pytest.raises(Enough):
-        bench.run()
-    assert "cannot move" in bench.note["text"]
+def test_retries_if_the_quarantine_cannot_be_written(harness):
+    device.open_device(harness.settings, JOIN, os.urandom, lambda: a.NOW)
+    (harness.settings.state / device.KEYS_FILE).write_bytes(bytes(100))
+    (harness.settings.state / join.QUARANTINE_DIR).write_text("no folder")
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert "cannot move" in harness.status["text"]
 
 
-def test_the_longest_name_has_room_for_a_number(bench):
-    """A name that is too long would never be taken."""
-    longest = replace(bench.settings, name="a" * 60 + "-bc")
+def test_shortens_a_long_name_to_fit_the_number(harness):
+    longest = replace(harness.settings, name="a" * 60 + "-bc")
     assert join.enrolment_name(longest, conflicts=1) == "a" * 60 + "-2"
     assert is_name(join.enrolment_name(longest, conflicts=9))
 
 
-def test_what_a_newer_release_left_waits_for_one(bench):
-    """It is not damaged: nothing is set aside, and nobody joins anew."""
-    (bench.settings.state / files.FORMAT_FILE).write_text("2")
-    bench.join = JOIN
-    with pytest.raises(Enough):
-        bench.run()
-    assert bench.note["state"] == "waiting"
-    assert "it has format 2" in bench.note["text"]
-    assert [each.name for each in bench.settings.state.iterdir()] == [files.FORMAT_FILE]
+def test_does_not_quarantine_the_state_of_a_newer_release(harness):
+    (harness.settings.state / files.FORMAT_FILE).write_text("2")
+    harness.join = JOIN
+    with pytest.raises(StopRetrying):
+        harness.run()
+    assert harness.status["state"] == "waiting"
+    assert "it has format 2" in harness.status["text"]
+    assert [each.name for each in harness.settings.state.iterdir()] == [files.FORMAT_FILE]

@@ -1,25 +1,24 @@
-"""What a network file means, in the words of the programs that read it."""
+"""Rendering `network.toml` as configuration files."""
 
 import tomllib
 
 from edge.networkfile import Ethernet, NetworkFile, Wifi
 from node.boot import network_config
 
-PLAIN = network_config.render_files(NetworkFile(), "till-7")
+DEFAULT_FILES = network_config.render_files(NetworkFile(), "till-7")
 
 
-def test_a_device_without_wishes_has_a_name_and_no_exceptions():
-    """Both files are there always: settings and a symlink point to them."""
-    assert dict(PLAIN) == {
+def test_settings_and_registries_files_always_exist():
+    """Other settings and a symlink refer to them."""
+    assert dict(DEFAULT_FILES) == {
         network_config.NODE_SETTINGS_FILE: 'name = "till-7"\n',
         network_config.REGISTRIES_FILE: "",
     }
 
 
-def test_a_fixed_address_is_networkd_s():
-    """Beside link-local, which never hurts."""
-    wanted = Ethernet(address="10.0.0.2/24", gateway="10.0.0.1", dns=("10.0.0.1", "::1"))
-    text = network_config.render_files(NetworkFile(ethernet=wanted), "a")[
+def test_renders_a_static_address_for_networkd():
+    config = Ethernet(address="10.0.0.2/24", gateway="10.0.0.1", dns=("10.0.0.1", "::1"))
+    text = network_config.render_files(NetworkFile(ethernet=config), "a")[
         network_config.ETHERNET_FILE
     ]
     lines = text.splitlines()
@@ -28,12 +27,11 @@ def test_a_fixed_address_is_networkd_s():
     assert [each for each in lines if each.startswith("DNS=")] == ["DNS=10.0.0.1", "DNS=::1"]
 
 
-def test_a_fixed_address_is_one_card_s_where_a_card_is_named():
-    """Two cards with one address reach nobody."""
+def test_static_address_matches_the_named_interface_or_any_ethernet():
 
     def matched(interface: str) -> str:
-        wanted = Ethernet(address="10.0.0.2/24", interface=interface)
-        text = network_config.render_files(NetworkFile(ethernet=wanted), "a")[
+        config = Ethernet(address="10.0.0.2/24", interface=interface)
+        text = network_config.render_files(NetworkFile(ethernet=config), "a")[
             network_config.ETHERNET_FILE
         ]
         return text.partition("\n\n")[0]
@@ -42,16 +40,14 @@ def test_a_fixed_address_is_one_card_s_where_a_card_is_named():
     assert matched("") == "[Match]\nType=ether\nKind=!*"
 
 
-def test_time_servers_are_timesyncd_s():
-    """One line, as timesyncd.conf(5) has it."""
+def test_renders_ntp_servers_for_timesyncd():
     text = network_config.render_files(NetworkFile(ntp=("a", "b")), "a")[
         network_config.TIMESYNCD_FILE
     ]
     assert text == "[Time]\nNTP=a b\n"
 
 
-def test_registries_are_podman_s():
-    """Valid TOML, whatever the names are."""
+def test_renders_insecure_registries_for_podman():
     network = NetworkFile(insecure_registries=("10.90.0.1:5000", "reg"))
     text = network_config.render_files(network, "a")[network_config.REGISTRIES_FILE]
     assert tomllib.loads(text) == {
@@ -62,10 +58,10 @@ def test_registries_are_podman_s():
     }
 
 
-def test_a_passphrase_becomes_the_key_of_the_standard():
+def test_derives_the_wpa_key_from_the_passphrase():
     """IEEE 802.11, annex J.4.2, first vector: "password" for the network "IEEE"."""
-    wanted = (Wifi(ssid="IEEE", password="password"), Wifi(ssid='a"\n}'))
-    text = network_config.render_files(NetworkFile(wifi=wanted), "a")[network_config.WIFI_FILE]
+    config = (Wifi(ssid="IEEE", password="password"), Wifi(ssid='a"\n}'))
+    text = network_config.render_files(NetworkFile(wifi=config), "a")[network_config.WIFI_FILE]
     key = "f42c6fc52df0ebef9ebb4b90b38a5f902e83fe1b135a70e23aed762e9710a12e"
     assert f"psk={key}\n" in text
     assert "password" not in text

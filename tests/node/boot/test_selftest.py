@@ -12,7 +12,7 @@ def test_the_test_container_is_as_restricted_as_a_workload(tmp_path):
     assert "apparmor_profile" not in spec
 
 
-def test_a_running_daemon_does_not_adopt_it(tmp_path):
+def test_running_daemon_does_not_adopt_the_test_container(tmp_path):
     """Not even in a fleet of the same name; the daemon would remove it."""
     spec = selftest.render_spec(tmp_path)
     assert container_spec.read_labels(spec["labels"], selftest.CONTAINER_NAME) is None
