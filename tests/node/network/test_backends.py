@@ -1,4 +1,4 @@
-"""Which copy of a slot connections go to."""
+"""Choosing which container of a slot gets new connections."""
 
 import pytest
 from msgspec.structs import replace
@@ -13,7 +13,6 @@ FIRST, SECOND = a_container(OLD, 1), a_container(NEW, 2)
 
 
 def status(*, healthy):
-    """How the slot does."""
     return ReplicaStatus(
         slot="web/web.1",
         deployment="web",
@@ -26,21 +25,18 @@ def status(*, healthy):
 
 @pytest.mark.parametrize(("healthy", "expected"), [(False, FIRST.name), (True, SECOND.name)])
 def test_the_old_copy_serves_until_the_new_one_is_healthy(healthy, expected):
-    """No connection goes to one that does not answer yet."""
-    found = select_backends([SECOND, FIRST], [status(healthy=healthy)], {NEW.slot: NEW}, {})
-    assert found == {expected}
+    backends = select_backends([SECOND, FIRST], [status(healthy=healthy)], {NEW.slot: NEW}, {})
+    assert backends == {expected}
 
 
-def test_an_elder_serves_until_it_is_followed():
-    """The newer copy may be as healthy as it likes."""
-    found = select_backends(
+def test_blue_replica_serves_until_promotion():
+    backends = select_backends(
         [FIRST, SECOND], [status(healthy=True)], {NEW.slot: NEW}, {OLD.slot: OLD}
     )
-    assert found == {FIRST.name}
+    assert backends == {FIRST.name}
 
 
-def test_one_copy_serves_when_its_probe_is_content():
-    """Without a probe, when it runs."""
+def test_single_copy_serves_when_healthy_or_without_a_health_check():
     newer = {NEW.slot: NEW}
     assert select_backends([SECOND], [status(healthy=False)], newer, {}) == frozenset()
     assert select_backends([SECOND], [status(healthy=True)], newer, {}) == {SECOND.name}

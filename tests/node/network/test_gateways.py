@@ -1,4 +1,4 @@
-"""What a plan's doors mean for a device: tunnels, and services behind them."""
+"""Tunnels and routes to other sites, from the gateways in a site plan."""
 
 import msgspec
 import pytest
@@ -18,11 +18,11 @@ DEPLOYMENTS = [
 ]
 
 
-def ways(by, relay=""):
-    """What this device makes of a plan in which one of its site has the way."""
-    door = Door(
+def routes_via(local_gateway, relay=""):
+    """Return this device's routes when ``local_gateway`` is its site's gateway."""
+    gateway = Door(
         site="b",
-        by=by.id,
+        by=local_gateway.id,
         device=FAR.id,
         number=258,
         port=8500,
@@ -30,37 +30,35 @@ def ways(by, relay=""):
         services=("shop/db", "shop/unknown"),
         welcome=("till/log",),
     )
-    plan = replace(a.plan(ME, NEIGHBOUR), doors=(door,))
+    plan = replace(a.plan(ME, NEIGHBOUR), doors=(gateway,))
     known = (*a.enrolled(ME, NEIGHBOUR, FAR), *map(a.signed, DEPLOYMENTS))
     ledger = a.ledger_of(known, me=ME.id)
     ledger.others[type(plan)] = {plan.site: plan}
     return gateways.routes(ledger)
 
 
-def test_who_has_the_way_meets_the_other_one_at_the_relay():
-    """By its own key, and lets in what the hub's plan and the manifests say."""
-    found = ways(ME)
-    (end,) = found.peers
-    assert (end.device, end.key) == (FAR.id, FAR.keys.wireguard)
-    assert (end.address, end.port, end.number) == ("127.0.0.1", 8500, 258)
-    (moved,) = ways(ME, "relay.example.org").peers
+def test_gateway_tunnels_to_the_remote_gateway_through_the_relay():
+    routes = routes_via(ME)
+    (peer,) = routes.peers
+    assert (peer.device, peer.key) == (FAR.id, FAR.keys.wireguard)
+    assert (peer.address, peer.port, peer.number) == ("127.0.0.1", 8500, 258)
+    (moved,) = routes_via(ME, "relay.example.org").peers
     assert moved.address == "relay.example.org"
-    (there,) = found.remote_services
-    assert end.services == (there.address,)
-    ((far, service),) = found.allowed_inbound
+    (remote,) = routes.remote_services
+    assert peer.services == (remote.address,)
+    ((far, service),) = routes.allowed_inbound
     assert (far, service.name) == ("240.1.2.1", "till/log")
 
 
-def test_the_others_go_through_it():
-    """They have no tunnel to another site."""
-    found = ways(NEIGHBOUR)
-    assert (found.peers, found.allowed_inbound) == ((), ())
-    assert found.routed_services == {NEIGHBOUR.id: (found.remote_services[0].address,)}
+def test_other_devices_route_through_the_gateway():
+    routes = routes_via(NEIGHBOUR)
+    assert (routes.peers, routes.allowed_inbound) == ((), ())
+    assert routes.routed_services == {NEIGHBOUR.id: (routes.remote_services[0].address,)}
 
 
 @pytest.mark.parametrize("relay", ["a\nb", "fe80::1%1]:1\n[Peer]", "a b", "[::1]"])
-def test_a_relay_is_a_host_and_no_word_more(relay):
-    """It stands in the settings of WireGuard, and the hub may be somebody else's."""
-    door = Door(site="b", by=ME.id, device=FAR.id, number=2, port=8500, relay=relay)
+def test_rejects_a_relay_that_is_not_a_plain_host(relay):
+    """It is written into WireGuard's configuration, and the hub is not trusted."""
+    gateway = Door(site="b", by=ME.id, device=FAR.id, number=2, port=8500, relay=relay)
     with pytest.raises(msgspec.ValidationError):
-        msgspec.json.decode(msgspec.json.encode(door), type=Door)
+        msgspec.json.decode(msgspec.json.encode(gateway), type=Door)

@@ -1,4 +1,4 @@
-"""What nftables holds, and how it gets there."""
+"""The contents of the nftables table, and the scripts that update it."""
 
 import re
 from collections import Counter
@@ -18,9 +18,9 @@ TABLES = st.fixed_dictionaries({"ports": ELEMENTS, "itself": ELEMENTS})
 LINE = re.compile(r"(add|delete) element inet tutti (\w+) \{ (.*) \}")
 
 
-def told(held, text):
-    """What a table holds after a transaction, as nft has it: nothing is overwritten."""
-    after = {name: dict(elements) for name, elements in held.items()}
+def apply_script(current, text):
+    """Apply a script to a table. Like nft, refuse to overwrite an element."""
+    after = {name: dict(elements) for name, elements in current.items()}
     for line in text.splitlines():
         verb, name, elements = LINE.fullmatch(line).groups()
         for element in elements.split(", "):
@@ -34,141 +34,135 @@ def told(held, text):
 
 
 @given(TABLES, TABLES)
-def test_changes_lead_from_one_table_to_the_other(held, want):
-    """With nothing for what is so already."""
-    text = nft_table.diff_script(want, held)
-    assert told(held, text) == want
-    assert bool(text) == (want != held)
+def test_diff_script_turns_one_table_into_the_other(current, desired):
+    text = nft_table.diff_script(desired, current)
+    assert apply_script(current, text) == desired
+    assert bool(text) == (desired != current)
 
 
-def plug(number=2, workload="web", **changes):
+def endpoint(number=2, workload="web", **changes):
     """A container with an address."""
-    wanted = {
+    defaults = {
         "name": f"tutti-{number}",
         "address": f"240.0.0.{number}",
         "slot": f"shop/{workload}.{number}",
         "deployment": "shop",
         "workload": workload,
     }
-    return ContainerEndpoint(**(wanted | changes))
+    return ContainerEndpoint(**(defaults | changes))
 
 
-def test_a_port_keeps_its_address():
-    """One for the device alone is open to nobody else."""
+def test_published_port_keeps_its_bind_address():
     ports = (
         Port(host=8080, container=80),
         Port(host=8086, container=86, address="127.0.0.1"),
         Port(host=53, container=53, protocol="udp", address="2001:db8::5"),
         Port(host=81, container=81, address="0.0.0.0"),
     )
-    found = nft_table.build_table(NetworkState(published=[plug(ports=ports)]))
-    assert found["ports"] == {"tcp . 8080": "240.0.0.2 . 80", "tcp . 81": "240.0.0.2 . 81"}
-    assert found["ports6"] == {"tcp . 8080": "fd54:7574:7469::2 . 80"}
-    assert found["ports_at"] == {"127.0.0.1 . tcp . 8086": "240.0.0.2 . 86"}
-    assert found["ports6_at"] == {"2001:db8::5 . udp . 53": "fd54:7574:7469::2 . 53"}
+    table = nft_table.build_table(NetworkState(published=[endpoint(ports=ports)]))
+    assert table["ports"] == {"tcp . 8080": "240.0.0.2 . 80", "tcp . 81": "240.0.0.2 . 81"}
+    assert table["ports6"] == {"tcp . 8080": "fd54:7574:7469::2 . 80"}
+    assert table["ports_at"] == {"127.0.0.1 . tcp . 8086": "240.0.0.2 . 86"}
+    assert table["ports6_at"] == {"2001:db8::5 . udp . 53": "fd54:7574:7469::2 . 53"}
 
 
-def test_the_container_that_comes_has_the_port():
-    """Though the one before it was seen running a moment ago."""
+def test_starting_container_takes_the_port_from_the_old_one():
     ports = (Port(host=8080, container=80),)
-    coming, before = plug(3, ports=ports), plug(2, ports=ports)
-    found = nft_table.build_table(NetworkState(published=[coming, before]))
-    assert found["ports"] == {"tcp . 8080": "240.0.0.3 . 80"}
+    starting, before = endpoint(3, ports=ports), endpoint(2, ports=ports)
+    table = nft_table.build_table(NetworkState(published=[starting, before]))
+    assert table["ports"] == {"tcp . 8080": "240.0.0.3 . 80"}
 
 
 SERVES = (Serve(port=80),)
 SERVICE = Service(deployment="shop", workload="db", address="241.1.2.3", serves=SERVES)
-REACHED = {("shop", "web"): (ServiceRecord(name="db", address="241.1.2.3", service=SERVICE),)}
-FAR = RemoteReplica(deployment="shop", workload="db", address="240.0.7.9")
+ALLOWED = {("shop", "web"): (ServiceRecord(name="db", address="241.1.2.3", service=SERVICE),)}
+REMOTE = RemoteReplica(deployment="shop", workload="db", address="240.0.7.9")
 
 
-def test_connections_go_round_healthy_replicas():
-    """As many to each, and only from who may call."""
-    databases = [plug(number, "db") for number in (2, 3, 4)]
-    wires = NetworkState(
-        endpoints=[*databases, plug(5)],
+def test_balances_allowed_callers_over_healthy_replicas():
+    databases = [endpoint(number, "db") for number in (2, 3, 4)]
+    state = NetworkState(
+        endpoints=[*databases, endpoint(5)],
         healthy={"tutti-2", "tutti-4"},
-        allowed=REACHED,
-        remotes=[FAR],
+        allowed=ALLOWED,
+        remotes=[REMOTE],
     )
-    found = nft_table.build_table(wires)
-    to = list(found["replicas"].values())
-    assert len(to) == nft_table.BUCKET_COUNT
-    assert to.count("240.0.0.2 . 80") == to.count("240.0.0.4 . 80") == 10
-    assert list(found["may_call"]) == ["240.0.0.5 . 241.1.2.3 . tcp . 80"]
+    table = nft_table.build_table(state)
+    targets = list(table["replicas"].values())
+    assert len(targets) == nft_table.BUCKET_COUNT
+    assert targets.count("240.0.0.2 . 80") == targets.count("240.0.0.4 . 80") == 10
+    assert list(table["may_call"]) == ["240.0.0.5 . 241.1.2.3 . tcp . 80"]
 
 
-def test_what_runs_elsewhere_is_called_there():
-    """Only where none is healthy here; without any the table refuses at once."""
-    wires = NetworkState(endpoints=[plug(2, "db"), plug(5)], allowed=REACHED, remotes=[FAR])
-    assert set(nft_table.build_table(wires)["replicas"].values()) == {"240.0.7.9 . 80"}
-    alone = NetworkState(endpoints=[plug(2, "db"), plug(5)], allowed=REACHED)
+def test_uses_remote_replicas_without_a_healthy_local_one():
+    state = NetworkState(
+        endpoints=[endpoint(2, "db"), endpoint(5)], allowed=ALLOWED, remotes=[REMOTE]
+    )
+    assert set(nft_table.build_table(state)["replicas"].values()) == {"240.0.7.9 . 80"}
+    alone = NetworkState(endpoints=[endpoint(2, "db"), endpoint(5)], allowed=ALLOWED)
     assert nft_table.build_table(alone)["replicas"] == {}
 
 
 PORTS = (Port(host=8080, container=80),)
 
 
-def test_a_port_of_the_site_leads_to_neighbours():
-    """Where the own replica is missing or not healthy; else that has it."""
+def test_site_port_goes_to_peers_unless_the_local_replica_is_healthy():
     shared = {("shop", "db"): PORTS}
-    alone = nft_table.build_table(NetworkState(remotes=[FAR], site_ports=shared))
+    alone = nft_table.build_table(NetworkState(remotes=[REMOTE], site_ports=shared))
     assert alone["shared"] == {"tcp . 8080": ""}
     assert set(alone["shared_to"].values()) == {"240.0.7.9 . 80"}
-    mine = plug(2, "db", ports=PORTS)
-    for healthy, led in (({mine.name}, {"tcp . 8080"}), (set(), set())):
-        wires = NetworkState(published=[mine], healthy=healthy, remotes=[FAR], site_ports=shared)
-        assert set(nft_table.build_table(wires)["ports"]) == led
-    last = NetworkState(published=[mine], site_ports=shared)  # nobody else: it may yet answer
+    local = endpoint(2, "db", ports=PORTS)
+    for healthy, backends in (({local.name}, {"tcp . 8080"}), (set(), set())):
+        state = NetworkState(
+            published=[local], healthy=healthy, remotes=[REMOTE], site_ports=shared
+        )
+        assert set(nft_table.build_table(state)["ports"]) == backends
+    last = NetworkState(published=[local], site_ports=shared)  # the only replica, even if unhealthy
     assert nft_table.build_table(last)["ports"] == {"tcp . 8080": "240.0.0.2 . 80"}
 
 
-def test_neighbours_enter_where_something_is_served():
-    """By the address that they know; programs of a device only where one may call."""
+def test_peers_may_reach_only_served_ports():
     served = {("shop", "db"): SERVES}
-    plugs = [plug(2, "db"), plug(3)]
-    found = nft_table.build_table(NetworkState(endpoints=plugs, served=served, number=258))
-    assert found["inbound"] == {"240.1.2.2": "240.0.0.2", "240.1.2.3": "240.0.0.3"}
-    assert found["outbound"] == {"240.0.0.2": "240.1.2.2", "240.0.0.3": "240.1.2.3"}
-    assert found["may_enter"] == {"240.0.0.2 . tcp . 80": ""}
-    assert found["devices_may_enter"] == {}
-    by = NetworkState(endpoints=plugs, served=served, number=258, open_to_devices={("shop", "db")})
-    assert nft_table.build_table(by)["devices_may_enter"] == {"240.0.0.2 . tcp . 80": ""}
+    endpoints = [endpoint(2, "db"), endpoint(3)]
+    table = nft_table.build_table(NetworkState(endpoints=endpoints, served=served, number=258))
+    assert table["inbound"] == {"240.1.2.2": "240.0.0.2", "240.1.2.3": "240.0.0.3"}
+    assert table["outbound"] == {"240.0.0.2": "240.1.2.2", "240.0.0.3": "240.1.2.3"}
+    assert table["may_enter"] == {"240.0.0.2 . tcp . 80": ""}
+    assert table["devices_may_enter"] == {}
+    opened = NetworkState(
+        endpoints=endpoints, served=served, number=258, open_to_devices={("shop", "db")}
+    )
+    assert nft_table.build_table(opened)["devices_may_enter"] == {"240.0.0.2 . tcp . 80": ""}
 
 
-def test_a_containers_questions_go_to_who_knows_its_names():
-    """Each set of names has a DNS server of its own."""
-    wires = NetworkState(endpoints=[plug(2), plug(3)], dns_ports={"tutti-2": 4053})
-    assert nft_table.build_table(wires)["asks"] == {"240.0.0.2": "127.0.0.1 . 4053"}
+def test_routes_a_containers_dns_queries_to_its_server():
+    state = NetworkState(endpoints=[endpoint(2), endpoint(3)], dns_ports={"tutti-2": 4053})
+    assert nft_table.build_table(state)["asks"] == {"240.0.0.2": "127.0.0.1 . 4053"}
 
 
-def test_a_container_on_the_devices_network_has_no_entry():
-    """It has names, and no address of its own."""
-    wires = NetworkState(endpoints=[plug(2, address="")], published=[plug(2, address="")])
-    assert not any(nft_table.build_table(wires).values())
+def test_host_network_container_has_no_entries():
+    state = NetworkState(endpoints=[endpoint(2, address="")], published=[endpoint(2, address="")])
+    assert not any(nft_table.build_table(state).values())
 
 
-def test_connections_end_with_what_allowed_them():
-    """As conntrack wants to hear it; all others go on."""
-    held = {"may_call": {"240.0.0.5 . 241.1.2.3 . tcp . 80": ""}}
-    assert list(nft_table.revoked_connections({}, held)) == [
+def test_revoked_access_yields_conntrack_filters():
+    current = {"may_call": {"240.0.0.5 . 241.1.2.3 . tcp . 80": ""}}
+    assert list(nft_table.revoked_connections({}, current)) == [
         (
             *("--orig-src", "240.0.0.5", "--orig-dst", "241.1.2.3"),
             *("--proto", "tcp", "--orig-port-dst", "80"),
         )
     ]
-    assert list(nft_table.revoked_connections(held, held)) == []
+    assert list(nft_table.revoked_connections(current, current)) == []
 
 
-def test_containers_that_connections_go_to_are_known():
-    """By service or by port, so that both end when one is gone."""
+def test_backend_addresses_include_services_and_published_ports():
     ports = (Port(host=8080, container=80),)
-    wires = NetworkState(published=[plug(3, ports=ports)], allowed=REACHED, remotes=[FAR])
-    assert nft_table.backend_addresses(nft_table.build_table(wires)) == {"240.0.0.3", "240.0.7.9"}
+    state = NetworkState(published=[endpoint(3, ports=ports)], allowed=ALLOWED, remotes=[REMOTE])
+    assert nft_table.backend_addresses(nft_table.build_table(state)) == {"240.0.0.3", "240.0.7.9"}
 
 
-def test_callers_share_out_all_replicas():
-    """A tenth of them gets a tenth of the calls, also where there are very many."""
+def test_devices_spread_calls_evenly_over_many_replicas():
     service = Service(
         deployment="shop", workload="db", address="241.1.2.3", serves=(Serve(port=80),)
     )
@@ -189,28 +183,28 @@ def test_callers_share_out_all_replicas():
         assert max(called.values()) - min(called.values()) <= nft_table.BUCKET_COUNT
 
 
-def test_a_function_is_led_to_where_a_device_listens():
-    """Here before elsewhere, and never into the container of a run."""
+def test_routes_a_function_to_a_local_then_a_remote_listener():
+    """Calls never go directly to the container of a run."""
     own = ("shop", "hook")
     service = Service(
         deployment="shop", workload="hook", address="241.0.0.1", serves=(Serve(port=80),)
     )
     name = ServiceRecord(name="hook", address=service.address, service=service)
-    running = plug(2, "hook")
-    far = RemoteReplica(deployment="shop", workload="hook", function_endpoint="240.0.7.1 . 4712")
-    ears = [FunctionPort(slot="shop/hook.1", workload_key=own, port=4711)]
+    running = endpoint(2, "hook")
+    remote = RemoteReplica(deployment="shop", workload="hook", function_endpoint="240.0.7.1 . 4712")
+    listeners = [FunctionPort(slot="shop/hook.1", workload_key=own, port=4711)]
 
-    def led(**more):
-        wires = NetworkState(
+    def backends(**more):
+        state = NetworkState(
             endpoints=[running],
             healthy=[running.name],
             allowed={("shop", "web"): [name]},
             http_ports={own: 80},
             **more,
         )
-        return set(nft_table.build_table(wires)["replicas"].values())
+        return set(nft_table.build_table(state)["replicas"].values())
 
-    assert led() == set()
-    assert led(function_ports=ears) == {"127.0.0.1 . 4711"}
-    assert led(number=5, remotes=[far]) == {far.function_endpoint}
-    assert led(number=5, remotes=[far], function_ports=ears) == {"240.0.5.1 . 4711"}
+    assert backends() == set()
+    assert backends(function_ports=listeners) == {"127.0.0.1 . 4711"}
+    assert backends(number=5, remotes=[remote]) == {remote.function_endpoint}
+    assert backends(number=5, remotes=[remote], function_ports=listeners) == {"240.0.5.1 . 4711"}

@@ -1,4 +1,4 @@
-"""What neighbours run, as far as their word counts."""
+"""Remote replicas, from the announcements of peers."""
 
 import pytest
 
@@ -10,40 +10,40 @@ from node.network.peers import RemoteReplica
 from tests.support import builders as a
 
 ONE, OTHER, THIRD = (f"d-{number:024x}" for number in (1, 2, 3))
-GIVEN = {ONE: 1, OTHER: 258}
+NUMBERS = {ONE: 1, OTHER: 258}
 
 
-def plan(*given):
+def plan(*numbers):
     """A site with devices of these numbers."""
     members = tuple(
-        SiteMember(name=f"n{device[-1]}", device=device, number=number) for device, number in given
+        SiteMember(name=f"n{device[-1]}", device=device, number=number)
+        for device, number in numbers
     )
     return Plan(fleet="shop", site="a", generation=1, term=1, seq=1, members=members)
 
 
-def view(said, state="alive"):
-    """What is heard of the other device."""
+def view(gossip, state="alive"):
+    """Return a mesh view with the gossip of the other device."""
     peer = Peer(device=OTHER, name="n2", state=state)
-    return MeshView(at=0.0, peers={OTHER: peer}, gossip={OTHER: said})
+    return MeshView(at=0.0, peers={OTHER: peer}, gossip={OTHER: gossip})
 
 
-def test_a_number_that_two_have_belongs_to_nobody():
-    """Or a lying hub could lead the connections of one to the other."""
-    found = peers.device_numbers(plan((ONE, 1), (OTHER, 7), (THIRD, 7)))
-    assert found == {ONE: 1}
+def test_ignores_a_subnet_number_assigned_twice():
+    """Otherwise a compromised hub could divert one device's connections to another."""
+    actual = peers.device_numbers(plan((ONE, 1), (OTHER, 7), (THIRD, 7)))
+    assert actual == {ONE: 1}
     assert peers.device_numbers(None) == {}
 
 
-def test_a_neighbours_container_is_called_by_its_number():
-    """Two bytes of the address say whose it is."""
-    said = {"=shop/db.1": peers.encode_endpoints("240.0.0.9")}
-    found = peers.remote_replicas(GIVEN, view(said), lambda _slot: OTHER)
-    (db,) = found
+def test_remote_address_uses_the_peers_subnet():
+    gossip = {"=shop/db.1": peers.encode_endpoints("240.0.0.9")}
+    actual = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: OTHER)
+    (db,) = actual
     assert db == RemoteReplica(deployment="shop", workload="db", address="240.1.2.9")
 
 
 @pytest.mark.parametrize(
-    ("said", "state", "holder"),
+    ("gossip", "state", "owner"),
     [
         ({"=shop/db.1": b"\t"}, "dead", OTHER),
         ({"=shop/db.1": b""}, "alive", OTHER),
@@ -55,41 +55,37 @@ def test_a_neighbours_container_is_called_by_its_number():
         ({"=nonsense": b"\t"}, "alive", OTHER),
     ],
 )
-def test_a_bare_word_counts_for_nothing(said, state, holder):
-    """It must be there, and say something that makes sense."""
-    assert peers.remote_replicas(GIVEN, view(said, state), lambda _slot: holder) == ()
+def test_ignores_invalid_announcements_and_dead_peers(gossip, state, owner):
+    assert peers.remote_replicas(NUMBERS, view(gossip, state), lambda _slot: owner) == ()
 
 
-@pytest.mark.parametrize("holder", [ONE, ""])
-def test_who_has_no_slot_is_not_called(holder):
-    """It may have been called before, and answers that."""
-    said = {"=shop/db.1": peers.encode_endpoints("240.0.0.9", ["240.0.0.3"])}
-    (found,) = peers.remote_replicas(GIVEN, view(said), lambda _slot: holder)
-    assert (found.address, found.draining) == ("", ("240.1.2.9", "240.1.2.3"))
+@pytest.mark.parametrize("owner", [ONE, ""])
+def test_peer_that_does_not_own_the_slot_only_drains(owner):
+    gossip = {"=shop/db.1": peers.encode_endpoints("240.0.0.9", ["240.0.0.3"])}
+    (actual,) = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: owner)
+    assert (actual.address, actual.draining) == ("", ("240.1.2.9", "240.1.2.3"))
 
 
-def test_a_copy_that_leaves_is_only_let_finish():
-    """Beside the new one, or without any."""
-    for new, wanted in (("240.0.0.9", "240.1.2.9"), ("", "")):
-        said = {"=shop/db.1": peers.encode_endpoints(new, ["240.0.0.3"])}
-        (found,) = peers.remote_replicas(GIVEN, view(said), lambda _slot: OTHER)
-        assert (found.address, found.draining) == (wanted, ("240.1.2.3",))
+def test_decodes_draining_addresses():
+    for new, expected in (("240.0.0.9", "240.1.2.9"), ("", "")):
+        gossip = {"=shop/db.1": peers.encode_endpoints(new, ["240.0.0.3"])}
+        (actual,) = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: OTHER)
+        assert (actual.address, actual.draining) == (expected, ("240.1.2.3",))
 
 
 @pytest.mark.parametrize(
     ("containers", "address"), [(b"", ""), (peers.encode_endpoints("240.0.0.9"), "240.1.2.9")]
 )
-def test_a_function_is_asked_at_its_device(containers, address):
-    """With a run under way or without, while that has its slot."""
-    said = view({"=shop/hook.1": peers.encode_function_port(4711) + containers})
-    (found,) = peers.remote_replicas(GIVEN, said, lambda _slot: OTHER)
-    assert (found.function_endpoint, found.address) == ("240.1.2.1 . 4711", address)
-    (found,) = peers.remote_replicas(GIVEN, said, lambda _slot: ONE)
-    assert (found.function_endpoint, found.address) == ("", "")
-    assert "240.1.2.1" in found.draining
+def test_function_endpoint_is_on_the_device_that_owns_the_slot(containers, address):
+    gossip = view({"=shop/hook.1": peers.encode_function_port(4711) + containers})
+    (actual,) = peers.remote_replicas(NUMBERS, gossip, lambda _slot: OTHER)
+    assert (actual.function_endpoint, actual.address) == ("240.1.2.1 . 4711", address)
+    (actual,) = peers.remote_replicas(NUMBERS, gossip, lambda _slot: ONE)
+    assert (actual.function_endpoint, actual.address) == ("", "")
+    assert "240.1.2.1" in actual.draining
 
 
-def test_a_scopes_site_wide_port_stays_on_its_devices_and_yields_to_the_fleets():
+def test_scoped_site_port_stays_on_its_devices_and_yields_to_unscoped_ones():
     """For a deployment that was signed before `edgectl` refused it."""
     inside, outside = a.Device("n2"), a.Device("n3")
     team = {"team": "x"}

@@ -25,9 +25,9 @@ OPERATORS = (
 @pytest.fixture
 def device(folder):
     """An agent that knows two operators of one scope, one of them with --host."""
-    made = agent(folder)
-    made.receive(envelope.bundle([a.signed(a.trusted(2, operators=OPERATORS))]))
-    return made
+    device = agent(folder)
+    device.receive(envelope.bundle([a.signed(a.trusted(2, operators=OPERATORS))]))
+    return device
 
 
 def revision(signer, version=1, *, name="web", scope="bobs", port=7070):
@@ -48,8 +48,8 @@ def revision(signer, version=1, *, name="web", scope="bobs", port=7070):
 )
 def test_host_access_follows_the_signer(folder, device, signer, scope, expected):
     """The document is accepted either way, and loads again after a restart."""
-    place = assigned(device, a.place("web/web.1"))
-    device.receive(envelope.bundle([revision(signer, scope=scope), place]))
+    assignment = assigned(device, a.place("web/web.1"))
+    device.receive(envelope.bundle([revision(signer, scope=scope), assignment]))
     for running in (device, agent(folder)):
         (replica,) = running.replicas()
         assert permissions.egress_policy(running, replica).has_host_access is expected
@@ -57,9 +57,9 @@ def test_host_access_follows_the_signer(folder, device, signer, scope, expected)
 
 @pytest.mark.parametrize(("old", "new"), [("bob", "host"), ("host", "bob")])
 def test_a_running_revision_keeps_the_rights_of_its_own_signer(device, old, new):
-    """A rollout neither lends it the next signer's rights nor breaks its probe."""
-    place = assigned(device, a.place("web/web.1"))
-    device.receive(envelope.bundle([revision(old), place]))
+    """A rollout must not give it the next signer's rights, or break its probe."""
+    assignment = assigned(device, a.place("web/web.1"))
+    device.receive(envelope.bundle([revision(old), assignment]))
     device.receive(envelope.bundle([revision(new, 2, port=7071)]))
     (replica,) = device.replicas()
     assert (replica.version, device.ledger.deployments["web"].version) == (1, 2)
@@ -67,7 +67,7 @@ def test_a_running_revision_keeps_the_rights_of_its_own_signer(device, old, new)
 
 
 def test_a_scopes_login_does_not_override_the_fleets_for_other_images(device):
-    """Or a wrong password for a folder would stop everybody's pulls from it."""
+    """Otherwise a scope's wrong password would break everyone's pulls."""
     image = a.workload().image.reference
     fleets = RegistryAccess(registry=access.registry_of(image), username="fleet")
     scoped = RegistryAccess(registry=image, username="bob")

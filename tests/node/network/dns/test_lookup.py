@@ -1,4 +1,4 @@
-"""Names of a hub: nobody waits for DNS."""
+"""Resolving a host name in the background."""
 
 import asyncio
 import socket
@@ -9,36 +9,34 @@ from node.network.dns import lookup
 from node.network.dns.lookup import CachedLookup
 
 
-def test_an_address_is_itself():
-    """There is nothing to ask."""
-    found = CachedLookup(pytest.fail)
+def test_returns_an_ip_address_unchanged():
+    cache = CachedLookup(pytest.fail)
     for address in ("10.0.0.1", "fd00::1", ""):
-        assert found.address(address) == address
+        assert cache.address(address) == address
 
 
-def test_a_name_is_known_once_somebody_answered(monkeypatch):
-    """The last answer holds while there is none, and is asked for again."""
+def test_keeps_the_last_address_until_a_lookup_succeeds(monkeypatch):
     answers = ["10.0.0.1", "", "fd00::2"]
 
     def answer(*_, **__):
-        if said := answers.pop(0):
-            return [(0, 0, 0, "", (said, 0))]
+        if address := answers.pop(0):
+            return [(0, 0, 0, "", (address, 0))]
         raise socket.gaierror
 
-    async def scene():
-        woken = asyncio.Event()
-        known = CachedLookup(woken.set)
-        assert known.address("hub.lan") == ""
-        await woken.wait()
+    async def resolve():
+        changed = asyncio.Event()
+        cache = CachedLookup(changed.set)
+        assert cache.address("hub.lan") == ""
+        await changed.wait()
         monkeypatch.setattr(lookup, "CACHE_TTL", -1.0)
-        woken.clear()
+        changed.clear()
         while answers:
-            assert known.address("hub.lan") == "10.0.0.1"
+            assert cache.address("hub.lan") == "10.0.0.1"
             await asyncio.sleep(0.01)
-        await woken.wait()
+        await changed.wait()
         monkeypatch.setattr(lookup, "CACHE_TTL", 50.0)
-        assert known.address("hub.lan") == "fd00::2"
-        assert known.address("other.lan") == ""
+        assert cache.address("hub.lan") == "fd00::2"
+        assert cache.address("other.lan") == ""
 
     monkeypatch.setattr(socket, "getaddrinfo", answer)
-    asyncio.run(scene())
+    asyncio.run(resolve())
