@@ -5,13 +5,11 @@ Only operators without a scope may create or revoke them.
 
 import base64
 import secrets
-from collections.abc import Awaitable, Callable
 
 import msgspec
 from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import Route
 
 from edge.api.access import Certificates
 from edge.api.links import LinkMade, Links, LinkWish
@@ -19,52 +17,39 @@ from edge.errors import RequestError
 from edge.trust import Ledger
 from edge.trust.device_rules import VIEWER_PREFIX
 from hub.api import requests
-from hub.api.requests import BAD_REQUEST, NOT_FOUND
+from hub.api.requests import BAD_REQUEST, CONFLICT, FORBIDDEN
 from hub.fleet.rate_limits import Quota, Reservation
-from hub.intake.bundles import FORBIDDEN
 from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
 from hub.keys.links import GuestLink
 
 LINK_REQUEST_MAX = 4096  # bytes
-CONFLICT = 409
 SECRET_BYTES = 10
 """80 bits: too many to guess, yet few enough to type on a television."""
 LINK_PATH_PREFIX = "/enter/"
 
-Endpoint = Callable[[Request], Awaitable[Response]]
 
-
-class LinkRoutes:
+class LinkRoutes(Struct):
     """Routes that create, list and revoke read-only dashboard links."""
 
-    def __init__(self, desk: StateWriter, url: str) -> None:
-        """``url`` is the dashboard's public URL, or "" if it is disabled."""
-        self._desk = desk
-        self._url = url
-
-    def routes(self, guarded: Callable[[Endpoint], Endpoint]) -> list[Route]:
-        """Return the routes, each wrapped in the session check ``guarded``."""
-        return [
-            Route("/v1/links", guarded(self.create), methods=["POST"]),
-            Route("/v1/links", guarded(self.list), methods=["GET"]),
-            Route("/v1/links/{name}", guarded(self.revoke), methods=["DELETE"]),
-        ]
+    _writer: StateWriter
+    _url: str
+    """The dashboard's public URL, or "" if it is disabled."""
 
     async def list(self, _request: Request) -> Response:
         """List the valid links."""
-        rows = links.rows(self._valid_links(), self._desk.state.ledger)
+        rows = links.rows(self._valid_links(), self._writer.state.ledger)
         return requests.as_json(Links(links=rows))
 
     async def create(self, request: Request) -> Response:
         """Create a link. Its URL is returned only this once."""
-        operator = require_unscoped(request, self._desk.state.ledger, "make a link")
+        operator = require_unscoped(request, self._writer.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard`"
             raise RequestError(BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(SECRET_BYTES)).decode().lower()
-        now = self._desk.clock()
+        now = self._writer.clock()
         link = GuestLink(
             name=spec.name,
             digest=links.digest(secret),
@@ -73,24 +58,24 @@ class LinkRoutes:
             made_at=now,
             ends_at=now + spec.lasts,
         )
-        await self._desk.update_meta(links.LINKS_KEY, lambda _: self._encode_with(link))
+        await self._writer.update_meta(links.LINKS_KEY, lambda _: self._encode_with(link))
         text = f"created a read-only dashboard link that shows {link.shows}"
-        self._desk.emit_event("link", link.name, text, operator=operator)
-        created = LinkMade(url=f"{self._url}{LINK_PATH_PREFIX}{secret}", ends_at=link.ends_at)
-        return requests.as_json(created)
+        self._writer.emit_event("link", link.name, text, operator=operator)
+        url = f"{self._url}{LINK_PATH_PREFIX}{secret}"
+        return requests.as_json(LinkMade(url=url, ends_at=link.ends_at))
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a link; browsers that use it lose access."""
-        operator = require_unscoped(request, self._desk.state.ledger, "revoke a link")
+        operator = require_unscoped(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._desk.update_meta(links.LINKS_KEY, lambda _: self._encode_without(name))
-        self._desk.changes.notify()
-        self._desk.emit_event("link", name, "the link was revoked", operator=operator)
+        await self._writer.update_meta(links.LINKS_KEY, lambda _: self._encode_without(name))
+        self._writer.changes.notify()
+        self._writer.emit_event("link", name, "the link was revoked", operator=operator)
         return await self.list(request)
 
     def _valid_links(self) -> tuple[GuestLink, ...]:
-        stored = links.parse(self._desk.get_meta(links.LINKS_KEY))
-        return links.valid_links(stored, self._desk.state.ledger, self._desk.clock())
+        stored = links.parse(self._writer.get_meta(links.LINKS_KEY))
+        return links.valid_links(stored, self._writer.state.ledger, self._writer.clock())
 
     def _encode_with(self, link: GuestLink) -> str:
         valid = self._valid_links()
@@ -106,7 +91,7 @@ class LinkRoutes:
         valid = self._valid_links()
         remaining = [each for each in valid if each.name != name]
         if len(remaining) == len(valid):
-            raise RequestError(NOT_FOUND, "not-found", f"there is no link {name[:63]!r}")
+            raise requests.not_found(f"there is no link {name[:63]!r}")
         return links.encode(remaining)
 
 
@@ -125,7 +110,7 @@ async def _read_link_request(request: Request) -> LinkWish:
     try:
         return msgspec.json.decode(body, type=LinkWish)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise RequestError(BAD_REQUEST, "malformed", str(error)) from error
+        raise requests.malformed(str(error)) from error
 
 
 class CertificateRoutes(Struct):
@@ -134,28 +119,27 @@ class CertificateRoutes(Struct):
     Certificates are issued elsewhere, in response to a signed request.
     """
 
-    desk: StateWriter
+    writer: StateWriter
 
     async def list(self, _request: Request) -> Response:
         """Return the certificates that have not expired."""
-        async with self.desk.committed_state() as state:
-            rows = state.viewers.rows(state.issued, state.ledger, self.desk.clock())
+        async with self.writer.committed_state() as state:
+            rows = state.viewers.rows(state.issued, state.ledger, self.writer.clock())
         return requests.as_json(Certificates(certificates=rows))
 
     async def revoke(self, request: Request) -> Response:
         """Revoke every certificate of a name; doing so twice is not an error."""
-        desk, name = self.desk, request.path_params["name"]
-        operator = require_unscoped(request, desk.state.ledger, "revoke a certificate")
+        writer, name = self.writer, request.path_params["name"]
+        operator = require_unscoped(request, writer.state.ledger, "revoke a certificate")
 
         def add_revoked(stored: str) -> str:
-            issued = desk.state.issued.get(VIEWER_PREFIX + name)
+            issued = writer.state.issued.get(VIEWER_PREFIX + name)
             if not issued:
                 problem = f"there is no MQTT certificate {name[:63]!r}"
-                advice = "see `edgectl mqtt list`"
-                raise RequestError(NOT_FOUND, "not-found", f"{problem}; {advice}")
+                raise requests.not_found(f"{problem}; see `edgectl mqtt list`")
             return viewers.add_revoked(stored, issued)
 
-        await desk.update_meta(viewers.REVOKED, add_revoked)
-        desk.queue.access_due.set()
-        desk.emit_event("access", name, "revoked the MQTT certificate", operator=operator)
+        await writer.update_meta(viewers.REVOKED, add_revoked)
+        writer.queue.access_due.set()
+        writer.emit_event("access", name, "revoked the MQTT certificate", operator=operator)
         return await self.list(request)

@@ -19,7 +19,7 @@ from edge.remote import frames
 from edge.remote.frames import CallFrame
 from hub.api import requests
 from hub.api.polling import LongPoller
-from hub.api.requests import BAD_REQUEST, NOT_FOUND
+from hub.api.requests import CONFLICT
 from hub.calls.mailboxes import OutgoingFrame
 from hub.fleet.rate_limits import LONG_POLL_MAX, Quota
 from hub.intake.writer import StateWriter
@@ -29,14 +29,13 @@ CALLS_MIN_SCHEMA = 5
 """The first schema version in which devices answer remote calls."""
 PRESENCE_CHECK_INTERVAL = 1.0
 """Seconds within which a waiting caller learns that the device disconnected."""
-CONFLICT = 409
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CallRoutes:
     """The routes that send frames to a device and receive its replies."""
 
-    desk: StateWriter
+    writer: StateWriter
     poll: LongPoller
     bodies: Quota
 
@@ -45,25 +44,25 @@ class CallRoutes:
         node = request.path_params["name"]
         self._require_callable(node)
         address = request.client.host if request.client else ""
-        with self.bodies.reserve(address) as hold:
-            decoded = _decode_frames(await requests.read_body(request, BODY_MAX, hold))
+        with self.bodies.reserve(address) as reservation:
+            decoded = _decode_frames(await requests.read_body(request, BODY_MAX, reservation))
             for frame in decoded:
                 self._admit(frame, node, request.state.operator)
                 outgoing = OutgoingFrame(node, frames.encode(frame))
-                await self.desk.calls.to_devices.put(outgoing)
+                await self.writer.calls.to_devices.put(outgoing)
         return requests.as_json(Passed(frames=len(decoded)))
 
     async def receive_frames(self, request: Request) -> Response:
         """Return the device's new frames, waiting for some if there are none."""
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.query_int(request, "after", 0)
-        loop, calls = asyncio.get_running_loop(), self.desk.calls
+        loop, calls = asyncio.get_running_loop(), self.writer.calls
         ends_at = loop.time() + min(requests.wait_seconds(request), LONG_POLL_MAX)
         call = _parse_call_id(number)
         while True:
             self._require_callable(node)
             mailbox = calls.find(call, node)
-            replies = calls.fetch(mailbox, after, self.desk.clock())
+            replies = calls.fetch(mailbox, after, self.writer.clock())
             if replies:
                 return requests.as_json(Inbound(frames=replies, last=mailbox.last))
             remaining = ends_at - loop.time()
@@ -75,31 +74,27 @@ class CallRoutes:
 
     def _require_callable(self, node: str) -> None:
         """Refuse a call to a device that is unknown, offline or too old."""
-        state = self.desk.state
+        state = self.writer.state
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
-            problem = f"there is no device {node[:63]!r}"
-            raise RequestError(NOT_FOUND, "not-found", problem)
-        presence, last_report = state.presence.get(device), state.reports.get(device)
+            raise requests.not_found(f"there is no device {node[:63]!r}")
+        presence, latest = state.presence.get(device), state.reports.get(device)
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
             raise RequestError(CONFLICT, "not-connected", problem)
-        if (
-            last_report is not None
-            and schemas.reported_schema(last_report.report.schemas) < CALLS_MIN_SCHEMA
-        ):
+        if latest and schemas.reported_schema(latest.report.schemas) < CALLS_MIN_SCHEMA:
             problem = f"{node} is too old for remote calls; upgrade its edge-node"
             raise RequestError(CONFLICT, "too-old", problem)
 
     def _admit(self, frame: CallFrame, node: str, operator_key: str) -> None:
         """Open a new call and log its caller, or check that the call exists."""
-        calls, trust = self.desk.calls, self.desk.state.ledger.trust
+        calls, trust = self.writer.calls, self.writer.state.ledger.trust
         if frame.kind == frames.GREETING:
-            calls.open(frame.call, node, self.desk.clock())
+            calls.open(frame.call, node, self.writer.clock())
             operators = trust.operators if trust else ()
             name = next((each.name for each in operators if each.key == operator_key), operator_key)
             text = f"{name} opened a remote call (end-to-end encrypted)"
-            self.desk.emit_event("call", node, text, node=node, operator=name)
+            self.writer.emit_event("call", node, text, node=node, operator=name)
         else:
             calls.find(frame.call, node)
 
@@ -109,13 +104,11 @@ def _decode_frames(body: bytes) -> tuple[CallFrame, ...]:
         outbound = msgspec.json.decode(body, type=Outbound)
         return tuple(map(frames.decode, outbound.frames))
     except (msgspec.MsgspecError, UnicodeError, RecursionError, WireError) as error:
-        problem = f"invalid call frames: {error}"
-        raise RequestError(BAD_REQUEST, "malformed", problem) from error
+        raise requests.malformed(f"invalid call frames: {error}") from error
 
 
 def _parse_call_id(text: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError as error:
-        problem = "a call ID must be 32 hexadecimal digits"
-        raise RequestError(BAD_REQUEST, "malformed", problem) from error
+        raise requests.malformed("a call ID must be 32 hexadecimal digits") from error

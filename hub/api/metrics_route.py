@@ -6,6 +6,7 @@ A large fleet is rendered in batches, so that other requests are not blocked.
 import asyncio
 from collections.abc import Callable
 
+from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
@@ -22,20 +23,18 @@ DEVICES_PER_BATCH = 50
 """Devices rendered before yielding to the event loop: about 5 ms."""
 
 
-class MetricsRoutes:
-    """The Prometheus endpoint. ``admit`` raises if a client exceeds its rate limit."""
+class MetricsRoutes(Struct):
+    """The Prometheus endpoint. ``_admit`` raises if a client exceeds its rate limit."""
 
-    def __init__(self, desk: StateWriter, version: str, admit: Callable[[Request], object]) -> None:
-        self._desk = desk
-        self._version = version
-        self._admit = admit
+    _writer: StateWriter
+    _version: str
+    _admit: Callable[[Request], object]
 
     async def scrape(self, request: Request) -> Response:
         """Return the metrics if the request has a valid token."""
-        scheme, _, token = request.headers.get("authorization", "").partition(" ")
-        ledger, revoked = self._desk.state.ledger, self._desk.get_meta(REVOKED_TOKENS)
-        reader = tokens.find_integration(token.strip(), ledger, revoked)
-        if scheme.lower() != "bearer" or not reader:
+        token = requests.bearer_token(request)
+        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS)
+        if token is None or not tokens.find_integration(token, ledger, revoked):
             self._admit(request)
             problem = "no integration has this token: see `edgectl integrations`"
             raise RequestError(UNAUTHORISED, "no-token", problem)
@@ -44,18 +43,17 @@ class MetricsRoutes:
 
     async def list_revoked(self, _request: Request) -> Response:
         """Return the enabled integrations whose token is refused."""
-        ledger, revoked = self._desk.state.ledger, self._desk.get_meta(REVOKED_TOKENS)
-        names = tokens.revoked_names(ledger, revoked)
-        return requests.as_json(RevokedIntegrations(names=names))
+        ledger, revoked = self._writer.state.ledger, self._writer.get_meta(REVOKED_TOKENS)
+        return requests.as_json(RevokedIntegrations(names=tokens.revoked_names(ledger, revoked)))
 
     async def _exposition(self) -> Exposition:
-        exposition, view = Exposition(), self._desk.state.view(self._desk.clock())
-        metrics.add_hub(exposition, self._version, self._desk.backlog.counters)
+        exposition, view = Exposition(), self._writer.state.view(self._writer.clock())
+        metrics.add_hub(exposition, self._version, self._writer.backlog.counters)
         metrics.add_deployments(exposition, rows.deployment_rows(view))
         for count, (name, device) in enumerate(view.statuses.items()):
             if not device.is_revoked:
                 expiries = (each.not_after for each in view.issued.get(name, ()))
-                latest = self._desk.history.latest(name)
+                latest = self._writer.history.latest(name)
                 row = rows.node_row(view, device)
                 metrics.add_node(exposition, row, latest, max(expiries, default=0.0))
                 if device.latest:

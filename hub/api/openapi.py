@@ -1,7 +1,8 @@
-"""The OpenAPI 3.1 description of the hub's API, built from the types in `edge.api`.
+"""The list of the hub's API routes, and the OpenAPI 3.1 description built from it.
 
-`PATHS` has a Python type wherever a schema belongs; msgspec generates the schema.
-`tests/hub/api/test_openapi.py` checks that `PATHS` matches the routes exactly.
+`hub.api.routes` serves exactly the routes in `ROUTES`, and requires an operator session for those
+whose `security` is `SESSION`. A description has a Python type from `edge.api` wherever a schema
+belongs; msgspec generates the schema.
 """
 
 from functools import cache
@@ -37,6 +38,8 @@ class Bundle(msgspec.Struct):
 
 
 Bundled = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
+SESSION: list[JsonObject] = [{"session": []}]
+WAIT_MAX = f"{LONG_POLL_MAX:g} at most"
 
 
 @cache
@@ -74,251 +77,222 @@ def _query(name: str, schema: object, text: str) -> JsonObject:
     return {"name": name, "in": "query", "schema": schema, "description": text}
 
 
+def _path(name: str, schema: object = str) -> JsonObject:
+    return {"name": name, "in": "path", "required": True, "schema": schema}
+
+
+def _header(name: str, text: str) -> JsonObject:
+    return {"name": name, "in": "header", "schema": str, "description": text}
+
+
+def _body(schema: object) -> JsonObject:
+    return {"requestBody": {"required": True, "content": _content(schema)}}
+
+
+def _response(text: str, schema: object = Error) -> JsonObject:
+    return {"description": text, "content": _content(schema)}
+
+
 def _responses(schema: object, *statuses: int) -> JsonObject:
-    good = {"description": "success", "content": _content(schema)}
-    bad = {"description": "refused, with a reason", "content": _content(Error)}
-    return {"200": good, **{str(status): bad for status in (*statuses, 429, 503)}}
+    errors = {str(status): _response("refused, with a reason") for status in (*statuses, 429, 503)}
+    return {"responses": {"200": _response("success", schema), **errors}}
 
 
 def _public(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    return {
-        "summary": summary,
-        "parameters": list(parameters),
-        "responses": _responses(schema, 400),
-    }
+    return {"summary": summary, "parameters": list(parameters), **_responses(schema, 400)}
 
 
-def _private(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    return {
-        "summary": summary,
-        "security": [{"session": []}],
-        "parameters": list(parameters),
-        "responses": _responses(schema, 400, 401, 404),
-    }
-
-
-def _unscoped(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    """Describe a route that refuses operators with a scope."""
-    described = _private(summary, schema, *parameters)
-    return described | {"responses": _responses(schema, 400, 401, 403, 404)}
-
-
-def _remote_call(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    """Describe a remote call route; the device may be offline or too old."""
-    described = _private(summary, schema, NAME, *parameters)
-    return described | {"responses": _responses(schema, 400, 401, 404, 409)}
+def _private(
+    summary: str, schema: object, *parameters: JsonObject, errors: tuple[int, ...] = (400, 404)
+) -> JsonObject:
+    """Describe a route that requires an operator session."""
+    session = {"security": SESSION, **_responses(schema, *sorted((401, *errors)))}
+    return _public(summary, schema, *parameters) | session
 
 
 def _polled(summary: str, schema: object, *parameters: JsonObject) -> JsonObject:
-    wait = _query("wait", float, f"seconds to wait for a change, {LONG_POLL_MAX:g} at most")
-    etag = {
-        "name": "If-None-Match",
-        "in": "header",
-        "schema": str,
-        "description": "the ETag of the previous response; 304 if nothing changed",
-    }
+    """Describe a long-polling route that requires an operator session."""
+    wait = _query("wait", float, f"seconds to wait for a change, {WAIT_MAX}")
+    etag = _header("If-None-Match", "the ETag of the previous response; 304 if nothing changed")
     described = _private(summary, schema, *parameters, wait, etag)
     described["responses"]["304"] = {"description": "nothing changed"}
     return described
 
 
 def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonObject:
-    return {
-        "summary": summary,
-        "requestBody": {"required": True, "content": _content(body)},
-        "responses": _responses(schema, *statuses),
-    }
+    return {"summary": summary, **_body(body), **_responses(schema, *statuses)}
 
 
-def _submission(summary: str, body: object, *statuses: int) -> JsonObject:
+def _submission(summary: str, *statuses: int) -> JsonObject:
     """Describe a route that accepts documents; an error has a result for each."""
-    described = _posted(summary, body, Results, 413)
-    refused = {"description": "a document was refused", "content": _content(Results)}
+    described = _posted(summary, Bundled, Results, 413)
+    refused = _response("a document was refused", Results)
     described["responses"] |= {str(status): refused for status in statuses}
     return described
 
 
-def _private_post(summary: str, body: object, schema: object, *more: int) -> JsonObject:
-    return {**_posted(summary, body, schema, 400, 401, *more), "security": [{"session": []}]}
-
-
-NAME: JsonObject = {"name": "name", "in": "path", "required": True, "schema": str}
+NAME = _path("name")
 AFTER = _query("after", str, "pagination cursor: start after this name")
-PATHS: JsonObject = {
-    "/v1/hub": {"get": _public("The hub's identity, addresses and version", HubWord)},
-    "/v1/trust": {
-        "get": _public(
-            "Trust documents, oldest first",
-            Bundled,
-            _query("since", Counter, "only versions after this one"),
-        )
-    },
-    "/v1/revocation": {
-        "get": _public("The newest revocation, for devices the broker refuses", Bundled)
-    },
-    "/v1/documents": {
-        "post": _submission(
-            "Submit signed documents; stops at the first refusal", Bundled, 400, 403, 409
+LIMIT = _query("limit", Counter, "maximum number of devices")
+CALL_ERRORS = (400, 404, 409)  # 409: the device is offline or too old
+SCOPE_ERRORS = (400, 403, 404)  # 403: the operator has a scope
+ROUTES: dict[tuple[str, str, str], JsonObject] = {
+    ("get", "/v1/hub", "hub"): _public("The hub's identity, addresses and version", HubWord),
+    ("get", "/v1/trust", "trust"): _public(
+        "Trust documents, oldest first",
+        Bundled,
+        _query("since", Counter, "only versions after this one"),
+    ),
+    ("get", "/v1/revocation", "revocation"): _public(
+        "The newest revocation, for devices the broker refuses", Bundled
+    ),
+    ("post", "/v1/documents", "submit_documents"): _submission(
+        "Submit signed documents; stops at the first refusal", 400, 403, 409
+    ),
+    ("get", "/v1/documents", "documents"): _private(
+        "The newest document of each stream; header Tutti-Next is the next cursor",
+        Bundled,
+        _query("prefix", str, "only streams whose name has this prefix"),
+        AFTER,
+        _header("Tutti-Deploying", "any value: a deploy is imminent, so devices prepare"),
+    ),
+    ("get", "/v1/challenge", "challenge"): _public(
+        "A nonce to sign, valid once, for a minute", Challenge
+    ),
+    ("post", "/v1/sessions", "session"): _posted(
+        "Answer a challenge with a session document", Signed, Token, 400, 403
+    ),
+    ("get", "/v1/nodes", "nodes"): _polled("Devices, by name", Nodes, LIMIT, AFTER),
+    ("get", "/v1/nodes/{name}/telemetry", "telemetry"): _polled(
+        "A device's metrics",
+        Telemetry,
+        NAME,
+        _query("keys", str, "comma-separated metrics whose 24-hour history to add"),
+    ),
+    ("get", "/v1/telemetry", "latest_metrics"): _private(
+        "The latest metrics of devices, by name",
+        Figures,
+        _query("keys", str, "only these metrics, comma-separated"),
+        LIMIT,
+        AFTER,
+    ),
+    ("get", "/v1/costs", "costs"): _private(
+        "Network traffic and flash writes of each device", Costs
+    ),
+    ("post", "/v1/nodes/{name}/calls", "calls.send_frames"): {
+        **_private(
+            "Send end-to-end encrypted frames to a device", Passed, NAME, errors=CALL_ERRORS
         ),
-        "get": _private(
-            "The newest document of each stream; header Tutti-Next is the next cursor",
-            Bundled,
-            _query("prefix", str, "only streams whose name has this prefix"),
-            AFTER,
-            {
-                "name": "Tutti-Deploying",
-                "in": "header",
-                "schema": str,
-                "description": "any value: a deploy is imminent, so devices prepare",
+        **_body(Outbound),
+    },
+    ("get", "/v1/nodes/{name}/calls/{call}", "calls.receive_frames"): _private(
+        "Receive the device's reply frames",
+        Inbound,
+        NAME,
+        _path("call"),
+        _query("after", Counter, "only frames after this sequence number"),
+        _query("wait", float, f"seconds to wait for more, {WAIT_MAX}"),
+        errors=CALL_ERRORS,
+    ),
+    ("get", "/v1/replicas", "replicas"): _polled(
+        "Replicas as assigned and reported",
+        Replicas,
+        _query("deployment", str, "of this deployment only"),
+    ),
+    ("get", "/v1/deployments", "deployments"): _polled("A summary of each deployment", Deployments),
+    ("get", "/v1/deployments/{name}", "deployment"): _polled("A deployment's status", Status, NAME),
+    ("get", "/v1/deployments/{name}/revisions", "revisions"): _private(
+        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME
+    ),
+    ("get", "/v1/deployments/{name}/revisions/{version}", "revision"): _private(
+        "The signed document of one revision", Signed, NAME, _path("version", Counter)
+    ),
+    ("get", "/v1/rollouts/{name}", "rollout"): _polled("A rollout's status", RolloutRow, NAME),
+    ("get", "/v1/neighbours", "neighbours"): _polled(
+        "Mesh connectivity, as reported by devices",
+        Neighbours,
+        _query("site", str, "only at this site"),
+    ),
+    ("get", "/v1/vouchers", "vouchers"): _polled(
+        "Join tokens and how often they were used", Vouchers
+    ),
+    ("get", "/v1/events", "events"): _private(
+        "Events, oldest first",
+        Events,
+        _query("after", Counter, "only events after this ID; default: the newest"),
+        _query("limit", Counter, "maximum number of events"),
+        _query("site", str, "only of this site"),
+        _query("node", str, "only events from or about this device"),
+        _query("deployment", str, "only of this deployment"),
+        _query("kind", str, "only of this kind"),
+        _query("since", Counter, "only events since this Unix time"),
+        _query("wait", float, f"seconds to wait for one, {WAIT_MAX}"),
+    ),
+    ("get", "/v1/alerts", "alerts"): _polled("Active and recently ended alerts", Alerts),
+    ("get", "/v1/hubs", "hubs"): _private("The leader hub and its followers", Hubs),
+    ("get", "/v1/counters", "counters"): _private("Counts of refusals, by reason", Counters),
+    ("post", "/v1/broker/checks", "check_broker"): _private(
+        "Test the broker; takes a few seconds", BrokerChecks, errors=(409,)
+    ),
+    ("get", "/v1/crl", "crl"): {
+        "summary": "The certificates that a broker has to refuse",
+        "responses": {
+            "200": {
+                "description": "an X.509 revocation list",
+                "content": {"application/x-pem-file": {"schema": {}}},
             },
-        ),
+            "429": _response("too many"),
+        },
     },
-    "/v1/challenge": {"get": _public("A nonce to sign, valid once, for a minute", Challenge)},
-    "/v1/sessions": {
-        "post": _posted("Answer a challenge with a session document", Signed, Token, 400, 403)
+    ("get", "/v1/links", "links.list"): _private("Read-only dashboard links", Links),
+    ("post", "/v1/links", "links.create"): {
+        **_posted("Create a link", LinkWish, LinkMade, 400, 401, 403, 409, 413),
+        "security": SESSION,
     },
-    "/v1/nodes": {
-        "get": _polled(
-            "Devices, by name", Nodes, _query("limit", Counter, "maximum number of devices"), AFTER
-        )
-    },
-    "/v1/nodes/{name}/telemetry": {
-        "get": _polled(
-            "A device's metrics",
-            Telemetry,
-            NAME,
-            _query("keys", str, "comma-separated metrics whose 24-hour history to add"),
-        )
-    },
-    "/v1/telemetry": {
-        "get": _private(
-            "The latest metrics of devices, by name",
-            Figures,
-            _query("keys", str, "only these metrics, comma-separated"),
-            _query("limit", Counter, "maximum number of devices"),
-            AFTER,
-        )
-    },
-    "/v1/costs": {"get": _private("Network traffic and flash writes of each device", Costs)},
-    "/v1/nodes/{name}/calls": {
-        "post": {
-            **_remote_call("Send end-to-end encrypted frames to a device", Passed),
-            "requestBody": {"required": True, "content": _content(Outbound)},
-        }
-    },
-    "/v1/nodes/{name}/calls/{call}": {
-        "get": _remote_call(
-            "Receive the device's reply frames",
-            Inbound,
-            {"name": "call", "in": "path", "required": True, "schema": str},
-            _query("after", Counter, "only frames after this sequence number"),
-            _query("wait", float, f"seconds to wait for more, {LONG_POLL_MAX:g} at most"),
-        )
-    },
-    "/v1/replicas": {
-        "get": _polled(
-            "Replicas as assigned and reported",
-            Replicas,
-            _query("deployment", str, "of this deployment only"),
-        )
-    },
-    "/v1/deployments": {"get": _polled("A summary of each deployment", Deployments)},
-    "/v1/deployments/{name}": {"get": _polled("A deployment's status", Status, NAME)},
-    "/v1/deployments/{name}/revisions": {
-        "get": _private("A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME)
-    },
-    "/v1/deployments/{name}/revisions/{version}": {
-        "get": _private(
-            "The signed document of one revision",
-            Signed,
-            NAME,
-            {"name": "version", "in": "path", "required": True, "schema": Counter},
-        )
-    },
-    "/v1/rollouts/{name}": {"get": _polled("A rollout's status", RolloutRow, NAME)},
-    "/v1/neighbours": {
-        "get": _polled(
-            "Mesh connectivity, as reported by devices",
-            Neighbours,
-            _query("site", str, "only at this site"),
-        )
-    },
-    "/v1/vouchers": {"get": _polled("Join tokens and how often they were used", Vouchers)},
-    "/v1/events": {
-        "get": _private(
-            "Events, oldest first",
-            Events,
-            _query("after", Counter, "only events after this ID; default: the newest"),
-            _query("limit", Counter, "maximum number of events"),
-            _query("site", str, "only of this site"),
-            _query("node", str, "only events from or about this device"),
-            _query("deployment", str, "only of this deployment"),
-            _query("kind", str, "only of this kind"),
-            _query("since", Counter, "only events since this Unix time"),
-            _query("wait", float, f"seconds to wait for one, {LONG_POLL_MAX:g} at most"),
-        )
-    },
-    "/v1/alerts": {"get": _polled("Active and recently ended alerts", Alerts)},
-    "/v1/hubs": {"get": _private("The leader hub and its followers", Hubs)},
-    "/v1/counters": {"get": _private("Counts of refusals, by reason", Counters)},
-    "/v1/broker/checks": {
-        "post": _private("Test the broker; takes a few seconds", BrokerChecks)
-        | {"responses": _responses(BrokerChecks, 401, 409)}
-    },
-    "/v1/crl": {
-        "get": {
-            "summary": "The certificates that a broker has to refuse",
-            "responses": {
-                "200": {
-                    "description": "an X.509 revocation list",
-                    "content": {"application/x-pem-file": {"schema": {}}},
-                },
-                "429": {"description": "too many", "content": _content(Error)},
+    ("delete", "/v1/links/{name}", "links.revoke"): _private(
+        "Revoke a link", Links, NAME, errors=SCOPE_ERRORS
+    ),
+    ("get", "/v1/certificates", "certificates.list"): _private(
+        "Read-only MQTT certificates", Certificates
+    ),
+    ("delete", "/v1/certificates/{name}", "certificates.revoke"): _private(
+        "Revoke the certificates of a name", Certificates, NAME, errors=SCOPE_ERRORS
+    ),
+    ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
+        "Integrations whose token is refused", RevokedIntegrations
+    ),
+    ("get", "/v1/packages", "packages"): _public("Packages for devices, by file name", Packages),
+    ("get", "/v1/packages/{name}", "package"): {
+        "summary": "Download a package; verify its digest",
+        "parameters": [NAME],
+        "responses": {
+            "200": {
+                "description": "the file",
+                "content": {"application/vnd.debian.binary-package": {"schema": {}}},
             },
-        }
+            "404": _response("not found"),
+        },
     },
-    "/v1/links": {
-        "get": _private("Read-only dashboard links", Links),
-        "post": _private_post("Create a link", LinkWish, LinkMade, 403, 409, 413),
-    },
-    "/v1/links/{name}": {"delete": _unscoped("Revoke a link", Links, NAME)},
-    "/v1/certificates": {"get": _private("Read-only MQTT certificates", Certificates)},
-    "/v1/certificates/{name}": {
-        "delete": _unscoped("Revoke the certificates of a name", Certificates, NAME)
-    },
-    "/v1/integrations/revoked": {
-        "get": _private("Integrations whose token is refused", RevokedIntegrations)
-    },
-    "/v1/packages": {"get": _public("Packages for devices, by file name", Packages)},
-    "/v1/packages/{name}": {
-        "get": {
-            "summary": "Download a package; verify its digest",
-            "parameters": [NAME],
-            "responses": {
-                "200": {
-                    "description": "the file",
-                    "content": {"application/vnd.debian.binary-package": {"schema": {}}},
-                },
-                "404": {"description": "not found", "content": _content(Error)},
+    ("get", "/metrics", "metrics.scrape"): {
+        "summary": "Fleet metrics for Prometheus",
+        "security": [{"integration": []}],
+        "responses": {
+            "200": {
+                "description": "metrics in Prometheus' text format",
+                "content": {"text/plain": {"schema": {"type": "string"}}},
             },
-        }
+            "401": _response("no such token"),
+            "429": _response("too many"),
+        },
     },
-    "/metrics": {
-        "get": {
-            "summary": "Fleet metrics for Prometheus",
-            "security": [{"integration": []}],
-            "responses": {
-                "200": {
-                    "description": "metrics in Prometheus' text format",
-                    "content": {"text/plain": {"schema": {"type": "string"}}},
-                },
-                "401": {"description": "no such token", "content": _content(Error)},
-                "429": {"description": "too many", "content": _content(Error)},
-            },
-        }
-    },
-    "/openapi.json": {"get": _public("This description", dict[str, Any])},
-    "/asyncapi.json": {
-        "get": _public("The AsyncAPI description of the MQTT topics", dict[str, Any])
-    },
+    ("get", "/openapi.json", "openapi_document"): _public("This description", dict[str, Any]),
+    ("get", "/asyncapi.json", "asyncapi_document"): _public(
+        "The AsyncAPI description of the MQTT topics", dict[str, Any]
+    ),
 }
+"""HTTP method, path and handler (an attribute of `hub.api.routes.Api`) → OpenAPI operation."""
+
+PATHS: JsonObject = {}
+"""The routes as OpenAPI nests them: path → method → operation."""
+for (_method, _route, _), _operation in ROUTES.items():
+    PATHS.setdefault(_route, {})[_method] = _operation

@@ -15,12 +15,11 @@ from starlette.routing import Match, Route
 from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
-from hub.api.polling import TaggedBody
-from hub.fleet.rate_limits import Reservation
+from hub.fleet.rate_limits import Reservation, sender_key
 
 OK, NOT_MODIFIED = 200, 304
-BAD_REQUEST, UNAUTHORISED, NOT_FOUND, NOT_ALLOWED = 400, 401, 404, 405
-REQUEST_TIMEOUT, TOO_LARGE = 408, 413
+BAD_REQUEST, UNAUTHORISED, FORBIDDEN, NOT_FOUND, NOT_ALLOWED = 400, 401, 403, 404, 405
+REQUEST_TIMEOUT, CONFLICT, TOO_LARGE, TOO_MANY = 408, 409, 413, 429
 INTERNAL_ERROR, UNAVAILABLE = 500, 503
 JSON = "application/json"
 DEPLOYING_HEADER = "tutti-deploying"
@@ -39,12 +38,12 @@ def as_json(value: object, status: int = OK) -> Response:
     return Response(msgspec.json.encode(value), status, media_type=JSON)
 
 
-def etag_response(result: TaggedBody, known_etag: str) -> Response:
-    """Return the body with its ETag, or 304 if the client already has it."""
-    headers = {"ETag": result.tag}
-    if result.tag == known_etag:
-        return Response(status_code=NOT_MODIFIED, headers=headers)
-    return Response(result.body, media_type=JSON, headers=headers)
+def not_found(problem: str) -> RequestError:
+    return RequestError(NOT_FOUND, "not-found", problem)
+
+
+def malformed(problem: str) -> RequestError:
+    return RequestError(BAD_REQUEST, "malformed", problem)
 
 
 async def handle_request_error(request: Request, error: Exception) -> Response:
@@ -66,7 +65,7 @@ async def handle_request_error(request: Request, error: Exception) -> Response:
 
 
 def _allowed_methods(request: Request) -> set[str]:
-    """Return a path's methods across all routes; the router knows only one's."""
+    """Return a path's methods across all routes; Starlette reports only the first route's."""
     routes = (each for each in request.app.routes if isinstance(each, Route))
     matching = (each for each in routes if each.matches(request.scope)[0] != Match.NONE)
     return {verb for each in matching for verb in each.methods or ()}
@@ -109,6 +108,17 @@ async def read_body(request: Request, limit: int, quota: Reservation) -> bytes:
     return bytes(content)
 
 
+def client_key(request: Request) -> str:
+    """Return the key under which the client's address is rate-limited."""
+    return sender_key(request.client.host if request.client else "")
+
+
+def bearer_token(request: Request) -> str | None:
+    """Return the token in the Authorization header, or None if the scheme is not Bearer."""
+    scheme, _, token = request.headers.get("authorization", "").partition(" ")
+    return token.strip() if scheme.lower() == "bearer" else None
+
+
 def query_text(request: Request, name: str) -> str:
     """Return a query parameter, or "" if it is absent."""
     return request.query_params.get(name, "")
@@ -120,8 +130,7 @@ def query_int(request: Request, name: str, default: int) -> int:
     if not value:
         return default
     if not (value.isascii() and value.isdigit() and len(value) <= DIGITS_MAX):
-        problem = f"{name} must be a number, not {value[:32]!r}"
-        raise RequestError(BAD_REQUEST, "malformed", problem)
+        raise malformed(f"{name} must be a number, not {value[:32]!r}")
     return int(value)
 
 
@@ -144,6 +153,5 @@ def wait_seconds(request: Request) -> float:
     except ValueError:
         seconds = -1.0
     if not 0.0 <= seconds <= WAIT_ASKED_MAX:
-        problem = f"wait must be in seconds, not {value[:32]!r}"
-        raise RequestError(BAD_REQUEST, "malformed", problem)
+        raise malformed(f"wait must be in seconds, not {value[:32]!r}")
     return seconds

@@ -11,7 +11,6 @@ from msgspec import Struct, field
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
 from edge.documents import Control, Deployment
-from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
 from hub.fleet.revisions import RevisionHistory
@@ -39,12 +38,12 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
 
 def take_snapshot(state: HubState, now: float) -> RolloutSnapshot:
     """Return the snapshot as of ``now``."""
-    snapshot, ledger = state.view(now), state.ledger
+    view, ledger = state.view(now), state.ledger
     return RolloutSnapshot(
-        fleet=snapshot,
+        fleet=view,
         placement=CurrentPlacement(
             fleet=ledger.fleet,
-            statuses=snapshot.statuses,
+            statuses=view.statuses,
             last=state.assignments,
             slot_owners=state.slot_owners,
         ),
@@ -62,32 +61,35 @@ def rollout_row(snapshot: RolloutSnapshot, name: str) -> RolloutRow | None:
     progress = snapshot.rollouts.get(name)
     if progress is not None and progress.scope.version != newest.version:
         progress = None
-    members = _units(snapshot, newest, progress)
-    stage = progress.step if progress else _all_at_once_stage(newest, members)
+    replicas = _units(snapshot, newest, progress)
+    step = progress.step if progress else _all_at_once_step(newest, replicas)
     limits = newest.rollout or ALL_AT_ONCE
+    control = None
+    if order := snapshot.controls.get(name):
+        control = ControlRow(version=order.version, action=order.action, target=order.target)
     return RolloutRow(
         name=name,
         version=newest.version,
         fallback=newest.fallback,
         strategy=limits.strategy if newest.rollout else "",
-        phase=stage.memory.phase if newest.rollout else "idle",
-        wave=stage.memory.wave + 1,
+        phase=step.memory.phase if newest.rollout else "idle",
+        wave=step.memory.wave + 1,
         waves=len(limits.waves),
-        reason=stage.memory.reason,
-        since=stage.memory.since,
-        deadline=stage.deadline,
-        unavailable=stage.unavailable,
-        allowed=stage.allowed,
-        control=_control(snapshot.controls.get(name)),
+        reason=step.memory.reason,
+        since=step.memory.since,
+        deadline=step.deadline,
+        unavailable=step.unavailable,
+        allowed=step.allowed,
+        control=control,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
-        units=tuple(_unit(each, stage) for each in members),
+        units=tuple(_unit(each, step) for each in replicas),
     )
 
 
-def revision_rows(lineage: RevisionHistory, name: str) -> tuple[Revision, ...]:
+def revision_rows(history: RevisionHistory, name: str) -> tuple[Revision, ...]:
     """Return a deployment's stored revisions, oldest first."""
-    members = [document.document for document in lineage.revisions(name)]
-    newest = max((document.version for document in members), default=0)
+    documents = [document.document for document in history.revisions(name)]
+    newest = max((document.version for document in documents), default=0)
     return tuple(
         Revision(
             version=document.version,
@@ -96,7 +98,7 @@ def revision_rows(lineage: RevisionHistory, name: str) -> tuple[Revision, ...]:
             is_newest=document.version == newest,
             workloads=len(document.workloads) if isinstance(document, Deployment) else 0,
         )
-        for document in members
+        for document in documents
     )
 
 
@@ -104,35 +106,32 @@ def _units(
     snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
 ) -> tuple[RolloutUnit, ...]:
     """Return a deployment's rollout units as currently reported."""
-    terms = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE)
+    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE)
     if progress is not None:
-        terms = progress.spec
+        spec = progress.spec
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
     else:
         places = _assigned(snapshot, newest.name)
-    return units.build_units(terms, units.take_snapshot(snapshot.placement), places).scope.units
+    return units.build_units(spec, units.take_snapshot(snapshot.placement), places).scope.units
 
 
 def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
+    fleet = snapshot.fleet
     return {
-        Slot(place.slot): standing.name
-        for standing in snapshot.fleet.statuses.values()
-        for place in _places(snapshot, standing.device)
-        if place.deployment == name and not standing.is_revoked
+        Slot(place.slot): device.name
+        for device in fleet.statuses.values()
+        if not device.is_revoked and (assignment := fleet.assignments.get(device.device))
+        for place in assignment.replicas
+        if place.deployment == name
     }
 
 
-def _places(snapshot: RolloutSnapshot, device: str) -> tuple[ReplicaPlace, ...]:
-    assignment = snapshot.fleet.assignments.get(device)
-    return assignment.replicas if assignment else ()
-
-
-def _all_at_once_stage(newest: Deployment, members: Iterable[RolloutUnit]) -> RolloutStep:
+def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutUnit]) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     With a rollback revision, or with no unit online, it counts as still rolling.
     """
-    online = [unit for unit in members if unit.online]
+    online = [unit for unit in replicas if unit.online]
     bad = next((unit for unit in online if unit.bad), None)
     phase: Phase = "rolling"
     if online and not newest.fallback:
@@ -148,20 +147,14 @@ def _all_at_once_stage(newest: Deployment, members: Iterable[RolloutUnit]) -> Ro
     return RolloutStep(memory=memory, versions={}, unavailable=unavailable, allowed=len(online))
 
 
-def _control(order: Control | None) -> ControlRow | None:
-    if order is None:
-        return None
-    return ControlRow(version=order.version, action=order.action, target=order.target)
-
-
-def _unit(unit: RolloutUnit, stage: RolloutStep) -> UnitRow:
+def _unit(unit: RolloutUnit, step: RolloutStep) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,
         site=unit.site,
         wave=unit.wave + 1,
         version=unit.running,
-        wanted=stage.versions.get(unit.slot, unit.assigned),
+        wanted=step.versions.get(unit.slot, unit.assigned),
         state=unit.state if unit.online else "unknown",
         healthy=unit.healthy and unit.online,
         proved=unit.proved,

@@ -1,52 +1,53 @@
-"""The hub's API routes: one endpoint accepts signed documents, the rest are views.
+"""The handlers of the hub's API: one endpoint accepts signed documents, the rest are views.
 
-docs/protocol.md lists the routes and `hub.api.openapi` describes them as OpenAPI. This
-module decides nothing: `hub.intake.writer` verifies posted documents and `hub.api.rows`
-builds the responses.
+`hub.api.openapi.ROUTES` lists the routes with their handlers, and docs/protocol.md explains them.
+This module decides nothing: `hub.intake.writer` verifies posted documents and `hub.api.rows` builds
+the responses.
 
 - Every body is size-limited before it is read, and every error has a reason code.
-- Writing needs no login, because documents are signed. Each rejected request uses a
-  token of the client's rate limit, so a flood of forgeries ends in 429. Accepted
-  requests are free.
-- Reading fleet data needs an operator session (`hub.api.sessions`). A request without
-  one also uses a rate limit token.
+- Writing needs no login, because documents are signed. Each rejected request uses a token of the
+  client's rate limit, so a flood of forgeries ends in 429. Accepted requests are free.
+- Reading fleet data needs an operator session (`hub.api.sessions`). A request without one also uses
+  a rate limit token.
 """
 
 import asyncio
 import os
 import secrets
 from collections.abc import Awaitable, Callable
+from functools import partial
+from operator import attrgetter
 from pathlib import Path
+from typing import TypeVar
 
 from msgspec import Struct
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import FileResponse, Response
-from starlette.routing import Route
 
 from edge import envelope
-from edge.api.deployments import Deployments, RolloutRow, Status
+from edge.api.deployments import Deployments, RolloutRow
 from edge.api.hub import Challenge, Counters, Events, Hubs, HubWord, Packages, Results, Token
-from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
+from edge.api.nodes import Neighbours, Replicas, Vouchers
+from edge.api.telemetry import Figures
 from edge.documents import schemas
 from edge.errors import RequestError, StoreError
 from edge.names import is_name
 from edge.rate_limit import RateLimit
+from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, LinkRoutes
-from hub.api.broker_routes import BrokerRoutes
 from hub.api.call_routes import CallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
-from hub.api.requests import JSON, NOT_FOUND, UNAUTHORISED
+from hub.api.requests import CONFLICT, FORBIDDEN, JSON, NOT_MODIFIED, TOO_MANY, UNAUTHORISED
 from hub.api.sessions import RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
-from hub.fleet import rate_limits
 from hub.fleet.rate_limits import LONG_POLL_MAX, Quota, RateLimiter
-from hub.intake.bundles import FORBIDDEN, HTTP_STATUSES
+from hub.intake.bundles import HTTP_STATUSES
 from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
-from hub.keys import enrolment
+from hub.keys import authority, enrolment
 from hub.store.state import FleetView
 
 RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
@@ -60,13 +61,13 @@ BODIES_MAX, BODIES_PER_CLIENT_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUND
 A body may arrive slowly, and `edgectl` sends one at a time.
 """
 SESSION_MAX = 16 * 1024  # bytes of a signed challenge
-NODES_MAX = 1000
-EVENTS_MAX = 1000
+PAGE_MAX = 1000  # devices or events in one response
 VERSION_DIGITS = 16
 TOKEN_BYTES = 32
-TOO_MANY = 429
 
 Endpoint = Callable[[Request], Awaitable[Response]]
+Source = TypeVar("Source")
+Row = TypeVar("Row")
 
 
 class ApiInfo(Struct, frozen=True, kw_only=True):
@@ -85,80 +86,45 @@ class Api:
     """The API's ASGI application. Close ``poll`` to end its long polls."""
 
     def __init__(
-        self, desk: StateWriter, info: ApiInfo, rate_limit: RateLimit = RATE_LIMIT
+        self, writer: StateWriter, info: ApiInfo, rate_limit: RateLimit = RATE_LIMIT
     ) -> None:
         """The rate limit applies per address, to requests that are not accepted."""
-        self.poll = LongPoller(changes=desk.changes)
-        self._desk = desk
+        self.poll = LongPoller(changes=writer.changes)
+        self._writer = writer
         self._info = info
         self._pages = DevicePaginator(self._view)
         self._rate_limits = RateLimiter(rate=rate_limit)
         self._bodies = Quota(total_max=BODIES_MAX, sender_max=BODIES_PER_CLIENT_MAX)
-        self._sessions = Sessions(secret=os.urandom(TOKEN_BYTES), hub=desk.identity.key.public)
-        self.calls = CallRoutes(desk=desk, poll=self.poll, bodies=self._bodies)
+        self._sessions = Sessions(secret=os.urandom(TOKEN_BYTES), hub=writer.identity.key.public)
+        self._crl: tuple[object, bytes] = (None, b"")
+        """The cache key and content of the last certificate revocation list."""
+        self.calls = CallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
+        self.links = LinkRoutes(writer, info.dashboard)
+        self.certificates = CertificateRoutes(writer)
+        self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
-            routes=self._routes(),
             exception_handlers={
                 HTTPException: requests.handle_request_error,
                 RequestError: requests.handle_request_error,
                 ClientDisconnect: requests.handle_request_error,
                 StoreError: requests.handle_store_error,
                 Exception: requests.handle_internal_error,
-            },
+            }
         )
-
-    def _routes(self) -> list[Route]:
-        metrics = MetricsRoutes(self._desk, self._info.version, self._admit)
-        broker = BrokerRoutes(self._desk, self._admit)
-        certificates = CertificateRoutes(self._desk)
-        guarded = self.require_session
-        return [
-            Route("/v1/hub", self.hub),
-            Route("/v1/hubs", guarded(self.hubs)),
-            Route("/v1/trust", self.trust),
-            Route("/v1/revocation", self.revocation),
-            Route("/v1/crl", broker.crl),
-            Route("/v1/broker/checks", guarded(broker.checks), methods=["POST"]),
-            Route("/v1/documents", self.submit_documents, methods=["POST"]),
-            Route("/v1/documents", guarded(self.documents), methods=["GET"]),
-            Route("/v1/challenge", self.challenge),
-            Route("/v1/sessions", self.session, methods=["POST"]),
-            Route("/v1/nodes", guarded(self.nodes)),
-            Route("/v1/nodes/{name}/telemetry", guarded(self.telemetry)),
-            Route("/v1/telemetry", guarded(self.latest_metrics)),
-            Route("/v1/costs", guarded(self.costs)),
-            Route("/v1/nodes/{name}/calls", guarded(self.calls.send_frames), methods=["POST"]),
-            Route("/v1/nodes/{name}/calls/{call}", guarded(self.calls.receive_frames)),
-            Route("/v1/replicas", guarded(self.replicas)),
-            Route("/v1/deployments", guarded(self.deployments)),
-            Route("/v1/deployments/{name}", guarded(self.deployment)),
-            Route("/v1/deployments/{name}/revisions", guarded(self.revisions)),
-            Route("/v1/deployments/{name}/revisions/{version}", guarded(self.revision)),
-            Route("/v1/rollouts/{name}", guarded(self.rollout)),
-            Route("/v1/neighbours", guarded(self.neighbours)),
-            Route("/v1/vouchers", guarded(self.vouchers)),
-            Route("/v1/events", guarded(self.events)),
-            Route("/v1/alerts", guarded(self.alerts)),
-            Route("/v1/counters", guarded(self.counters)),
-            *LinkRoutes(self._desk, self._info.dashboard).routes(guarded),
-            Route("/v1/certificates", guarded(certificates.list)),
-            Route("/v1/certificates/{name}", guarded(certificates.revoke), methods=["DELETE"]),
-            Route("/v1/integrations/revoked", guarded(metrics.list_revoked)),
-            Route("/v1/packages", self.packages),
-            Route("/v1/packages/{name}", self.package),
-            Route("/metrics", metrics.scrape),
-            Route("/openapi.json", self.openapi_document),
-            Route("/asyncapi.json", self.asyncapi_document),
-        ]
+        for (method, path, handler), operation in openapi.ROUTES.items():
+            endpoint = attrgetter(handler)(self)
+            if operation.get("security") == openapi.SESSION:
+                endpoint = self.require_session(endpoint)
+            self.app.router.add_route(path, endpoint, methods=[method])
 
     async def hub(self, _request: Request) -> Response:
         """Return the hub's identity, addresses and version (public)."""
-        state = self._desk.state
+        state = self._writer.state
         return requests.as_json(
             HubWord(
                 fleet=state.ledger.fleet,
                 key=state.hub,
-                ca=self._desk.identity.ca_pem.decode(),
+                ca=self._writer.identity.ca_pem.decode(),
                 url=self._info.url,
                 broker=self._info.broker,
                 version=self._info.version,
@@ -166,26 +132,41 @@ class Api:
                 asks_for=state.recovery.summary,
                 schema=schemas.newest_schema(),
                 learns_names=True,
-                box=self._desk.sealed_keys,
+                box=self._writer.sealed_keys,
             )
         )
 
     async def hubs(self, _request: Request) -> Response:
         """Return the leader hub and its followers."""
-        return requests.as_json(Hubs(hubs=self._desk.hubs))
+        return requests.as_json(Hubs(hubs=self._writer.hubs))
 
     async def trust(self, request: Request) -> Response:
         """Return the trust documents, optionally only those after ``since``."""
         since = requests.query_int(request, "since", 0)
-        stored = self._desk.state.cache.trust_since(since)
-        body = envelope.bundle(each.envelope for each in stored)
-        return Response(body, media_type=JSON)
+        stored = self._writer.state.cache.trust_since(since)
+        return Response(envelope.bundle(each.envelope for each in stored), media_type=JSON)
 
     async def revocation(self, _request: Request) -> Response:
         """Return the revocation list; revoked devices cannot get it from the broker."""
-        stored = self._desk.state.cache.get("revocation")
-        body = envelope.bundle([stored.envelope] if stored else [])
-        return Response(body, media_type=JSON)
+        stored = self._writer.state.cache.get("revocation")
+        return Response(envelope.bundle([stored.envelope] if stored else []), media_type=JSON)
+
+    async def crl(self, request: Request) -> Response:
+        """Return the certificate revocation list, regenerated daily and on every change."""
+        self._admit(request)
+        async with self._writer.committed_state() as state:
+            now = self._writer.clock()
+            serials = state.revoked_serials(now)
+        if (key := (serials, now // DAY)) != self._crl[0]:
+            self._crl = key, authority.crl(self._writer.identity.ca, serials, now, number=int(now))
+        return Response(self._crl[1], media_type="application/x-pem-file")
+
+    async def check_broker(self, _request: Request) -> Response:
+        """Test the MQTT broker and return the results."""
+        if not self._writer.queue.can_check_broker:
+            problem = "cannot test the broker: it has not started; see the hub's log"
+            raise RequestError(CONFLICT, "no-broker", problem)
+        return requests.as_json(await self._writer.queue.check_broker())
 
     async def submit_documents(self, request: Request) -> Response:
         """Verify and store the posted documents."""
@@ -194,7 +175,7 @@ class Api:
         code, keys, certificate = (request.headers.get(each, "") for each in headers)
         with self._bodies.reserve(address) as hold:
             body = await requests.read_body(request, envelope.BUNDLE_MAX, hold)
-            answer = await self._desk.submit(body, code, keys, certificate)
+            answer = await self._writer.submit(body, code, keys, certificate)
         if all(each.result == "accepted" for each in answer.results):
             self._rate_limits.refund(address)
         return requests.as_json(Results(results=answer.results), answer.status)
@@ -202,10 +183,10 @@ class Api:
     async def documents(self, request: Request) -> Response:
         """Return the newest document of each stream, a bundle at a time."""
         if requests.DEPLOYING_HEADER in request.headers:
-            self._desk.queue.deploy_started.set()
+            self._writer.queue.deploy_started.set()
         prefix, after = (requests.query_text(request, name) for name in ("prefix", "after"))
-        await self._desk.roll_back()  # or edgectl would cache a lost revision
-        result, following = self._desk.state.cache.page(prefix, after)
+        await self._writer.roll_back()  # or edgectl would cache a lost revision
+        result, following = self._writer.state.cache.page(prefix, after)
         body = envelope.bundle(each.envelope for each in result)
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON, headers=headers)
@@ -213,9 +194,9 @@ class Api:
     async def challenge(self, request: Request) -> Response:
         """Return a nonce that an operator signs to open a session."""
         self._admit(request)
-        now = self._desk.clock()
+        now = self._writer.clock()
         nonce = self._sessions.challenge(os.urandom(RANDOM_BYTES), now)
-        return requests.as_json(Challenge(nonce=nonce, hub=self._desk.state.hub))
+        return requests.as_json(Challenge(nonce=nonce, hub=self._writer.state.hub))
 
     async def session(self, request: Request) -> Response:
         """Exchange a signed challenge for a session token."""
@@ -223,10 +204,10 @@ class Api:
         with self._bodies.reserve(address) as hold:
             body = await requests.read_body(request, SESSION_MAX, hold)
         token = secrets.token_urlsafe(TOKEN_BYTES)
-        ledger, now = self._desk.state.ledger, self._desk.clock()
+        ledger, now = self._writer.state.ledger, self._writer.clock()
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
-            self._desk.backlog.record_refusal(refused, now)
+            self._writer.backlog.record_refusal(refused, now)
             status = HTTP_STATUSES.get(refused.reason, FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
         self._rate_limits.refund(address)
@@ -234,34 +215,33 @@ class Api:
 
     async def nodes(self, request: Request) -> Response:
         """Return devices, by name."""
-        after, limit = _page(request)
-        return await self._long_poll(request, lambda: self._nodes(after, limit))
+        after = requests.query_text(request, "after")
+        fill = partial(rows.node_page, after=after, limit=_page_size(request))
+        return await self._long_poll(
+            request, lambda: self._pages.page(after, self._writer.clock(), fill)
+        )
 
     async def telemetry(self, request: Request) -> Response:
         """Return a device's metrics."""
         name, keys = request.path_params["name"], requests.query_text(request, "keys")
-        if name not in self._desk.state.ledger.names:
-            problem = f"there is no device {name[:63]!r}"
-            raise RequestError(NOT_FOUND, "not-found", problem)
-        history = self._desk.history
-        return await self._long_poll(
-            request, lambda: telemetry_rows.device_metrics(history, name, keys)
-        )
+        if name not in self._writer.state.ledger.names:
+            raise requests.not_found(f"there is no device {name[:63]!r}")
+        render = partial(telemetry_rows.device_metrics, self._writer.history, name, keys)
+        return await self._long_poll(request, render)
 
     async def latest_metrics(self, request: Request) -> Response:
         """Return the latest metrics of devices, by name."""
-        (after, limit), keys = _page(request), requests.query_text(request, "keys")
-        history = self._desk.history
-        result = self._pages.page(
-            after,
-            self._desk.clock(),
-            lambda view: telemetry_rows.latest_metrics(view, history, keys, after, limit),
-        )
-        return requests.as_json(result)
+        after, keys = requests.query_text(request, "after"), requests.query_text(request, "keys")
+        history, limit = self._writer.history, _page_size(request)
+
+        def fill(view: FleetView) -> Figures:
+            return telemetry_rows.latest_metrics(view, history, keys, after, limit)
+
+        return requests.as_json(self._pages.page(after, self._writer.clock(), fill))
 
     async def costs(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        result = telemetry_rows.cost_rows(self._view(), self._desk.history, self._desk.traffic)
+        result = telemetry_rows.cost_rows(self._view(), self._writer.history, self._writer.traffic)
         return requests.as_json(result)
 
     async def replicas(self, request: Request) -> Response:
@@ -279,33 +259,35 @@ class Api:
 
     async def deployment(self, request: Request) -> Response:
         """Return a deployment's status."""
-        name = request.path_params["name"]
-        return await self._long_poll(request, lambda: self._deployment(name))
+        return await self._long_poll(
+            request, lambda: _find_deployment(request, rows.deployment_status, self._view())
+        )
 
     async def revisions(self, request: Request) -> Response:
         """Return a deployment's stored revisions, oldest first."""
-        name = request.path_params["name"]
-        lineage = self._desk.state.cache.history
-        result = rollout_rows.revision_rows(lineage, name) if is_name(name) else ()
-        if not result:
-            raise _no_deployment(name)
-        return requests.as_json(result)
+        history = self._writer.state.cache.history
+        return requests.as_json(_find_deployment(request, rollout_rows.revision_rows, history))
 
     async def revision(self, request: Request) -> Response:
         """Return the signed document of one revision of a deployment."""
         name, version = request.path_params["name"], request.path_params["version"]
         is_number = version.isascii() and version.isdigit()
         number = int(version) if is_number and len(version) <= VERSION_DIGITS else 0
-        result = self._desk.state.cache.history.revision(name, number)
+        result = self._writer.state.cache.history.revision(name, number)
         if result is None:
-            problem = f"{name[:63]!r} has no stored revision {version[:VERSION_DIGITS]}"
-            raise RequestError(NOT_FOUND, "not-found", problem)
+            raise requests.not_found(
+                f"{name[:63]!r} has no stored revision {version[:VERSION_DIGITS]}"
+            )
         return Response(result.envelope, media_type=JSON)
 
     async def rollout(self, request: Request) -> Response:
         """Return the status of a deployment's rollout."""
-        name = request.path_params["name"]
-        return await self._long_poll(request, lambda: self._rollout(name))
+
+        def render() -> RolloutRow:
+            snapshot = rollout_rows.take_snapshot(self._writer.state, self._writer.clock())
+            return _find_deployment(request, rollout_rows.rollout_row, snapshot)
+
+        return await self._long_poll(request, render)
 
     async def neighbours(self, request: Request) -> Response:
         """Return the mesh connectivity of one site or of all."""
@@ -317,7 +299,7 @@ class Api:
     async def vouchers(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
         return await self._long_poll(
-            request, lambda: Vouchers(vouchers=enrolment.voucher_rows(self._desk.state.ledger))
+            request, lambda: Vouchers(vouchers=enrolment.voucher_rows(self._writer.state.ledger))
         )
 
     async def events(self, request: Request) -> Response:
@@ -328,37 +310,34 @@ class Api:
         """
         is_following = bool(requests.query_text(request, "after"))
         after = requests.query_int(request, "after", 0) if is_following else None
-        limit = min(requests.query_int(request, "limit", EVENTS_MAX), EVENTS_MAX)
-        query = requests.event_filter(request)
+        limit, query = _page_size(request), requests.event_filter(request)
         wait = min(requests.wait_seconds(request), LONG_POLL_MAX)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
-            latest = self._desk.changes.next_change()
-            result = await self._desk.database.events(after, max(limit, 1), query)
+            latest = self._writer.changes.next_change()
+            result = await self._writer.database.events(after, limit, query)
             if result or not await self.poll.sleep_until_change(latest, ends_at):
                 return requests.as_json(Events(events=result))
 
     async def alerts(self, request: Request) -> Response:
         """Return the active and the recently ended alerts."""
-        return await self._long_poll(request, lambda: self._desk.alerts)
+        return await self._long_poll(request, lambda: self._writer.alerts)
 
     async def counters(self, _request: Request) -> Response:
         """Return the counts of rejections by reason, for `edgectl doctor`."""
-        counters = sorted(self._desk.backlog.counters.items())
-        return requests.as_json(Counters(counters=dict(counters)))
+        counters = dict(sorted(self._writer.backlog.counters.items()))
+        return requests.as_json(Counters(counters=counters))
 
     async def packages(self, _request: Request) -> Response:
         """List the device packages (public)."""
-        result = packages.list_packages(self._info.packages)
-        return requests.as_json(Packages(packages=result))
+        return requests.as_json(Packages(packages=packages.list_packages(self._info.packages)))
 
     async def package(self, request: Request) -> Response:
         """Serve a device package (public, because a new device has no key yet)."""
         self._admit(request)
         result = packages.find(request.path_params["name"], self._info.packages)
         if result is None:
-            problem = "there is no such package here; see /v1/packages"
-            raise RequestError(NOT_FOUND, "not-found", problem)
+            raise requests.not_found("there is no such package here; see /v1/packages")
         return FileResponse(result, media_type="application/vnd.debian.binary-package")
 
     async def openapi_document(self, _request: Request) -> Response:
@@ -373,65 +352,56 @@ class Api:
         """Wrap an endpoint so that it requires an operator session.
 
         The endpoint finds the operator's key in ``request.state.operator``. A
-        long-running one calls ``request.state.is_welcome`` periodically to check that
+        long-running one calls ``request.state.is_authorised`` periodically to check that
         the operator is still trusted.
         """
 
         async def guarded(request: Request) -> Response:
-            scheme, _, token = request.headers.get("authorization", "").partition(" ")
-            state, now = self._desk.state, self._desk.clock()
-            reader = self._sessions.find_session(token.strip(), state.ledger, now)
-            if scheme.lower() != "bearer" or reader is None:
+            token, ledger = requests.bearer_token(request), self._writer.state.ledger
+            session = token and self._sessions.find_session(token, ledger, self._writer.clock())
+            if not session:
                 self._admit(request)
                 problem = "no valid session; sign a challenge to open one"
                 raise RequestError(UNAUTHORISED, "no-session", problem)
-            request.state.operator = reader.key
-            request.state.is_welcome = lambda: is_operator(reader.key, self._desk.state.ledger)
+            request.state.operator = session.key
+            request.state.is_authorised = lambda: is_operator(
+                session.key, self._writer.state.ledger
+            )
             return await endpoint(request)
 
         return guarded
 
     def _admit(self, request: Request) -> str:
         """Return the client's rate limit key; raise if it is over the limit."""
-        address = rate_limits.sender_key(request.client.host if request.client else "")
+        address = requests.client_key(request)
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
-            self._desk.backlog.counters["request: too-many"] += 1
+            self._writer.backlog.counters["request: too-many"] += 1
             problem = "too many requests were refused recently; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
         return address
 
     def _view(self) -> FleetView:
-        return self._desk.state.view(self._desk.clock())
-
-    def _nodes(self, after: str, limit: int) -> Nodes:
-        now = self._desk.clock()
-        return self._pages.page(after, now, lambda view: rows.node_page(view, after, limit))
-
-    def _deployment(self, name: str) -> Status:
-        result = rows.deployment_status(self._view(), name) if is_name(name) else None
-        if result is None:
-            raise _no_deployment(name)
-        return result
-
-    def _rollout(self, name: str) -> RolloutRow:
-        snapshot = rollout_rows.take_snapshot(self._desk.state, self._desk.clock())
-        result = rollout_rows.rollout_row(snapshot, name) if is_name(name) else None
-        if result is None:
-            raise _no_deployment(name)
-        return result
+        return self._writer.state.view(self._writer.clock())
 
     async def _long_poll(self, request: Request, render: Callable[[], object]) -> Response:
+        """Return the rendered body with its ETag, or 304 if the client already has it."""
         etag = request.headers.get("if-none-match", "")
         wait = requests.wait_seconds(request) if etag else 0.0
-        return requests.etag_response(await self.poll.wait_for_change(render, etag, wait), etag)
+        result = await self.poll.wait_for_change(render, etag, wait)
+        if result.tag == etag:
+            return Response(status_code=NOT_MODIFIED, headers={"ETag": etag})
+        return Response(result.body, media_type=JSON, headers={"ETag": result.tag})
 
 
-def _page(request: Request) -> tuple[str, int]:
-    """Return the pagination cursor and the page size."""
-    limit = min(requests.query_int(request, "limit", NODES_MAX), NODES_MAX)
-    return requests.query_text(request, "after"), max(limit, 1)
+def _page_size(request: Request) -> int:
+    return max(min(requests.query_int(request, "limit", PAGE_MAX), PAGE_MAX), 1)
 
 
-def _no_deployment(name: str) -> RequestError:
-    problem = f"there is no deployment {name[:63]!r}"
-    return RequestError(NOT_FOUND, "not-found", problem)
+def _find_deployment(
+    request: Request, find: Callable[[Source, str], Row | None], source: Source
+) -> Row:
+    """Look up the deployment that the path names; raise a 404 error if there is none."""
+    name = request.path_params["name"]
+    if is_name(name) and (row := find(source, name)):
+        return row
+    raise requests.not_found(f"there is no deployment {name[:63]!r}")

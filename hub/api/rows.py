@@ -10,7 +10,6 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import assert_never
 
 from msgspec import structs
 
@@ -34,9 +33,8 @@ from edge.api.nodes import (
 )
 from edge.documents import schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
-from edge.names import Slot, deployment_of, replica_of, slot_order, workload_of
+from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
-from edge.placement.left_behind import LeftBehindVolume
 from edge.text_utils import join_some
 from hub.api import takeover_reasons
 from hub.api.takeover_reasons import TakeoverCandidates
@@ -142,27 +140,16 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         if not device.is_revoked
         for row in _on_node(view, device, prefix, candidates)
     ]
-    if view.left_behind:
-        rows = _with_left_behind(rows, view.left_behind)
+    left_on = {(each.slot, each.runs_on): each.node for each in view.left_behind}
+    for index, row in enumerate(rows if left_on else ()):
+        if node := left_on.get((Slot(row.slot), NodeName(row.node))):
+            rows[index] = structs.replace(row, data_left_on=node)
     rows += [
         _unscheduled_row(view, each)
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
-
-
-def _with_left_behind(
-    rows: Iterable[ReplicaRow], volumes: Iterable[LeftBehindVolume]
-) -> list[ReplicaRow]:
-    """Set ``data_left_on`` on the replicas that run without their data."""
-    nodes: dict[tuple[str, str], str] = {(e.slot, e.runs_on): e.node for e in volumes}
-    return [
-        structs.replace(row, data_left_on=node)
-        if (node := nodes.get((row.slot, row.node)))
-        else row
-        for row in rows
-    ]
 
 
 def deployment_status(view: FleetView, name: str) -> Status | None:
@@ -176,13 +163,13 @@ def deployment_status(view: FleetView, name: str) -> Status | None:
         digest=stored.digest,
         deleted=name not in view.ledger.deployments,
         expected=tuple(_expected(view, name)),
-        unplaced=tuple(_unplaced_row(each) for each in _failures(view.placement, name)),
+        unplaced=tuple(_unplaced_row(each) for each in _unschedulable(view.placement, name)),
         replicas=replica_rows(view, name),
-        failures=tuple(_failing(view, name, stored.counter[0])),
+        failures=tuple(_failure_rows(view, name, stored.counter[0])),
     )
 
 
-def _failing(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
+def _failure_rows(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
     """Yield the failures that devices report for a revision of a deployment."""
     for device in view.statuses.values():
         if device.latest is None or device.is_revoked:
@@ -217,15 +204,15 @@ def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
             workloads=tuple(each.name for each in document.workloads),
             expected=expected[name],
             healthy=healthy[name, document.version],
-            unplaced=sum(1 for _ in _failures(view.placement, name)),
+            unplaced=sum(1 for _ in _unschedulable(view.placement, name)),
         )
         for name, document in sorted(view.ledger.deployments.items())
     )
 
 
 def _reported(device: DeviceStatus) -> dict[str, ReplicaStatus]:
-    heard = device.latest
-    return {each.slot: each for each in heard.report.replicas} if heard else {}
+    latest = device.latest
+    return {each.slot: each for each in latest.report.replicas} if latest else {}
 
 
 def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
@@ -373,19 +360,16 @@ def _expected(view: FleetView, name: str) -> Iterator[Expected]:
                 yield Expected(slot=place.slot, node=device.name, term=place.term)
 
 
-def _failures(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:
+def _unschedulable(placed: Placement, name: str) -> Iterator[Unplaced | Unmatched]:
     yield from (u for u in placed.unplaced if deployment_of(u.slot) == name)
     yield from (u for u in placed.unmatched if u.deployment == name)
 
 
 def _unplaced_row(failure: Unplaced | Unmatched) -> UnplacedRow:
-    match failure:
-        case Unplaced():
-            slot, workload = failure.slot, workload_of(failure.slot)
-        case Unmatched():
-            slot, workload = Slot(""), failure.workload
-        case _:
-            assert_never(failure)
+    if isinstance(failure, Unplaced):
+        slot, workload = failure.slot, workload_of(failure.slot)
+    else:
+        slot, workload = Slot(""), failure.workload
     return UnplacedRow(
         slot=slot,
         workload=workload,

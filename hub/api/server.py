@@ -48,17 +48,17 @@ class _TimeoutProtocol(H11Protocol):
     Once a request is being handled, the application's own timeouts apply.
     """
 
-    def __init__(self, server: "_Server", closed: asyncio.Event, caller: str) -> None:
+    def __init__(self, server: "_Server", closed: asyncio.Event, client_address: str) -> None:
         super().__init__(server.config, server.server_state, app_state={})
-        self._request_timeout = server.crowd.header_timeout
+        self._request_timeout = server.limits.header_timeout
         self._closed = closed
-        self._caller = caller
+        self._client_address = client_address
         self._awaited: object = None  # the h11 client state being waited on
         self._deadline: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn's
         super().connection_made(transport)
-        self.client = (self._caller, 0)  # another hub may have forwarded it
+        self.client = (self._client_address, 0)  # another hub may have forwarded it
         self._update_deadline()
 
     def data_received(self, data: bytes) -> None:
@@ -72,8 +72,8 @@ class _TimeoutProtocol(H11Protocol):
 
     def _update_deadline(self) -> None:
         """Restart the deadline only when the client has to send something new."""
-        has_asked = self.cycle is not None
-        is_answering = has_asked and not self.cycle.response_complete
+        has_request = self.cycle is not None
+        is_answering = has_request and not self.cycle.response_complete
         is_idle = self.timeout_keep_alive_task is not None
         state = None if is_answering or is_idle else self.conn.their_state
         if state is not self._awaited:
@@ -91,9 +91,9 @@ class _TimeoutProtocol(H11Protocol):
 class _Server(uvicorn.Server):
     """Uvicorn's server without signal handling, and with a readiness event."""
 
-    def __init__(self, config: uvicorn.Config, crowd: ConnectionLimits) -> None:
+    def __init__(self, config: uvicorn.Config, limits: ConnectionLimits) -> None:
         super().__init__(config)
-        self.crowd = crowd
+        self.limits = limits
         self.ready = asyncio.Event()
 
     @contextmanager
@@ -132,7 +132,7 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
     listening: socket.socket,
     context: ssl.SSLContext,
     counters: Counter[str],
-    crowd: ConnectionLimits = DEFAULT_LIMITS,
+    limits: ConnectionLimits = DEFAULT_LIMITS,
     *,
     is_hub: IsHubAddress | None = None,
 ) -> AsyncIterator[None]:
@@ -148,12 +148,12 @@ async def serving(  # noqa: PLR0913 - the application, its socket and its limits
         server_header=False,
         proxy_headers=False,
         h11_max_incomplete_event_size=HEAD_MAX,
-        limit_concurrency=crowd.requests_max,
+        limit_concurrency=limits.requests_max,
         timeout_keep_alive=KEEPALIVE_TIMEOUT,
         timeout_graceful_shutdown=SHUTDOWN_TIMEOUT,
     )
-    server = _Server(config, crowd)
-    listener = TlsListener(context, crowd, counters, is_hub)
+    server = _Server(config, limits)
+    listener = TlsListener(context, limits, counters, is_hub)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()

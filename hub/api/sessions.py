@@ -71,10 +71,10 @@ class Sessions:
 
     def find_session(self, token: str, ledger: Ledger, now: float) -> OperatorSession | None:
         """Return a token's session, or None if the token is not valid."""
-        reader = self.sessions.get(_digest(token))
-        if reader is None or reader.ends_at <= now:
+        session = self.sessions.get(_digest(token))
+        if session is None or session.ends_at <= now:
             return None
-        return reader if is_operator(reader.key, ledger) else None
+        return session if is_operator(session.key, ledger) else None
 
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):

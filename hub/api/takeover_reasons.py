@@ -33,7 +33,7 @@ class TakeoverCandidates:
 
     def __init__(self, neighbours: Iterable[DeviceStatus], inputs: TakeoverInput) -> None:
         """Collect each neighbour's slots and load."""
-        self._known = inputs
+        self._inputs = inputs
         self._held: set[Slot] = set()
         self._held_undrained: set[Slot] = set()
         """The slots on devices that are not drained."""
@@ -53,7 +53,7 @@ class TakeoverCandidates:
         ``is_drained`` means that the slot is on a drained device.
         """
         held = self._held_undrained if is_drained else self._held
-        workload = moves.spec_for(self._known.deployments, slot)
+        workload = moves.spec_for(self._inputs.deployments, slot)
         if workload is None or not moves.can_fail_over(workload[1], slot) or slot in held:
             return {}
         key = (workload[0].name, workload[1].name)

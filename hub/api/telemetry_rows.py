@@ -41,14 +41,14 @@ def latest_metrics(
 
     def row(status: DeviceStatus) -> FiguresRow:
         name = status.name
-        latest, speeds = history.latest(name), history.rates(name)
+        latest, rates = history.latest(name), history.rates(name)
         return FiguresRow(
             node=name,
             site=status.site,
             state=rows.device_state(status, rows.connectivity(view, status)),
             at=history.last_measured_at(name),
             latest={key: latest[key] for key in sorted(_select_keys(latest, wanted))},
-            speeds={key: speeds[key] for key in sorted(_select_keys(speeds, wanted))},
+            speeds={key: rates[key] for key in sorted(_select_keys(rates, wanted))},
         )
 
     return Figures(

@@ -36,15 +36,15 @@ class TlsListener:
     def __init__(
         self,
         context: ssl.SSLContext,
-        crowd: ConnectionLimits,
+        limits: ConnectionLimits,
         counters: Counter[str],
         is_hub: IsHubAddress | None,
     ) -> None:
         """``counters`` counts the connections that exceed the limit."""
         self._context = context
         self._is_hub = is_hub
-        self._quotas = Quota(total_max=crowd.open_max, sender_max=crowd.address_max)
-        self._timeout = crowd.header_timeout
+        self._quotas = Quota(total_max=limits.open_max, sender_max=limits.address_max)
+        self._timeout = limits.header_timeout
         self._counters = counters
 
     async def run(self, listening: socket.socket, make_protocol: ProtocolFactory) -> None:

@@ -16,9 +16,8 @@ def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
     """Return the header that precedes the client's first byte."""
     source, target = normalise_address(client[0]), normalise_address(server[0])
     family = "TCP6" if ":" in source else "TCP4"
-    return (
-        HEADER_START + f" {family} {source} {target} {client[1]} {server[1]}".encode() + HEADER_END
-    )
+    fields = f" {family} {source} {target} {client[1]} {server[1]}"
+    return HEADER_START + fields.encode() + HEADER_END
 
 
 def parse_client_address(header: bytes) -> str:
