@@ -82,7 +82,7 @@ def _try_load(context: ssl.SSLContext, folder: Path) -> str:
 
 def _load(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
     try:
-        context.load_cert_chain(certificate, key, password=_no_password)
+        context.load_cert_chain(certificate, key, password=lambda: "")  # never prompt
     except FileNotFoundError as error:
         missing = certificate if not certificate.exists() else key
         problem = f"cannot find {missing}"
@@ -91,11 +91,6 @@ def _load(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
         problem = f"cannot use {certificate} with {key}"
         advice = "give the whole chain and its key, both PEM, the key without passphrase"
         raise ConfigError(f"{problem}: {advice}") from error
-
-
-def _no_password() -> str:
-    """Return an empty passphrase, so that OpenSSL does not prompt for one."""
-    return ""
 
 
 def _context() -> ssl.SSLContext:

@@ -16,10 +16,16 @@ from starlette.routing import Route
 from edge.errors import RequestError
 from edge.web import pages
 from hub.api.access_routes import LINK_PATH_PREFIX
-from hub.api.requests import BAD_REQUEST, INTERNAL_ERROR, UNAUTHORISED
+from hub.api.requests import (
+    BAD_REQUEST,
+    FORBIDDEN,
+    INTERNAL_ERROR,
+    TOO_MANY,
+    UNAUTHORISED,
+    client_key,
+)
 from hub.api.routes import Endpoint
-from hub.dashboard.routes import FORBIDDEN, HTML, Dashboard
-from hub.fleet import rate_limits
+from hub.dashboard.routes import HTML, PAGE_HEADERS, Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
@@ -27,7 +33,6 @@ from hub.keys.links import GuestLink
 
 COOKIE = "__Host-tutti"
 """Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
-TOO_MANY = 429
 ERROR_TITLES = {
     UNAUTHORISED: "A dashboard link is required",
     FORBIDDEN: "Access denied",
@@ -41,13 +46,13 @@ class GuestApp:
 
     def __init__(
         self,
-        desk: StateWriter,
+        writer: StateWriter,
         dashboard: Dashboard,
         rate_limits: RateLimiter,
         monotonic: Callable[[], float],
     ) -> None:
         """The rate limit applies to invalid links, per client address."""
-        self._desk = desk
+        self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic
         self.app = Starlette(
@@ -68,13 +73,9 @@ class GuestApp:
         """Set the link's secret as a cookie that lasts until the link expires."""
         secret = request.path_params["secret"]
         link = self._link(request, secret)
-        max_age = int(link.ends_at - self._desk.clock())
+        max_age = int(link.ends_at - self._writer.clock())
         cookie = f"{COOKIE}={secret}; Path=/; Max-Age={max_age}"
-        headers = {
-            **pages.SECURITY_HEADERS,
-            **pages.NO_CACHE_HEADERS,
-            "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax",
-        }
+        headers = {**PAGE_HEADERS, "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax"}
         body = pages.redirect_page(links.home_path(link))
         return Response(body, media_type=HTML, headers=headers)
 
@@ -87,7 +88,7 @@ class GuestApp:
             if not links.may_see(link, request.scope["path"]):
                 problem = f"this link only gives access to {links.home_path(link)}"
                 raise RequestError(FORBIDDEN, "not-shown", problem)
-            request.state.is_welcome = lambda: self._find(secret) is not None
+            request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 
         return guarded
@@ -97,16 +98,15 @@ class GuestApp:
         link = self._find(secret) if secret else None
         if link is not None:
             return link
-        address = rate_limits.sender_key(request.client.host if request.client else "")
-        if not self._rate_limits.take(address, self._monotonic()):
+        if not self._rate_limits.take(client_key(request), self._monotonic()):
             problem = "too many invalid links were tried; wait a moment"
             raise RequestError(TOO_MANY, "too-many", problem)
         reason = "the link is expired, revoked or invalid" if secret else "no link given"
         raise RequestError(UNAUTHORISED, "no-link", f"{reason}; {LINK_ADVICE}")
 
     def _find(self, secret: str) -> GuestLink | None:
-        stored = links.parse(self._desk.get_meta(links.LINKS_KEY))
-        now, ledger = self._desk.clock(), self._desk.state.ledger
+        stored = links.parse(self._writer.get_meta(links.LINKS_KEY))
+        now, ledger = self._writer.clock(), self._writer.state.ledger
         return links.find(links.valid_links(stored, ledger, now), secret)
 
 
@@ -127,5 +127,4 @@ async def _failed(_request: Request, error: Exception) -> Response:
 
 def _page(status: int, title: str, problem: str) -> Response:
     body = pages.error_page(title, html.escape(problem))
-    headers = {**pages.SECURITY_HEADERS, **pages.NO_CACHE_HEADERS}
-    return Response(body, status, media_type=HTML, headers=headers)
+    return Response(body, status, media_type=HTML, headers=PAGE_HEADERS)

@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import math
 import mimetypes
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -21,7 +21,7 @@ from starlette.routing import Route
 from edge.errors import RequestError
 from edge.web import pages as web
 from hub.api.polling import PAUSE_FACTOR, REFRESH_INTERVAL, SLEEP_MAX, LongPoller
-from hub.api.requests import BAD_REQUEST, NOT_FOUND, NOT_MODIFIED, OK, UNAVAILABLE
+from hub.api.requests import BAD_REQUEST, FORBIDDEN, NOT_MODIFIED, OK, UNAVAILABLE, not_found
 from hub.api.routes import Endpoint
 from hub.dashboard.live import LiveUpdates, PageParts
 from hub.dashboard.pages import RenderedPage
@@ -29,7 +29,7 @@ from hub.intake.work_queue import ChangeNotifier
 
 HTML, EVENTS = "text/html", "text/event-stream"
 STATIC = Path(__file__).parent / "static"
-FORBIDDEN = 403
+PAGE_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
 QUERY_MAX = 1024
 """Characters in a query string; the search field accepts fewer."""
 PAGES_MAX = 16
@@ -38,7 +38,7 @@ UNBUFFERED = {"X-Accel-Buffering": "no"}
 """Stops a reverse proxy from buffering the event stream."""
 
 Guard = Callable[[Endpoint], Endpoint]
-"""Wraps an endpoint in an access check that sets ``request.state.is_welcome``."""
+"""Wraps an endpoint in an access check that sets ``request.state.is_authorised``."""
 
 
 RenderPage = Callable[[str, str, Any, float], RenderedPage | None]
@@ -98,7 +98,8 @@ class Dashboard:
         self._snapshots = SnapshotCache(poll.changes, take_snapshot)
         self._clock = clock
         self._live = LiveUpdates(poll, self._parts)
-        self._files = _files(STATIC)
+        self._files = {path.name: _read_static(path) for path in STATIC.iterdir() if path.is_file()}
+        """Read once, so that no request touches the disk."""
         self._pages: dict[tuple[str, str], RenderedPage | None] = {}
         self._pages_snapshot: object = None
         """The snapshot from which the cached pages were rendered."""
@@ -120,7 +121,7 @@ class Dashboard:
         page = await self._cached_page(path, query)
         if page is None:
             raise _not_found(path)
-        return Response(page.page, page.status, media_type=HTML, headers=_HEADERS)
+        return Response(page.page, page.status, media_type=HTML, headers=PAGE_HEADERS)
 
     async def live(self, request: Request) -> Response:
         """Stream a page's updates for as long as the browser is connected."""
@@ -132,9 +133,8 @@ class Dashboard:
         page = await self._cached_page(path, query)
         if page is None or page.status != OK:
             raise _not_found(path)
-        events = self._live.subscribe(path, query, request.state.is_welcome)
-        headers = {**_HEADERS, **UNBUFFERED}
-        return StreamingResponse(events, media_type=EVENTS, headers=headers)
+        events = self._live.subscribe(path, query, request.state.is_authorised)
+        return StreamingResponse(events, media_type=EVENTS, headers=PAGE_HEADERS | UNBUFFERED)
 
     async def file(self, request: Request) -> Response:
         """Serve a static file. It holds no secrets, so it needs no login."""
@@ -159,9 +159,6 @@ class Dashboard:
         return page.parts if page and page.status == OK else {}
 
 
-_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
-
-
 def _path_and_query(request: Request) -> tuple[str, str]:
     """Return a request's path and query; reject cross-site and invalid requests."""
     # Not `request.url`, which a crafted Host header could alter.
@@ -179,15 +176,10 @@ def _path_and_query(request: Request) -> tuple[str, str]:
 
 
 def _not_found(path: str) -> RequestError:
-    return RequestError(NOT_FOUND, "not-found", f"there is no page {path[:128]!r}")
+    return not_found(f"there is no page {path[:128]!r}")
 
 
-def _files(folder: Path) -> Mapping[str, StaticFile]:
-    """Read a folder's files once, so that no request touches the disk."""
-    return {path.name: _file(path) for path in folder.iterdir() if path.is_file()}
-
-
-def _file(path: Path) -> StaticFile:
+def _read_static(path: Path) -> StaticFile:
     body = path.read_bytes()
     kind, _ = mimetypes.guess_type(path.name)
     digest = hashlib.sha256(body).hexdigest()

@@ -22,11 +22,11 @@ RECENT_EVENTS = 1000
 class DashboardService:
     """Serves the dashboard to operators on the API port, and to link holders."""
 
-    def __init__(self, desk: StateWriter, api: Api, info: ApiInfo) -> None:
+    def __init__(self, writer: StateWriter, api: Api, info: ApiInfo) -> None:
         """Add the dashboard's routes to the API."""
-        self._desk = desk
+        self._writer = writer
         self._info = info
-        self._dashboard = Dashboard(render_page, self._take_snapshot, api.poll, desk.clock)
+        self._dashboard = Dashboard(render_page, self._take_snapshot, api.poll, writer.clock)
         api.app.router.routes += self._dashboard.routes(api.require_session)
 
     async def serve_shared(self, settings: Settings, log: Callable[[str], None]) -> None:
@@ -34,19 +34,19 @@ class DashboardService:
         if not settings.dashboard:
             return
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
-        visitors = GuestApp(self._desk, self._dashboard, rate_limits, clock)
-        counters = self._desk.backlog.counters
-        await certificate.serve(visitors.app, settings, counters, log)
+        guests = GuestApp(self._writer, self._dashboard, rate_limits, clock)
+        counters = self._writer.backlog.counters
+        await certificate.serve(guests.app, settings, counters, log)
 
     async def _take_snapshot(self) -> DashboardSnapshot:
-        now = self._desk.clock()
+        now = self._writer.clock()
         extras = SnapshotExtras(
             version=self._info.version,
             url=self._info.url,
-            hubs=self._desk.hubs,
+            hubs=self._writer.hubs,
             zone=datetime.fromtimestamp(now, UTC).astimezone().tzinfo or UTC,
-            events=await self._desk.database.events(None, RECENT_EVENTS),
-            alerts=self._desk.alerts.alerts,
-            metrics=self._desk.history,
+            events=await self._writer.database.events(None, RECENT_EVENTS),
+            alerts=self._writer.alerts.alerts,
+            metrics=self._writer.history,
         )
-        return snapshot.take_snapshot(self._desk.state, extras, now)
+        return snapshot.take_snapshot(self._writer.state, extras, now)

@@ -6,20 +6,10 @@ one that an operator should look at first.
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Literal
+from typing import Literal, get_args
 
 Badge = Literal["down", "warning", "offline", "isolated", "new", "inactive", "busy", "wait", "ok"]
-WORST_FIRST: tuple[Badge, ...] = (
-    "down",
-    "warning",
-    "offline",
-    "isolated",
-    "new",
-    "inactive",
-    "busy",
-    "wait",
-    "ok",
-)
+WORST_FIRST: tuple[Badge, ...] = get_args(Badge)
 DEVICE_FILTER_LABELS: dict[Badge, str] = {
     "down": "down",
     "warning": "degraded",

@@ -1,11 +1,12 @@
 """One summary per device, in natural order (2 before 10)."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from msgspec import Struct
 
+from edge.api.nodes import ReplicaRow
 from edge.names import NodeName
 from edge.text_utils import join_some, pluralise
 from hub.api import rows
@@ -73,7 +74,9 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.state == "dead":
             return _failover_summary(self)
         if self.down_replicas:
-            return describe_failure(self.down_replicas[0])
+            first = self.down_replicas[0]
+            why = f": {first.row.reason}" if first.row.reason else ""
+            return f"{first.name} {describe_exits(first.row)}{why}"
         return STATE_REASONS.get(self.state, self.reason)
 
 
@@ -122,17 +125,19 @@ def short_name(name: str, site: str) -> str:
     return name.removeprefix(f"{site}-") or name
 
 
-def describe_failure(replica: ReplicaSummary) -> str:
-    """Describe why a replica is down."""
-    row = replica.row
-    ended = f" exited {format_times(row.restarts)}" if row.restarts else " is not running"
-    why = f": {row.reason}" if row.reason else ""
-    return f"{replica.name}{ended}{why}"
+def describe_exits(row: ReplicaRow) -> str:
+    """Return "exited N times", or "is not running" if the replica never restarted."""
+    if not row.restarts:
+        return "is not running"
+    return "exited once" if row.restarts == 1 else f"exited {row.restarts} times"
 
 
-def format_times(count: int) -> str:
-    """Return "once" or "N times"."""
-    return "once" if count == 1 else f"{count} times"
+def group_by_site(devices: Iterable[DeviceSummary]) -> list[tuple[str, list[DeviceSummary]]]:
+    """Return each site with its devices, in natural order."""
+    by_site: dict[str, list[DeviceSummary]] = {}
+    for device in devices:
+        by_site.setdefault(device.site, []).append(device)
+    return sorted(by_site.items(), key=lambda each: natural_sort_key(each[0]))
 
 
 def _summarise(
@@ -172,7 +177,7 @@ def _moved(
 def _failover_summary(device: DeviceSummary) -> str:
     """Describe what happened to the replicas of a dead device."""
     down = join_some(each.name for each in device.down_replicas)
-    parts = [f"{down} {_is(len(device.down_replicas))} down until it is back"] if down else []
+    parts = [f"{down} {is_or_are(len(device.down_replicas))} down until it is back"] if down else []
     if len(device.moved) == 1:
         (only,) = device.moved
         parts.append(f"{only.row.replica} moved to {only.row.node}")
@@ -181,5 +186,5 @@ def _failover_summary(device: DeviceSummary) -> str:
     return "; ".join(parts)
 
 
-def _is(count: int) -> str:
+def is_or_are(count: int) -> str:
     return "is" if count == 1 else "are"

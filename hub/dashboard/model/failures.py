@@ -54,35 +54,31 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
     newest: dict[str, DeviceFailure] = {}
     failures: list[DeviceFailure] = []
     for event in events:
-        loss, at = newest.get(event.peer), event.happened_at or event.at
+        failure, at = newest.get(event.peer), event.happened_at or event.at
         if event.kind == "dead" and event.peer:
-            if loss is None or loss.back_at or at - loss.at > SAME_FAILURE_WINDOW:
-                loss = newest[event.peer] = _new_failure(event, at)
-                failures.append(loss)
-            loss.reported_by.add(event.node)
-        elif loss is None:
+            if failure is None or failure.back_at or at - failure.at > SAME_FAILURE_WINDOW:
+                failure = newest[event.peer] = DeviceFailure(
+                    peer=event.peer,
+                    site=event.site,
+                    at=at - event.dead_after,
+                    dead_after=event.dead_after,
+                    reason=event.text,
+                )
+                failures.append(failure)
+            failure.reported_by.add(event.node)
+        elif failure is None:
             continue
         elif event.kind == "alive":
-            loss.back_at = loss.back_at or at
-        elif event.slot and event.node and at - loss.at <= TAKEOVER_WINDOW:
-            _record_move(loss, event)
+            failure.back_at = failure.back_at or at
+        elif event.slot and event.node and at - failure.at <= TAKEOVER_WINDOW:
+            _record_move(failure, event)
     return tuple(reversed(failures))
 
 
-def _new_failure(event: Event, at: float) -> DeviceFailure:
-    return DeviceFailure(
-        peer=event.peer,
-        site=event.site,
-        at=at - event.dead_after,
-        dead_after=event.dead_after,
-        reason=event.text,
-    )
-
-
-def _record_move(loss: DeviceFailure, event: Event) -> None:
+def _record_move(failure: DeviceFailure, event: Event) -> None:
     """Record a takeover; a later one replaces an attempt by another device."""
     if event.kind in {"takeover", "served"}:
-        loss.moves[event.slot] = ReplicaTakeover(
+        failure.moves[event.slot] = ReplicaTakeover(
             slot=event.slot,
             node=event.node,
             term=event.term,

@@ -70,15 +70,13 @@ def summarise_jobs(
     for each in replicas if places else ():
         if each.workload in places:
             places[each.workload].append(_on_device(each))
-    return tuple(
-        line for _, each in sorted(deployments.items()) for line in _summaries(each, places)
-    )
+    return tuple(job for _, each in sorted(deployments.items()) for job in _summaries(each, places))
 
 
-def workflows(lines: Iterable[JobSummary]) -> list[list[JobSummary]]:
+def workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
     """Group the jobs of one deployment into workflows of two or more steps."""
     by_first: dict[str, list[JobSummary]] = {}
-    for job in lines:
+    for job in jobs:
         by_first.setdefault(job.first, []).append(job)
     return [steps for steps in by_first.values() if len(steps) > 1]
 

@@ -12,15 +12,6 @@ from msgspec import Struct
 from edge.api.nodes import ReplicaRow
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
 
-HEALTHIEST_FIRST: tuple[Badge, ...] = (
-    "ok",
-    "busy",
-    "isolated",
-    "offline",
-    "wait",
-    "inactive",
-    "down",
-)
 REPLICA_LABELS: dict[Badge, str] = {
     "ok": "healthy",
     "busy": "in transition",
@@ -30,6 +21,8 @@ REPLICA_LABELS: dict[Badge, str] = {
     "inactive": "inactive",
     "down": "down",
 }
+"""Replica badge → label, healthiest first."""
+HEALTHIEST_FIRST = tuple(REPLICA_LABELS)
 
 
 class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):

@@ -13,14 +13,13 @@ from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubRow
 from edge.api.nodes import VoucherRow
 from hub.api import rollout_rows, rows
-from hub.dashboard.model import deployments, failures, jobs, replicas
-from hub.dashboard.model import devices as lines
+from hub.dashboard.model import deployments, devices, failures, jobs, replicas
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
-from hub.fleet import devices
+from hub.fleet.devices import presence_known_at
 from hub.keys import enrolment
 from hub.store.state import HubState
 from hub.telemetry.history import MetricsHistory
@@ -80,16 +79,16 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
 def take_snapshot(state: HubState, extras: SnapshotExtras, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_snapshot(state, now)
-    states = lines.device_states(view.fleet)
+    states = devices.device_states(view.fleet)
     slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
         taken_at=now,
         extras=extras,
-        known_at=devices.presence_known_at(state.ledger, state.signals),
+        known_at=presence_known_at(state.ledger, state.signals),
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
-        devices=lines.summarise_devices(view.fleet, states, slots),
+        devices=devices.summarise_devices(view.fleet, states, slots),
         replicas=slots,
         deployments=deployments.summarise_deployments(
             state.ledger.deployments, slots.values(), state.rollout_states

@@ -71,19 +71,20 @@ def build_page(
     if row is None:
         return None
     fleet = snapshot.rollouts.fleet
-    newest, lineage = fleet.ledger.deployments[name], fleet.cache.history
+    newest, history = fleet.ledger.deployments[name], fleet.cache.history
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE
     is_staged = bool(newest.rollout and newest.fallback)
-    revisions = rollout_rows.revision_rows(lineage, name)
+    revisions = rollout_rows.revision_rows(history, name)
     before = newest.fallback or max(
         (each.version for each in revisions if each.version < newest.version), default=0
     )
     replicas = [e for e in snapshot.replicas.values() if e.row.deployment == name]
     pending = sorted(_pending_replicas(row, replicas), key=lambda e: WORST_FIRST.index(e.badge))
-    lines = [each for each in snapshot.jobs if each.deployment == name]
-    placed = [(line, place) for line in lines for place in line.places]
+    own_jobs = [each for each in snapshot.jobs if each.deployment == name]
+    placed = [(job, place) for job in own_jobs for place in job.places]
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
         placed.sort(key=lambda each: WORST_FIRST.index(each[1].badge))
+    changes = differences.diff_rows(history.deployment(name, before), newest) if before else ()
     return DeploymentPage(
         row=row,
         title=_title(row, replicas, clock, is_staged=is_staged),
@@ -91,17 +92,15 @@ def build_page(
         tab=f"wave {row.wave} of {row.waves}" if row.phase == "rolling" else row.phase,
         waves=waves.rollout_waves(row, limits) if is_staged else (),
         limits=tuple(_limits(row, clock)) if is_staged else (),
-        workflows=jobs.workflows(lines),
+        workflows=jobs.workflows(own_jobs),
         jobs=placed[:PAGE_SIZE],
         more_jobs=len(placed[PAGE_SIZE:]),
         pending=pending[:PAGE_SIZE],
         more_pending=len(pending[PAGE_SIZE:]),
-        differences=differences.diff_rows(lineage.deployment(name, before), newest)
-        if before
-        else (),
+        differences=changes,
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
-        revisions=tuple(_versions(row, revisions)),
+        revisions=tuple(_labelled_revisions(row, revisions)),
     )
 
 
@@ -154,21 +153,14 @@ def _pending_replicas(
         if unit and not is_over and unit.wave <= row.wave and not unit.proved:
             badge = waves.badge(row, unit)
             labels = {"down": "failed", "offline": "offline", "busy": "updating"}
-            yield PendingReplica(
-                slot=replica.name,
-                node=replica.row.node,
-                badge=badge,
-                state=labels.get(badge, "waiting"),
-                text=_progress_text(row, unit),
-            )
+            state, text = labels.get(badge, "waiting"), _progress_text(row, unit)
         elif replica.badge != "ok":
-            yield PendingReplica(
-                slot=replica.name,
-                node=replica.row.node,
-                badge=replica.badge,
-                state=replica.state,
-                text=replica.row.reason,
-            )
+            badge, state, text = replica.badge, replica.state, replica.row.reason
+        else:
+            continue
+        yield PendingReplica(
+            slot=replica.name, node=replica.row.node, badge=badge, state=state, text=text
+        )
 
 
 def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
@@ -184,38 +176,26 @@ def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
 def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
     """Yield the rollout commands that apply now, each with its effect."""
     updated, left = waves.update_counts(row)
-    new, old, command = row.version, row.fallback, "edgectl rollout {} " + row.name
+    new, old = row.version, row.fallback
+
+    def action(name: str, hint: str, text: str) -> SuggestedAction:
+        return SuggestedAction(name, hint, text, f"edgectl rollout {name.lower()} {row.name}")
+
     if row.phase in {"rolling", "waiting"}:
-        text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old}"
-        yield SuggestedAction(
-            name="Pause",
-            hint="start no more updates",
-            text=f"Started updates finish. {text} until you resume.",
-            command=command.format("pause"),
-        )
+        text = f"{_replicas_verb(left, 'stays', 'stay')} on revision {old} until you resume."
+        yield action("Pause", "start no more updates", f"Started updates finish. {text}")
     if row.phase == "paused":
         text = f"{_replicas_verb(left, 'gets', 'get')} revision {new} as planned."
-        hint = "continue the rollout"
-        yield SuggestedAction(name="Resume", hint=hint, text=text, command=command.format("resume"))
+        yield action("Resume", "continue the rollout", text)
     if row.phase in ACTIVE_PHASES and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
         text = f"Starts wave {row.wave + 1} now: {following} more update without waiting."
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
-        yield SuggestedAction(
-            name="Promote",
-            hint=f"do not wait for wave {row.wave}",
-            text=text,
-            command=command.format("promote"),
-        )
+        yield action("Promote", f"do not wait for wave {row.wave}", text)
     if row.phase in ACTIVE_PHASES:
         text = f"{_replicas_verb(updated, 'rolls', 'roll')} back to revision {old}."
-        yield SuggestedAction(
-            name="Abort",
-            hint=f"roll back to revision {old}",
-            text=f"{text} This cannot be undone.",
-            command=command.format("abort"),
-        )
+        yield action("Abort", f"roll back to revision {old}", f"{text} This cannot be undone.")
 
 
 def _replicas_verb(count: int, one: str, many: str) -> str:
@@ -223,7 +203,7 @@ def _replicas_verb(count: int, one: str, many: str) -> str:
     return f"{pluralise(count, 'replica')} {one if count == 1 else many}"
 
 
-def _versions(
+def _labelled_revisions(
     row: RolloutRow, revisions: Sequence[Revision]
 ) -> Iterator[tuple[Revision, Badge | None, str]]:
     """Yield the stored revisions with badge and label, newest first."""

@@ -7,10 +7,10 @@ from msgspec import Struct
 from edge.api.nodes import VoucherRow
 from edge.names import NodeName
 from edge.text_utils import join_some, pluralise
+from hub.dashboard.model.devices import group_by_site
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.node import format_fingerprint
-from hub.dashboard.parts.attention import group_by_site
 from hub.dashboard.parts.times import TimeFormatter
 
 WAITING_MAX = 100

@@ -1,15 +1,16 @@
 """The events page: related events are grouped into one expandable line."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from msgspec import Struct
 
 from edge.api.hub import Event
+from edge.units import DAY
 from hub.dashboard.model.badges import Badge, worst
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 from hub.dashboard.parts import event_log
-from hub.dashboard.parts.times import DAY, TimeFormatter
+from hub.dashboard.parts.times import TimeFormatter
 
 GROUP_GAP = 60.0
 """Maximum seconds between two events of one group."""
@@ -45,8 +46,9 @@ class EventGroup(Struct, frozen=True, kw_only=True):
     @property
     def where(self) -> str:
         """Return the site or subject that the events concern."""
-        is_loss = self.first.kind == "dead" and self.first.site
-        return self.first.site if is_loss else self.first.subject
+        return (
+            self.first.site if self.first.kind == "dead" and self.first.site else self.first.subject
+        )
 
 
 class EventDay(Struct, frozen=True, kw_only=True):
@@ -61,14 +63,12 @@ class EventsPage(Struct, frozen=True, kw_only=True):
     """The data of the events page."""
 
     days: Sequence[EventDay]
-    kinds: Sequence[tuple[Badge, str, bool]]
     newest: int
     """The ID of the newest event."""
     new: int
     """Number of events since the page was rendered."""
     before: int
     """The cursor for older events, or 0 if there are none."""
-    text: str
 
 
 def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatter) -> EventsPage:
@@ -77,19 +77,16 @@ def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatt
     until = [each for each in matching if not filters.before or each.id < filters.before]
     grouped = list(groups(until))
     shown = grouped[:PAGE_SIZE]
-    days = (
-        EventDay(name=_day(date, clock), date=clock.long_date(date), groups=tuple(of_day))
-        for date, of_day in _by_day(shown, clock)
-    )
+    days = []
+    for _, same_day in groupby(shown, key=lambda each: clock.short_date(each.first.at)):
+        of_day = tuple(same_day)
+        at = of_day[0].first.at
+        days.append(EventDay(name=_day(at, clock), date=clock.long_date(at), groups=of_day))
     return EventsPage(
-        days=tuple(days),
-        kinds=tuple(
-            (badge, text, badge in filters.badges) for badge, text in FILTER_LABELS.items()
-        ),
+        days=days,
         newest=events[-1].id if events else 0,
         new=0 if filters.after is None else sum(each.id > filters.after for each in matching),
         before=shown[-1].first.id if len(grouped) > len(shown) else 0,
-        text=filters.text,
     )
 
 
@@ -105,8 +102,7 @@ def groups(events: Sequence[Event]) -> Iterator[EventGroup]:
             ordered.append(group)
         group.append(event)
     for group in reversed(ordered):
-        badges = [event_log.badge(event) for event in group]
-        yield EventGroup(events=group, badge=worst(badges))
+        yield EventGroup(events=group, badge=worst(map(event_log.badge, group)))
 
 
 def _topic(event: Event) -> str:
@@ -118,14 +114,6 @@ def _topic(event: Event) -> str:
 def _matches(event: Event, filters: PageFilters) -> bool:
     text = f"{event.subject} {event.kind} {event.text}".lower()
     return not filters.is_filtered or filters.matches(text, event_log.badge(event))
-
-
-def _by_day(
-    grouped: Iterable[EventGroup], clock: TimeFormatter
-) -> Iterator[tuple[float, list[EventGroup]]]:
-    for _, same_day in groupby(grouped, key=lambda each: clock.short_date(each.first.at)):
-        of_day = list(same_day)
-        yield of_day[0].first.at, of_day
 
 
 def _day(at: float, clock: TimeFormatter) -> str:

@@ -15,6 +15,8 @@ PAGE_SIZE = 100
 """Rows of a list on one page."""
 TEXT_MAX, WORDS_MAX, FIELDS_MAX = 200, 8, 32
 NUMBER = re.compile(r"0|[1-9][0-9]{0,14}")
+OLD_BADGE_NAMES = {"look": "warning", "silent": "offline", "alone": "isolated", "rest": "inactive"}
+"""Values of ``state`` in earlier releases, which bookmarks may still have → their badge."""
 
 Row = TypeVar("Row")
 
@@ -93,7 +95,7 @@ def parse(query: str) -> PageFilters:
         return PageFilters()
     return PageFilters(
         text=fields.get("q", [""])[-1][:TEXT_MAX].strip(),
-        badges=tuple(dict.fromkeys(fields.get("state", []))),
+        badges=tuple(dict.fromkeys(OLD_BADGE_NAMES.get(e, e) for e in fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge.text_utils import pluralise
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS, WORST_FIRST, Badge, count_badges
 from hub.dashboard.model.deployments import DeploymentSummary
-from hub.dashboard.model.devices import DeviceSummary, natural_sort_key
+from hub.dashboard.model.devices import DeviceSummary, group_by_site
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
@@ -53,14 +53,6 @@ class SiteTile(Struct, frozen=True, kw_only=True):
         return len(self.badges) >= WIDE_TILE_DEVICES or not self.badges
 
 
-class StateFilter(Struct, frozen=True, kw_only=True):
-    """A device state that the user can filter by."""
-
-    badge: str
-    text: str
-    is_on: bool
-
-
 class FleetPage(Struct, frozen=True, kw_only=True):
     """The data of the overview page."""
 
@@ -70,8 +62,8 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     recoveries: Sequence[AutoRecovery]
     count_text: str
     """The number of sites and devices, or of the matching sites."""
-    facets: Sequence[StateFilter]
-    filters: PageFilters
+    facets: Mapping[Badge, str]
+    """The badges to filter by, each with its label and number of devices."""
     tiles: Sequence[SiteTile]
     more_sites: int
     """Number of sites that are not shown."""
@@ -80,11 +72,6 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     jobs: Sequence[JobSummary]
     more_jobs: int
     deployments: Sequence[DeploymentSummary]
-
-    @property
-    def is_empty(self) -> bool:
-        """Return whether no device has ever joined."""
-        return not (self.tiles or self.more_sites or self.filters.is_filtered)
 
 
 def build_page(
@@ -103,16 +90,15 @@ def build_page(
         drawn = [each for each in tiles if each.badge != "ok" or filters.is_filtered]
     items = attention.merge_alerts(attention.find_problems(snapshot), snapshot)
     site_count = len({each.site for each in devices})
+    all_sites = pluralise(site_count, "site")
+    count_text = f"{all_sites}, {pluralise(len(devices), 'device')}"
     return FleetPage(
         headline=headline.fleet_headline(snapshot),
         attention=items[:ATTENTION_MAX],
         more_attention=len(items[ATTENTION_MAX:]),
         recoveries=recoveries.todays_recoveries(snapshot.failures, snapshot.extras.events, clock),
-        count_text=f"{len(sites)} of {pluralise(site_count, 'site')}"
-        if filters.is_filtered
-        else f"{pluralise(site_count, 'site')}, {pluralise(len(devices), 'device')}",
+        count_text=f"{len(sites)} of {all_sites}" if filters.is_filtered else count_text,
         facets=_facets(devices, filters),
-        filters=filters,
         tiles=drawn[:SITES_MAX],
         more_sites=len(tiles) - len(drawn[:SITES_MAX]),
         rows=filters.page_slice(sorted(matching, key=lambda e: WORST_FIRST.index(e.badge))),
@@ -128,7 +114,7 @@ def site_tiles(devices: Iterable[DeviceSummary], maintenance: Collection[str]) -
 
     Sites under maintenance are not highlighted.
     """
-    tiles = (_tile(site, members) for site, members in _sites(devices))
+    tiles = (_tile(site, members) for site, members in group_by_site(devices))
     return [_under_maintenance(each) if each.name in maintenance else each for each in tiles]
 
 
@@ -145,13 +131,6 @@ def _under_maintenance(tile: SiteTile) -> SiteTile:
         badges=badges,
         counts={badge: n for badge, n in {**counts, "ok": online}.items() if n},
     )
-
-
-def _sites(devices: Iterable[DeviceSummary]) -> list[tuple[str, list[DeviceSummary]]]:
-    by_site: dict[str, list[DeviceSummary]] = {}
-    for device in devices:
-        by_site.setdefault(device.site, []).append(device)
-    return sorted(by_site.items(), key=lambda device: natural_sort_key(device[0]))
 
 
 def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
@@ -172,12 +151,10 @@ def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
     )
 
 
-def _facets(devices: Iterable[DeviceSummary], filters: PageFilters) -> list[StateFilter]:
+def _facets(devices: Iterable[DeviceSummary], filters: PageFilters) -> dict[Badge, str]:
     counts = count_badges(each.badge for each in devices)
-    return [
-        StateFilter(
-            badge=badge, text=f"{label} {counts.get(badge, 0)}", is_on=badge in filters.badges
-        )
+    return {
+        badge: f"{label} {counts.get(badge, 0)}"
         for badge, label in DEVICE_FILTER_LABELS.items()
         if badge in counts or badge in filters.badges
-    ]
+    }

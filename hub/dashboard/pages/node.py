@@ -8,19 +8,19 @@ from edge.api.nodes import NodeRow
 from edge.model import Facts
 from edge.names import NodeName
 from edge.text_utils import join_some, pluralise
+from edge.units import GIB
 from hub.api import rows
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import DeviceSummary, as_sentence, short_name
-from hub.dashboard.model.replicas import ReplicaSummary
+from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, short_name
+from hub.dashboard.model.replicas import REPLICA_LABELS, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts import attention, charts, event_log
 from hub.dashboard.parts.attention import AttentionItem, SuggestedAction
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.event_log import DeviceLogEntry
-from hub.dashboard.parts.recoveries import format_seconds as format_downtime
+from hub.dashboard.parts.recoveries import format_seconds
 from hub.dashboard.parts.times import TimeFormatter
 
-GIB = 1024**3
 EVENTS_MAX = 8
 TITLES = {
     "ready": "is online",
@@ -55,7 +55,7 @@ class DeviceReplica(Struct, frozen=True, kw_only=True):
 class NodePage(Struct, frozen=True, kw_only=True):
     """The data of the device page."""
 
-    line: DeviceSummary
+    device: DeviceSummary
     title: str
     text: Sequence[tuple[Badge, str]]
     """Replica counts by state; the first is shown with its badge."""
@@ -80,7 +80,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
     row = rows.node_row(view, view.statuses[NodeName(name)])
     drawn = charts.device_charts(snapshot.extras.metrics, name, clock.now)
     return NodePage(
-        line=device,
+        device=device,
         title=f"{name} {TITLES.get(device.state, f'is {device.state}')}.",
         text=tuple(_replica_counts(device)),
         reason=as_sentence(device.reason),
@@ -102,20 +102,16 @@ def format_fingerprint(device: str) -> str:
 
 def _replica_counts(device: DeviceSummary) -> Iterator[tuple[Badge, str]]:
     """Yield the number of replicas in each state, worst first."""
-    labels = {"down": "down", "ok": "healthy"}
-    badges = count_badges(each.badge for each in device.replicas)
-    for badge, count in badges.items():
-        state = labels.get(badge) or next(e.state for e in device.replicas if e.badge == badge)
-        verb = "is" if count == 1 else "are"
-        yield badge, f"{pluralise(count, 'replica')} {verb} {state}"
+    for badge, count in count_badges(each.badge for each in device.replicas).items():
+        yield badge, f"{pluralise(count, 'replica')} {is_or_are(count)} {REPLICA_LABELS[badge]}"
     if device.moved:
         yield "ok", f"{len(device.moved)} moved to neighbours"
 
 
 def _downtimes(snapshot: DashboardSnapshot, device: DeviceSummary) -> Mapping[str, float]:
     """Return each moved slot's downtime, as reported by its new device."""
-    loss = next((each for each in snapshot.failures if each.peer == device.name), None)
-    moves = loss.moves.values() if loss and device.state == "dead" else ()
+    failure = next((each for each in snapshot.failures if each.peer == device.name), None)
+    moves = failure.moves.values() if failure and device.state == "dead" else ()
     return {each.slot: each.served_after for each in moves if each.served_after}
 
 
@@ -128,51 +124,40 @@ def _replicas(
         is_down = replica.badge == "down" and device.state == "dead"
         bound = ": it is bound to this device" if replica.is_bound else ""
         where = f"nowhere{bound}" if is_down else "here"
+        downtime = format_seconds(downtimes[row.slot]) if row.slot in downtimes else ""
         yield DeviceReplica(
             replica=replica,
             node="" if is_here else row.node,
             where=where if is_here else short_name(row.node, device.site),
             logs=f"edgectl logs {replica.workload}",
-            downtime=clock.age(device.since)
-            if is_down
-            else format_downtime(downtimes[row.slot])
-            if row.slot in downtimes
-            else "",
+            downtime=clock.age(device.since) if is_down else downtime,
         )
 
 
 def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
     """Yield the actions that apply now, the most likely first."""
-    name = device.name
+
+    def action(name: str, hint: str, text: str = "") -> SuggestedAction:
+        return SuggestedAction(name, hint, text, f"edgectl node {name.lower()} {device.name}")
+
     if device.state == "revoked":
         return
     if device.state == "pending":
         text = "Compare its fingerprint with the one on its own screen first."
-        command = f"edgectl node approve {name}"
-        yield SuggestedAction(
-            name="Approve", hint="let it run replicas", text=text, command=command
-        )
+        yield action("Approve", "let it run replicas", text)
     if device.state in {"dead", "offline"}:
         text = "When it is back, moved replicas stay where they have run longest."
-        hint = "power, network cable, its screen"
-        yield SuggestedAction(name="Check", hint=hint, text=text)
+        yield SuggestedAction("Check", "power, network cable, its screen", text)
     if row.scheduling != "active":
-        command = f"edgectl node uncordon {name}"
-        yield SuggestedAction(name="Uncordon", hint="allow new replicas", command=command)
+        yield action("Uncordon", "allow new replicas")
     elif device.state != "pending":
-        hint = "schedule no new replicas"
-        command = f"edgectl node cordon {name}"
-        yield SuggestedAction(name="Cordon", hint=hint, command=command)
+        yield action("Cordon", "schedule no new replicas")
     if row.reporting and row.scheduling != "drained" and device.replicas:
-        moving = sum(not each.is_bound for each in device.replicas)
-        text = f"{pluralise(moving, 'replica')} can move; the others stop."
-        command = f"edgectl node drain {name}"
-        yield SuggestedAction(name="Drain", hint="before repairs", text=text, command=command)
-    sealed = pluralise(len(row.sealed), "secret")
-    them = f" Rotate the {sealed} that it can read." if row.sealed else ""
-    text = f"The fleet stops trusting it.{them}"
-    command = f"edgectl node revoke {name}"
-    yield SuggestedAction(name="Revoke", hint="it is gone for good", text=text, command=command)
+        movable = pluralise(sum(not each.is_bound for each in device.replicas), "replica")
+        yield action("Drain", "before repairs", f"{movable} can move; the others stop.")
+    secrets = pluralise(len(row.sealed), "secret")
+    advice = f" Rotate the {secrets} that it can read." if row.sealed else ""
+    yield action("Revoke", "it is gone for good", f"The fleet stops trusting it.{advice}")
 
 
 def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:

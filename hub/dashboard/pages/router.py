@@ -4,7 +4,6 @@ It is pure: the same snapshot and time give the same page.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -25,19 +24,7 @@ WALL_ROLLOUTS_MAX = 3
 """Rollouts that fit on the wall display."""
 UNKNOWN_NAME_MAX = 80
 """Characters of an unknown name that the "not found" page shows."""
-LAYOUT_DEFAULTS: Mapping[str, Any] = {
-    "badge_labels": {**DEVICE_FILTER_LABELS, **REPLICA_LABELS},
-    "fleet": "",
-    "version": "",
-    "hubs": (),
-    "host": "",
-    "here": "",
-    "menu": (),
-    "notices": (),
-    "stream": "",
-    "is_wall": False,
-}
-"""Default values for the layout template."""
+BADGE_LABELS = {**DEVICE_FILTER_LABELS, **REPLICA_LABELS}
 
 
 class MenuEntry(Struct, frozen=True, kw_only=True):
@@ -55,7 +42,6 @@ class PageRequest(Struct, frozen=True, kw_only=True):
     filters: PageFilters
     clock: TimeFormatter
     path: str
-    query: str
 
 
 def render_page(
@@ -65,13 +51,8 @@ def render_page(
 
     ``query`` is the part of the URL after the ``?``.
     """
-    request = PageRequest(
-        snapshot=snapshot,
-        filters=filters.parse(query),
-        clock=TimeFormatter(now=now, zone=snapshot.extras.zone),
-        path=path,
-        query=query,
-    )
+    clock = TimeFormatter(now=now, zone=snapshot.extras.zone)
+    request = PageRequest(snapshot=snapshot, filters=filters.parse(query), clock=clock, path=path)
     kind, _, name = path.removeprefix("/").partition("/")
     page = PAGES.get(kind if name else path)
     return page(request, name) if page else None
@@ -87,7 +68,7 @@ def _node(request: PageRequest, name: str) -> RenderedPage:
     page = node.build_page(request.snapshot, name, request.clock)
     if page is None:
         return _missing(request, name, request.snapshot.devices, "nodes")
-    title = f"{page.line.state} · {name}"
+    title = f"{page.device.state} · {name}"
     return _in_layout(request, "node.html", "Fleet", title=title, page=page)
 
 
@@ -114,7 +95,8 @@ def _events(request: PageRequest, _name: str) -> RenderedPage:
     page = events.build_page(recent, request.filters, request.clock)
     title = f"Events · {request.snapshot.fleet}"
     stream = f"{LIVE_PREFIX}/events{request.filters.query_after(page.newest)}"
-    return _in_layout(request, "events.html", "Events", title=title, page=page, stream=stream)
+    values = {"title": title, "page": page, "stream": stream, "kinds": events.FILTER_LABELS}
+    return _in_layout(request, "events.html", "Events", **values)
 
 
 def _enrol(request: PageRequest, _name: str) -> RenderedPage:
@@ -126,15 +108,8 @@ def _enrol(request: PageRequest, _name: str) -> RenderedPage:
 def _wall(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
     changing = [e for e in request.snapshot.deployments if e.badge != "ok"][:WALL_ROLLOUTS_MAX]
-    return _in_layout(
-        request,
-        "wall.html",
-        "Wall",
-        title=f"Wall · {request.snapshot.fleet}",
-        page=page,
-        changing=changing,
-        is_wall=True,
-    )
+    values = {"title": f"Wall · {request.snapshot.fleet}", "page": page, "changing": changing}
+    return _in_layout(request, "wall.html", "Wall", is_wall=True, **values)
 
 
 def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -> RenderedPage:
@@ -142,15 +117,15 @@ def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -
     name = one_line(name, at_most=UNKNOWN_NAME_MAX)
     suggestion = closest_match(name, known)
     values = {"name": name, "suggestion": suggestion, "kind": kind, "title": f"{name} not found"}
-    return _in_layout(request, "not_found.html", "", status=NOT_FOUND, stream="", **values)
+    return _in_layout(request, "not_found.html", "", stream="", **values)
 
 
-def _in_layout(
-    request: PageRequest, template: str, here: str, *, status: int = OK, **values: object
-) -> RenderedPage:
+def _in_layout(request: PageRequest, template: str, here: str, **values: object) -> RenderedPage:
+    """Render a template; ``here`` is the page's menu entry, or "" for the "not found" page."""
     snapshot = request.snapshot
     layout = {
-        **LAYOUT_DEFAULTS,
+        "badge_labels": BADGE_LABELS,
+        "is_wall": False,
         "fleet": snapshot.fleet,
         "hubs": snapshot.extras.hubs,
         "version": snapshot.extras.version,
@@ -163,17 +138,16 @@ def _in_layout(
         "notices": headline.notices(snapshot, request.clock.now),
         "stream": f"{LIVE_PREFIX}{request.path}{request.filters.query_string()}",
     }
-    return render(template, {**layout, **values}, status)
+    return render(template, {**layout, **values}, OK if here else NOT_FOUND)
 
 
 def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
     """Return the menu; "Rollouts" links to the newest deployment."""
     newest = max(snapshot.deployments, key=lambda each: each.issued_at, default=None)
+    rollouts = f"/deployments/{newest.name}" if newest else "/#deployments"
     return (
         MenuEntry(name="Fleet", href="/"),
-        MenuEntry(
-            name="Rollouts", href=f"/deployments/{newest.name}" if newest else "/#deployments"
-        ),
+        MenuEntry(name="Rollouts", href=rollouts),
         MenuEntry(name="Events", href="/events"),
         MenuEntry(name="New devices", href="/enrol", count=len(snapshot.pending_devices)),
         MenuEntry(name="Wall", href="/wall"),

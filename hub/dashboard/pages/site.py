@@ -6,9 +6,10 @@ from msgspec import Struct
 
 from edge.names import NodeName, Slot
 from edge.text_utils import join_some, pluralise
+from edge.units import DAY
 from hub.api.takeover_reasons import TakeoverCandidates, TakeoverInput
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
@@ -17,7 +18,6 @@ from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.mesh import MeshDiagram
 from hub.dashboard.parts.services import SiteService, SiteTunnel
 from hub.dashboard.parts.timeline import FailoverTimeline
-from hub.dashboard.parts.times import DAY
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
@@ -83,18 +83,18 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
 
 def _current_failure(snapshot: DashboardSnapshot, site: str) -> DeviceFailure | None:
     """Return a site's newest device failure, if that device is still dead."""
-    loss = next((each for each in snapshot.failures if each.site == site), None)
-    line = snapshot.devices.get(loss.peer) if loss else None
-    return loss if line and line.state == "dead" else None
+    failure = next((each for each in snapshot.failures if each.site == site), None)
+    device = snapshot.devices.get(failure.peer) if failure else None
+    return failure if device and device.state == "dead" else None
 
 
 def _timeline(snapshot: DashboardSnapshot, site: str) -> FailoverTimeline | None:
     """Return the timeline of a site's newest device failure."""
-    for loss in snapshot.failures:
-        if loss.site == site and snapshot.taken_at - loss.at < DAY:
-            line = snapshot.devices.get(loss.peer)
-            bound = [e.row.workload for e in line.replicas if e.is_bound] if line else []
-            if drawn := timeline.build_timeline(loss, bound):
+    for failure in snapshot.failures:
+        if failure.site == site and snapshot.taken_at - failure.at < DAY:
+            device = snapshot.devices.get(failure.peer)
+            bound = [e.row.workload for e in device.replicas if e.is_bound] if device else []
+            if drawn := timeline.build_timeline(failure, bound):
                 return drawn
     return None
 
@@ -180,8 +180,6 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
         return ""
     needed, total = len(document.voters) // 2 + 1, len(document.voters)
     present = [online[each] for each in document.voters if each in online]
-    verb = "is" if len(present) == 1 else "are"
-    return (
-        f"Strict failover needs {needed} of {pluralise(total, 'voter')}. "
-        f"{len(present)} {verb} online{f': {join_some(present)}' if present else ''}."
-    )
+    names = f": {join_some(present)}" if present else ""
+    quorum = f"Strict failover needs {needed} of {pluralise(total, 'voter')}."
+    return f"{quorum} {len(present)} {is_or_are(len(present))} online{names}."

@@ -8,7 +8,6 @@ left out.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import groupby
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,7 +15,13 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from edge.text_utils import join_some, pluralise
 from hub.dashboard.model.badges import WORST_FIRST, Badge
-from hub.dashboard.model.devices import DeviceSummary, as_sentence, format_times, natural_sort_key
+from hub.dashboard.model.devices import (
+    DeviceSummary,
+    as_sentence,
+    describe_exits,
+    group_by_site,
+    is_or_are,
+)
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import TimeFormatter
@@ -67,22 +72,18 @@ def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
 
 def sort_items(items: Iterable[AttentionItem]) -> tuple[AttentionItem, ...]:
     """Sort items worst first, then newest first."""
-    return tuple(sorted(items, key=lambda each: (_rank(each), -each.at, each.title)))
-
-
-def _rank(item: AttentionItem) -> int:
-    return WORST_FIRST.index(item.badge)
+    return tuple(sorted(items, key=lambda e: (WORST_FIRST.index(e.badge), -e.at, e.title)))
 
 
 def _names(devices: Iterable[DeviceSummary]) -> frozenset[str]:
     return frozenset(each.name for each in devices)
 
 
-def group_by_site(devices: Iterable[DeviceSummary]) -> Iterator[tuple[str, list[DeviceSummary]]]:
-    """Yield each site with its devices, in natural order."""
-    in_order = sorted(devices, key=lambda each: natural_sort_key(each.site))
-    for site, members in groupby(in_order, key=lambda each: each.site):
-        yield site, list(members)
+def _subject_and_link(site: str, group: Sequence[DeviceSummary]) -> tuple[str, str]:
+    """Return the name and the page of one device, or of several devices at a site."""
+    if len(group) == 1:
+        return group[0].name, f"/nodes/{group[0].name}"
+    return f"{len(group)} devices of {site}", f"/sites/{site}"
 
 
 def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
@@ -90,24 +91,24 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     for site, group in group_by_site(dead):
         down = [each.name for device in group for each in device.down_replicas]
         moved = sum(len(device.moved) for device in group)
-        is_one = len(group) == 1
-        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
-        back = "it is back" if is_one else "they are back"
-        has_moved = f"{pluralise(moved, 'replica')} moved"
-        named = f"{join_some(dict.fromkeys(down))} {'is' if len(down) == 1 else 'are'} down"
-        also = f", {has_moved} to neighbours" if moved else ""
-        covered = "a neighbour took over" if moved else "it had nothing to run"
+        subject, href = _subject_and_link(site, group)
+        if down:
+            back = "it is back" if len(group) == 1 else "they are back"
+            outage = f"{join_some(dict.fromkeys(down))} {is_or_are(len(down))} down"
+            also = f", {pluralise(moved, 'replica')} moved" if moved else ""
+            where = " to neighbours" if moved else ""
+            text = f"{outage} until {back}{also}{where}. Check its power and network."
+            brief = f"{outage}{also}."
+        else:
+            covered = "a neighbour took over" if moved else "it had nothing to run"
+            text, brief = f"No service is down: {covered}.", as_sentence(covered)
         yield AttentionItem(
             badge="down" if down else "warning",
-            title=f"{subject} {'is' if is_one else 'are'} dead",
-            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            title=f"{subject} {is_or_are(len(group))} dead",
+            href=href,
             at=max(each.since for each in group),
-            text=f"{named} until {back}{also}. Check its power and network."
-            if down
-            else f"No service is down: {covered}.",
-            brief=f"{named}{f', {has_moved}' if moved else ''}."
-            if down
-            else f"{covered[:1].upper()}{covered[1:]}.",
+            text=text,
+            brief=brief,
             devices=_names(group),
         )
 
@@ -124,8 +125,7 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_one, row = len(failures) == 1, first.row
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
-        ended = f"exited {format_times(row.restarts)}" if row.restarts else "is not running"
-        ended = "failed" if row.job else ended
+        ended = "failed" if row.job else describe_exits(row)
         why = f": {row.reason}" if row.reason else ""
         named = device.short_name if is_one_site else device.name
         yield AttentionItem(
@@ -163,8 +163,7 @@ def _degraded(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     """Yield devices that are not ready or have raised an alarm."""
     for device in devices:
         if device.badge == "warning" and device.state != "dead":
-            is_idle = device.state == "not ready"
-            problem = "is not ready" if is_idle else "raised an alarm"
+            problem = "is not ready" if device.state == "not ready" else "raised an alarm"
             yield AttentionItem(
                 badge="warning",
                 title=f"{device.name} {problem}",
@@ -181,19 +180,18 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     for site, group in group_by_site(offline):
         times = [each.since for each in group]
         at_once = " at once" if max(times) - min(times) < SIMULTANEOUS_WITHIN else ""
+        subject, href = _subject_and_link(site, group)
+        title = f"{subject} {is_or_are(len(group))} offline"
         if len(group) == 1:
-            title, href = f"{group[0].name} is offline", f"/nodes/{group[0].name}"
             text = brief = OFFLINE_TEXT
         elif len(group) == sizes[site]:
-            title, href = f"{site} is offline", f"/sites/{site}"
+            title = f"{site} is offline"
             text = (
                 f"All {len(group)} devices went offline{at_once}: most likely the "
                 "site's uplink is down. They keep running on their own."
             )
             brief = "Most likely its uplink is down."
         else:
-            title = f"{len(group)} devices of {site} are offline"
-            href = f"/sites/{site}"
             text = brief = "They are unreachable. They keep their last configuration."
         yield AttentionItem(
             badge="offline",
@@ -209,16 +207,15 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
 def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     isolated = (each for each in devices if each.badge == "isolated")
     for site, group in group_by_site(isolated):
-        is_one = len(group) == 1
         is_parted = all(each.state == "partitioned" for each in group)
-        subject = group[0].name if is_one else f"{len(group)} devices of {site}"
+        subject, href = _subject_and_link(site, group)
         problem = "cannot reach neighbours" if is_parted else "cannot reach the hub"
         reason = as_sentence(group[0].reason)
         advice = "Check its network." if is_parted else "Check its uplink."
         yield AttentionItem(
             badge="isolated",
             title=f"{subject} {problem}",
-            href=f"/nodes/{group[0].name}" if is_one else f"/sites/{site}",
+            href=href,
             at=max(each.since for each in group),
             text=f"{reason} {advice}".strip(),
             brief=reason or "It keeps running.",
@@ -228,13 +225,11 @@ def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
 
 def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
     """Yield rollouts that continue only after an operator's command."""
-    rollouts = snapshot.rollouts.rollouts
-    for line in snapshot.deployments:
-        rollout = rollouts.get(line.name)
-        memory = rollout.step.memory if rollout else None
-        if rollout is None or memory is None:
+    for deployment in snapshot.deployments:
+        name = deployment.name
+        if (rollout := snapshot.rollouts.rollouts.get(name)) is None:
             continue
-        what, href = f"{line.name} {rollout.scope.version}", f"/deployments/{line.name}"
+        memory, what = rollout.step.memory, f"{name} {rollout.scope.version}"
         badge: Badge = "warning"
         if memory.phase == "promotable":
             badge, text = "new", "Promote or abort it."
@@ -246,10 +241,10 @@ def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
         yield AttentionItem(
             badge=badge,
             title=title,
-            href=href,
+            href=f"/deployments/{name}",
             at=memory.since,
             text=text,
-            covered_alerts=frozenset({("rollout-stuck", line.name)}),
+            covered_alerts=frozenset({("rollout-stuck", name)}),
         )
 
 
@@ -355,7 +350,7 @@ def _format_advice(advice: str) -> str:
     return f"`{command}`{comma}{where}"
 
 
-class SuggestedAction(Struct, frozen=True, kw_only=True):
+class SuggestedAction(Struct, frozen=True):
     """An action with its effect and a command to copy; the page itself has no key."""
 
     name: str

@@ -6,15 +6,15 @@ from statistics import median
 
 from msgspec import Struct
 
-from hub.dashboard.parts.times import DAY
-from hub.telemetry.history import MetricsHistory, Point
+from edge.api.telemetry import Point
+from edge.units import DAY, KIB, MIB
+from hub.telemetry.history import MetricsHistory
 
 WIDTH, HEIGHT = 288, 40
 CPU, MEMORY, TEMPERATURE = "cpu_percent", "mem_used_bytes", "temp_c"
 RECEIVED, SENT = "net_rx_bytes", "net_tx_bytes"
 GAP_SECONDS, GAP_STEPS = 900.0, 3
 """A line breaks after this many seconds, and typical intervals, without a value."""
-KIB, MIB = 1024.0, 1024.0**2
 PERCENT = 100.0
 TEMPERATURE_MAX = 100.0
 """Degrees at the top of the temperature chart; boards throttle well below it."""
@@ -40,9 +40,9 @@ def device_charts(history: MetricsHistory | None, node: str, now: float) -> tupl
     traffic = _sum(_rates(day[RECEIVED]), _rates(day[SENT]))
     memory = history.latest(node).get("mem_total_bytes", 0.0)
     drawn = (
-        _chart("CPU", day[CPU], now, _percent, PERCENT),
-        _chart("Memory", day[MEMORY], now, _memory, memory),
-        _chart("Temperature", day[TEMPERATURE], now, _celsius, TEMPERATURE_MAX),
+        _chart("CPU", day[CPU], now, "{:.0f} %".format, PERCENT),
+        _chart("Memory", day[MEMORY], now, lambda used: f"{used / MIB:,.0f} MiB", memory),
+        _chart("Temperature", day[TEMPERATURE], now, "{:.0f} °C".format, TEMPERATURE_MAX),
         _chart("Network", traffic, now, _speed),
     )
     return tuple(each for each in drawn if each is not None)
@@ -104,21 +104,9 @@ def _rates(counter: Sequence[Point]) -> dict[float, float]:
 
 
 def _sum(first: dict[float, float], second: dict[float, float]) -> list[Point]:
-    moments = sorted(first.keys() | second.keys())
-    sums = {at: first.get(at, 0.0) + second.get(at, 0.0) for at in moments}
+    times = sorted(first.keys() | second.keys())
+    sums = {at: first.get(at, 0.0) + second.get(at, 0.0) for at in times}
     return [Point(at=at, low=e, last=e, high=e) for at, e in sums.items()]
-
-
-def _percent(value: float) -> str:
-    return f"{value:.0f} %"
-
-
-def _celsius(value: float) -> str:
-    return f"{value:.0f} °C"
-
-
-def _memory(value: float) -> str:
-    return f"{value / MIB:,.0f} MiB"
 
 
 def _speed(value: float) -> str:

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
+from hub.dashboard.model.devices import is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import format_duration
 
@@ -44,17 +45,15 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
         )
     badges = count_badges(each.badge for each in snapshot.replicas.values())
     expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
-    down, unreachable = (
-        badges.get("down", 0),
-        sum(badges.get(each, 0) for each in UNREACHABLE_BADGES),
-    )
+    down = badges.get("down", 0)
+    unreachable = sum(badges.get(each, 0) for each in UNREACHABLE_BADGES)
     text = _replica_summary(badges, unreachable, down, expected)
     if isinf(snapshot.listens_since) or all(each.badge == "offline" for each in devices):
         text = "The hub has no contact with any device. They may still be running."
         return FleetHeadline(title="All devices are offline.", text=text, tab="all offline")
     if down > expected:
         left, total = down - expected, pluralise(len(snapshot.replicas), "replica")
-        title = f"{left} of {total} {_plural(left, 'is', 'are')} down."
+        title = f"{left} of {total} {is_or_are(left)} down."
         return FleetHeadline(title=title, text=text, tab=f"{left} down")
     title = "No replicas are down."
     if snapshot.pending_devices:
@@ -66,23 +65,13 @@ def notices(snapshot: DashboardSnapshot, now: float) -> tuple[HubNotice, ...]:
     """Return the banners to show while the hub's data is incomplete."""
     banners = []
     if snapshot.recovering:
-        banners.append(
-            HubNotice(
-                badge="warning",
-                title="The hub was restored from a backup.",
-                text="It makes no decisions until it has recovered the missing data "
-                "from the devices.",
-            )
-        )
+        title = "The hub was restored from a backup."
+        text = "It makes no decisions until it has recovered the missing data from the devices."
+        banners.append(HubNotice(badge="warning", title=title, text=text))
     if now < snapshot.known_at and not isinf(snapshot.known_at):
-        ago = max(0.0, now - snapshot.listens_since)
-        banners.append(
-            HubNotice(
-                badge="busy",
-                title=f"The hub started {format_duration(ago)} ago.",
-                text=f"All states are known in {format_duration(snapshot.known_at - now)}.",
-            )
-        )
+        title = f"The hub started {format_duration(max(0.0, now - snapshot.listens_since))} ago."
+        text = f"All states are known in {format_duration(snapshot.known_at - now)}."
+        banners.append(HubNotice(badge="busy", title=title, text=text))
     return tuple(banners)
 
 
@@ -92,20 +81,10 @@ def _replica_summary(badges: dict[Badge, int], unreachable: int, down: int, expe
     if not total:
         return "Nothing is deployed yet."
     if healthy == total:
-        return f"All {pluralise(total, 'replica')} {'are' if total > 1 else 'is'} healthy."
+        return f"All {pluralise(total, 'replica')} {is_or_are(total)} healthy."
     changing = total - healthy - unreachable - down
-    parts = [
-        f"{unreachable} {_plural(unreachable, 'is', 'are')} on unreachable devices"
-        if unreachable
-        else "",
-        f"{changing} {_plural(changing, 'is', 'are')} in transition" if changing else "",
-        f"{down} {_plural(down, 'is', 'are')} down" if down else "",
-        f"{expected} of them under maintenance" if expected else "",
-    ]
-    details = ", ".join(filter(None, parts))
-    healthy_are = _plural(healthy, "is", "are")
-    return f"{healthy} of {pluralise(total, 'replica')} {healthy_are} healthy. {details}."
-
-
-def _plural(count: int, one: str, many: str) -> str:
-    return one if count == 1 else many
+    counts = {"on unreachable devices": unreachable, "in transition": changing, "down": down}
+    parts = [f"{count} {is_or_are(count)} {state}" for state, count in counts.items() if count]
+    parts += [f"{expected} of them under maintenance"] if expected else []
+    summary = f"{healthy} of {pluralise(total, 'replica')} {is_or_are(healthy)} healthy"
+    return f"{summary}. {', '.join(parts)}."

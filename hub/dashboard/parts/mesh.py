@@ -71,11 +71,11 @@ class MeshDiagram(Struct, frozen=True, kw_only=True):
 def build_mesh(
     devices: Sequence[DeviceSummary],
     statuses: Mapping[NodeName, DeviceStatus],
-    loss: DeviceFailure | None = None,
+    failure: DeviceFailure | None = None,
 ) -> MeshDiagram | None:
     """Return the site's mesh, or None if it has too few or too many devices.
 
-    ``loss`` is the failure of a device that is still down.
+    ``failure`` is the failure of a device that is still down.
     """
     if not 1 < len(devices) <= DRAWN_MAX:
         return None
@@ -95,7 +95,7 @@ def build_mesh(
             for both in [{links.get((a.name, b.name)), links.get((b.name, a.name))}]
             if both & REACHABLE and "no" not in both
         ),
-        arrows=tuple(_arrows(loss, dots)) if loss else (),
+        arrows=tuple(_arrows(failure, dots)) if failure else (),
         rows=tuple(_row(each, devices, links) for each in devices),
     )
 
@@ -123,7 +123,7 @@ def _link_state(peer: Neighbour) -> str:
 
 
 def _is_reachable(name: str, links: MeshLinks) -> bool:
-    states = {how for (_, whom), how in links.items() if whom == name}
+    states = {state for (_, peer), state in links.items() if peer == name}
     return bool(states & REACHABLE) or not states
 
 
@@ -148,14 +148,14 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     )
 
 
-def _arrows(loss: DeviceFailure, dots: Mapping[str, MeshDot]) -> Iterator[FailoverArrow]:
+def _arrows(failure: DeviceFailure, dots: Mapping[str, MeshDot]) -> Iterator[FailoverArrow]:
     """Yield an arrow to each neighbour that took something over."""
     taken: dict[str, list[str]] = {}
-    for move in loss.moves.values():
+    for move in failure.moves.values():
         taken.setdefault(move.node, []).append(replica_of(move.slot))
     for node, replicas in sorted(taken.items()):
-        if loss.peer in dots and node in dots:
-            yield _arrow(dots[loss.peer], dots[node], join_some(replicas))
+        if failure.peer in dots and node in dots:
+            yield _arrow(dots[failure.peer], dots[node], join_some(replicas))
 
 
 def _arrow(source: MeshDot, target: MeshDot, text: str) -> FailoverArrow:

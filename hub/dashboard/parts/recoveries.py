@@ -23,10 +23,10 @@ class AutoRecovery(Struct, frozen=True, kw_only=True):
 
 
 def todays_recoveries(
-    losses: Iterable[DeviceFailure], events: Sequence[Event], clock: TimeFormatter
+    failures: Iterable[DeviceFailure], events: Sequence[Event], clock: TimeFormatter
 ) -> tuple[AutoRecovery, ...]:
     """Return today's automatic recoveries, newest first."""
-    incidents = [*_losses(losses), *_outages(events)]
+    incidents = [*_failovers(failures), *_outages(events)]
     today = [each for each in incidents if clock.is_today(each.at)]
     return tuple(sorted(today, key=lambda each: -each.at)[:SHOWN_MAX])
 
@@ -36,17 +36,17 @@ def format_seconds(seconds: float) -> str:
     return f"{seconds:.1f} s" if seconds < TENTHS_BELOW else format_duration(seconds)
 
 
-def _losses(losses: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:
-    for loss in losses:
-        moved = [move for move in loss.moves.values() if move.served_after]
+def _failovers(failures: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:
+    for failure in failures:
+        moved = [move for move in failure.moves.values() if move.served_after]
         if moved:
             where = "to a neighbour" if len(moved) == 1 else "to neighbours"
-            text = f"{loss.site}: {pluralise(len(moved), 'replica')} moved {where}"
-            yield AutoRecovery(at=loss.at, text=text, seconds=format_seconds(loss.downtime))
-        elif loss.back_at:
-            text = f"{loss.peer} went down and came back"
-            away = format_duration(max(0.0, loss.back_at - loss.at))
-            yield AutoRecovery(at=loss.at, text=text, seconds=away)
+            text = f"{failure.site}: {pluralise(len(moved), 'replica')} moved {where}"
+            yield AutoRecovery(at=failure.at, text=text, seconds=format_seconds(failure.downtime))
+        elif failure.back_at:
+            text = f"{failure.peer} went down and came back"
+            downtime = format_duration(max(0.0, failure.back_at - failure.at))
+            yield AutoRecovery(at=failure.at, text=text, seconds=downtime)
 
 
 def _outages(events: Iterable[Event]) -> Iterator[AutoRecovery]:

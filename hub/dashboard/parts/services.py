@@ -57,32 +57,26 @@ def site_services(
 ) -> Sequence[SiteService]:
     """Return the services that have a replica on these devices, by name."""
     replicas: dict[str, list[ReplicaSummary]] = {}
-    for item in devices:
-        for replica in item.replicas:
+    for device in devices:
+        for replica in device.replicas:
             replicas.setdefault(replica.workload, []).append(replica)
     deployments = snapshot.rollouts.fleet.ledger.deployments
     here = {name.partition("/")[0] for name in replicas}
     served = policy.list_services({k: v for k, v in deployments.items() if k in here})
-    return tuple(
-        _service(item.deployment, item.name, callers, replicas[item.name])
-        for item in served
-        if item.name in replicas
-        for callers in [policy.allowed_callers(deployments, item.deployment, item.workload)]
-    )
-
-
-def _service(
-    deployment: str,
-    name: str,
-    callers: Iterable[tuple[str, str]],
-    replicas: Sequence[ReplicaSummary],
-) -> SiteService:
-    others = [f"{owner}/{caller}" for owner, caller in callers if owner != deployment]
-    healthy = sum(each.badge == "ok" for each in replicas)
-    return SiteService(
-        name=name,
-        deployment=deployment,
-        callers=join_some([f"all of {deployment}", *others]),
-        badge=min((each.badge for each in replicas), key=HEALTHIEST_FIRST.index),
-        state=f"{healthy} of {len(replicas)} healthy",
-    )
+    services = []
+    for service in served:
+        if running := replicas.get(service.name):
+            own = service.deployment
+            callers = policy.allowed_callers(deployments, own, service.workload)
+            others = [f"{owner}/{caller}" for owner, caller in callers if owner != own]
+            badges = [each.badge for each in running]
+            services.append(
+                SiteService(
+                    name=service.name,
+                    deployment=own,
+                    callers=join_some([f"all of {own}", *others]),
+                    badge=min(badges, key=HEALTHIEST_FIRST.index),
+                    state=f"{badges.count('ok')} of {len(badges)} healthy",
+                )
+            )
+    return services

@@ -69,7 +69,7 @@ class TimelineStep(Struct, frozen=True, kw_only=True):
 class FailoverTimeline(Struct, frozen=True, kw_only=True):
     """All elements of the failover timeline."""
 
-    loss: DeviceFailure
+    failure: DeviceFailure
     name: str
     until: float
     """Seconds after the failure at which the timeline ends."""
@@ -81,43 +81,40 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
     steps: Sequence[TimelineStep]
 
 
-def build_timeline(loss: DeviceFailure, bound: Sequence[str]) -> FailoverTimeline | None:
+def build_timeline(failure: DeviceFailure, bound: Sequence[str]) -> FailoverTimeline | None:
     """Return a failure's timeline, or None if its timings were not reported.
 
     ``bound`` are the replicas that are bound to the failed device and cannot move.
     """
-    moves = sorted(loss.moves.values(), key=lambda each: each.served_after or 1e9)
+    moves = sorted(failure.moves.values(), key=lambda each: each.served_after or 1e9)
     moves = [each for each in moves if each.taken_after][:MOVES_MAX]
-    if not loss.dead_after or not (moves or bound):
+    if not failure.dead_after or not (moves or bound):
         return None
-    last = max([loss.dead_after, *(e.served_after or e.taken_after for e in moves)])
-    return _TimelineBuilder(
-        loss, moves, join_some(bound), max(SECONDS_AFTER_MIN, float(ceil(last * 1.2)))
-    ).build()
+    last = max([failure.dead_after, *(e.served_after or e.taken_after for e in moves)])
+    until = max(SECONDS_AFTER_MIN, float(ceil(last * 1.2)))
+    return _TimelineBuilder(failure, moves, join_some(bound), until).build()
 
 
 class _TimelineBuilder:
     """Lays out the tracks from top to bottom."""
 
     def __init__(
-        self, loss: DeviceFailure, moves: Sequence[ReplicaTakeover], bound: str, until: float
+        self, failure: DeviceFailure, moves: Sequence[ReplicaTakeover], bound: str, until: float
     ) -> None:
-        self._loss, self._moves, self._bound, self._until = loss, moves, bound, until
+        self._failure, self._moves, self._bound, self._until = failure, moves, bound, until
         self._y = 0
         self._tracks: list[TimelineTrack] = []
         self._bars: list[TimelineBar] = []
 
     def build(self) -> FailoverTimeline:
         """Return the timeline: the failed device, then those that took over."""
-        site = self._loss.site
         failure_x = self._position(0.0)
         lanes = [replica_of(each.slot) for each in self._moves]
         failed_y: dict[str, int] = {}
         for text in [*lanes, *([self._bound] if self._bound else [])]:
-            failed_y[text] = self._bar(
-                text, "fixed" if text == self._bound else "movable", failure_x
-            )
-        self._end_track(self._loss.peer, len(failed_y))
+            kind = "fixed" if text == self._bound else "movable"
+            failed_y[text] = self._bar(text, kind, failure_x)
+        self._end_track(self._failure.peer, len(failed_y))
         moved_y: dict[str, int] = {}
         for node in dict.fromkeys(each.node for each in self._moves):
             moves = [each for each in self._moves if each.node == node]
@@ -126,13 +123,13 @@ class _TimelineBuilder:
                 text, kind = (replica_of(move.slot), "movable" if move.served_after else "fixed")
                 moved_y[text] = self._bar(text, kind, 100.0, since)
             self._end_track(node, len(moves))
-        others = self._loss.reported_by - {each.node for each in self._moves}
+        others = self._failure.reported_by - {each.node for each in self._moves}
         if others:
             self._bar("nothing changed", "fixed", 100.0)
             self._end_track("", 1, pluralise(len(others), "other"))
         return FailoverTimeline(
-            loss=self._loss,
-            name=short_name(self._loss.peer, site),
+            failure=self._failure,
+            name=short_name(self._failure.peer, self._failure.site),
             until=self._until,
             failure_x=failure_x,
             height=self._y,
@@ -154,14 +151,8 @@ class _TimelineBuilder:
 
     def _end_track(self, node: str, lanes: int, name: str = "") -> None:
         self._y += LANE_HEIGHT * lanes + 8
-        self._tracks.append(
-            TimelineTrack(
-                name=name or short_name(node, self._loss.site),
-                href=f"/nodes/{node}" if node else "",
-                lanes=lanes,
-                bottom=self._y - 0.5,
-            )
-        )
+        name, href = name or short_name(node, self._failure.site), f"/nodes/{node}" if node else ""
+        self._tracks.append(TimelineTrack(name=name, href=href, lanes=lanes, bottom=self._y - 0.5))
 
     def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[TimelineGap]:
         for move in self._moves:
@@ -176,19 +167,19 @@ class _TimelineBuilder:
                 since=since,
             )
         if self._bound:
-            text = f"down until {short_name(self._loss.peer, self._loss.site)} is back"
+            text = f"down until {short_name(self._failure.peer, self._failure.site)} is back"
             yield TimelineGap(y=failed_y[self._bound], text=text, ends=100.0)
 
     def _steps(self) -> Iterator[TimelineStep]:
-        loss = self._loss
-        name = short_name(loss.peer, loss.site)
+        failure = self._failure
+        name = short_name(failure.peer, failure.site)
         yield self._step(0.0, f"{name} is last seen.", "Its replicas stop answering.")
         agree = "neighbours agree: it is dead"
-        agree = "neighbour declares it dead" if len(loss.reported_by) == 1 else agree
-        reason = f"{loss.reason[:1].upper()}{loss.reason[1:]}." if loss.reason else ""
-        yield self._step(loss.dead_after, f"{len(loss.reported_by)} {agree}.", reason)
+        agree = "neighbour declares it dead" if len(failure.reported_by) == 1 else agree
+        reason = f"{failure.reason[:1].upper()}{failure.reason[1:]}." if failure.reason else ""
+        yield self._step(failure.dead_after, f"{len(failure.reported_by)} {agree}.", reason)
         for move in self._moves:
-            text, where = replica_of(move.slot), short_name(move.node, loss.site)
+            text, where = replica_of(move.slot), short_name(move.node, failure.site)
             if move.served_after:
                 taken = format_seconds(move.taken_after)
                 detail = f"Taken over after {taken}, in term {move.term}."

@@ -4,7 +4,8 @@ from datetime import UTC, datetime, tzinfo
 
 from msgspec import Struct
 
-MINUTE, HOUR, DAY = 60.0, 3600.0, 86_400.0
+from edge.units import DAY, HOUR, MINUTE
+
 SHOW_SECONDS_BELOW = 120.0
 """Durations below this are shown in seconds."""
 
@@ -23,16 +24,14 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
         """Return ``14:02``, or the date if it is not today; "" for 0."""
         if not at:
             return ""
-        local, today = self._local(at), self._local(self.now)
-        return f"{local:%H:%M}" if local.date() == today.date() else self.short_date(at)
+        return f"{self._local(at):%H:%M}" if self.is_today(at) else self.short_date(at)
 
     def exact_time(self, at: float) -> str:
         """Return ``14:02:07``, with the date if it is not today; "" for 0."""
         if not at:
             return ""
-        local, today = self._local(at), self._local(self.now)
-        day = "" if local.date() == today.date() else f"{self.short_date(at)}, "
-        return f"{day}{local:%H:%M:%S}"
+        day = "" if self.is_today(at) else f"{self.short_date(at)}, "
+        return f"{day}{self._local(at):%H:%M:%S}"
 
     def minute_time(self, at: float) -> str:
         """Return ``14:02``, with the date if it is not today; "" for 0."""

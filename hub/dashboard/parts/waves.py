@@ -9,9 +9,11 @@ from edge.api.deployments import RolloutRow, UnitRow
 from edge.rollout.shapes import Rollout
 from edge.text_utils import join_some, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
+from hub.dashboard.model.devices import is_or_are
 
 BADGES_MAX = 150
 """Replicas per wave that get a badge each; larger waves show counts."""
+BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 
 class WaveView(Struct, frozen=True, kw_only=True):
@@ -50,20 +52,16 @@ def _wave(row: RolloutRow, limits: Rollout, number: int) -> WaveView:
     is_past = number < row.wave or row.phase == "done"
     position: Literal["past", "here", "later"] = "here" if number == row.wave else "later"
     verified, total = counts.get("ok", 0), len(badges)
+    is_waiting = position == "later" and not is_past
     return WaveView(
         number=number,
         targets=", ".join(filter(None, (join_some(wave.nodes), share))),
         position="past" if is_past else position,
-        headline=f"{total} waiting"
-        if position == "later" and not is_past
-        else f"{verified} of {total} verified",
+        headline=f"{total} waiting" if is_waiting else f"{verified} of {total} verified",
         text=_text(row, number, counts, is_past=is_past),
         badges=sorted(badges, key=BADGE_ORDER.index) if total <= BADGES_MAX else (),
         counts=counts,
     )
-
-
-BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 
 def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past: bool) -> str:
@@ -73,7 +71,7 @@ def _text(row: RolloutRow, number: int, counts: Mapping[Badge, int], *, is_past:
         return f"{offline}: {_later(unreachable)}." if unreachable else "All updated."
     if number > row.wave:
         if unreachable:
-            are = "is" if unreachable == 1 else "are"
+            are = is_or_are(unreachable)
             return f"{unreachable} of them {are} offline: {_later(unreachable)}."
         return f"Devices update only after wave {number - 1} is verified."
     changing = f"{busy} updating" if busy else ""
