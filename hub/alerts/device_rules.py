@@ -7,10 +7,11 @@ its last reported disk space and clock skew.
 from collections.abc import Iterator
 
 from edge import placement
-from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, DAY, disk_advice
-from edge.model import MIB, WELL
+from edge.health_rules import CLOCK_ADVICE, CLOCK_SKEW_MAX, disk_advice
+from edge.model import WELL
 from edge.names import deployment_of
 from edge.text_utils import join_some
+from edge.units import DAY, MIB
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import AlertFinding
 from hub.fleet.devices import DeviceStatus
@@ -63,12 +64,11 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[AlertFinding]:
 def check_unschedulable(snapshot: AlertInput) -> Iterator[AlertFinding]:
     """Yield replicas that cannot be scheduled on any device."""
     for replica in snapshot.view.placement.unplaced:
-        name = deployment_of(replica.slot)
         yield AlertFinding(
             kind="work-unplaced",
             subject=replica.slot,
             text=placement.explain(replica),
-            advice=f"edgectl ps {name}",
+            advice=f"edgectl ps {deployment_of(replica.slot)}",
             delay=UNSCHEDULABLE_DELAY,
         )
 

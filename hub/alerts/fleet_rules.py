@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 
 from edge import health_rules
-from edge.health_rules import DAY, format_expiry
+from edge.health_rules import format_expiry
 from edge.text_utils import join_some
 from edge.trust.device_rules import VIEWER_PREFIX
+from edge.units import DAY
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import AlertFinding
 from hub.keys.enrolment import IssuedCertificate
@@ -13,7 +14,7 @@ from hub.keys.enrolment import IssuedCertificate
 VIEWER_EXPIRY_WARNING = 14 * DAY
 DEVICE_EXPIRY_FRACTION = 0.25
 """Of the certificate's lifetime. Devices start renewing when a third is left."""
-PROMOTION_ALERT_DELAY = 24 * 3600.0
+PROMOTION_ALERT_DELAY = DAY
 """Seconds that a rollout may wait for promotion: the operator may be asleep."""
 ALERT_DELAY = 60.0
 
@@ -55,10 +56,8 @@ def check_operator_keys(snapshot: AlertInput) -> Iterator[AlertFinding]:
     """Yield operators whose key expires soon, after which they cannot sign."""
     trust = snapshot.view.ledger.trust
     for operator in trust.operators if trust else ():
-        diagnosis = health_rules.check_operator_key(
-            operator.name, operator.expires_at - snapshot.now
-        )
-        if diagnosis:
+        left = operator.expires_at - snapshot.now
+        if diagnosis := health_rules.check_operator_key(operator.name, left):
             yield AlertFinding(
                 kind="certificate-ending",
                 subject=f"operator {operator.name}",
@@ -94,10 +93,8 @@ def check_rollouts(snapshot: AlertInput) -> Iterator[AlertFinding]:
 
 def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
     """Yield secrets that a workload uses but no device can decrypt."""
-    ledger = snapshot.view.ledger
-    available = {
-        name for each in snapshot.members for name in _sealed_secrets(snapshot, each.device)
-    }
+    ledger, sealed = snapshot.view.ledger, snapshot.view.sealed
+    available = {name for each in snapshot.members for name in sealed.get(each.device, ())}
     for deployment in sorted(ledger.deployments.values(), key=lambda each: each.name):
         names = {name for each in deployment.workloads for name in each.secrets}
         for full in sorted(f"{deployment.name}/{name}" for name in names):
@@ -110,10 +107,6 @@ def check_secrets(snapshot: AlertInput) -> Iterator[AlertFinding]:
             yield AlertFinding(
                 kind="secret-unsealed", subject=full, text=text, advice=advice, delay=ALERT_DELAY
             )
-
-
-def _sealed_secrets(snapshot: AlertInput, device: str) -> frozenset[str]:
-    return snapshot.view.sealed.get(device, frozenset())
 
 
 def _newest_certificate(snapshot: AlertInput, subject: str) -> IssuedCertificate | None:

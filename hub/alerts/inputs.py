@@ -39,8 +39,8 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     @property
     def members(self) -> tuple[DeviceStatus, ...]:
         """Return the approved devices that are not revoked, sorted by name."""
-        standings = self.view.statuses.values()
-        return tuple(e for e in standings if e.is_approved and not e.is_revoked)
+        statuses = self.view.statuses.values()
+        return tuple(e for e in statuses if e.is_approved and not e.is_revoked)
 
 
 class WindowedCounters(Struct, frozen=True, kw_only=True):

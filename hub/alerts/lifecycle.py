@@ -13,7 +13,6 @@ the alert list survives a hub restart; the timers start again.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
 
 from msgspec import Struct, field, structs
 
@@ -33,60 +32,57 @@ NOTIFY_DELAY = 30.0
 ENDED_MAX = 100
 
 FindingKey = tuple[AlertKind, str]
-GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = MappingProxyType(
-    {
-        "device-gone": (
-            "devices are down or unreachable, and their replicas run nowhere else",
-            "edgectl get nodes",
-        ),
-        "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
-        "data-left-behind": ("replicas run without their data", "edgectl doctor"),
-        "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
-        "flapping": ("devices or replicas are flapping", "edgectl events"),
-        "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),
-        "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
-        "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
-        "secret-unsealed": ("secrets are sealed for no device", "edgectl secret sync"),
-    }
-)
+GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
+    "device-gone": (
+        "devices are down or unreachable, and their replicas run nowhere else",
+        "edgectl get nodes",
+    ),
+    "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
+    "data-left-behind": ("replicas run without their data", "edgectl doctor"),
+    "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
+    "flapping": ("devices or replicas are flapping", "edgectl events"),
+    "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),
+    "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
+    "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
+    "secret-unsealed": ("secrets are sealed for no device", "edgectl secret sync"),
+}
 """Alert kind → summary and advice for an alert with several subjects."""
 
 
 class AlertState(Struct, frozen=True, kw_only=True):
     """The alerts and their debounce timers, carried between evaluations."""
 
-    book: AlertList = field(default_factory=AlertList)
-    bad_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    alerts: AlertList = field(default_factory=AlertList)
+    pending_since: Mapping[FindingKey, float] = field(default_factory=dict)
     """When each finding that has no alert yet first appeared."""
-    good_since: Mapping[FindingKey, float] = field(default_factory=dict)
+    absent_since: Mapping[FindingKey, float] = field(default_factory=dict)
     """When each finding of an open alert disappeared."""
 
 
 def step(state: AlertState, findings: Iterable[AlertFinding], now: float) -> AlertState:
     """Return the next alert state, given the current findings."""
     current = {(each.kind, each.subject): each for each in findings}
-    alerting = {(a.kind, s) for a in state.book.open for s in a.subjects}
-    good = {key: state.good_since.get(key, now) for key in alerting - current.keys()}
-    resolved = {key for key, since in good.items() if now - since >= RESOLVE_DELAY}
-    bad = {
-        key: state.bad_since.get(key, now)
+    alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
+    absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
+    resolved = {key for key, since in absent.items() if now - since >= RESOLVE_DELAY}
+    pending = {
+        key: state.pending_since.get(key, now)
         for key, each in current.items()
         if key not in alerting and not each.only_sustains
     }
-    due = [current[key] for key in sorted(bad) if now - bad[key] >= current[key].delay]
-    alerts = [_update(each, current, resolved, now) for each in state.book.open]
+    due = [current[key] for key in sorted(pending) if now - pending[key] >= current[key].delay]
+    alerts = [_update(each, current, resolved, now) for each in state.alerts.open]
     alerts = _start_or_extend(alerts, due, now)
     ended = [each for each in alerts if each.ended_at and each.is_told]
-    book = AlertList(
+    updated = AlertList(
         open=tuple(each for each in alerts if not each.ended_at),
-        ended=(*reversed(ended), *state.book.ended)[:ENDED_MAX],
+        ended=(*reversed(ended), *state.alerts.ended)[:ENDED_MAX],
     )
     joined = {(each.kind, each.subject) for each in due}
-    return structs.replace(
-        state,
-        book=book,
-        bad_since={key: since for key, since in bad.items() if key not in joined},
-        good_since={key: since for key, since in good.items() if key not in resolved},
+    return AlertState(
+        alerts=updated,
+        pending_since={key: since for key, since in pending.items() if key not in joined},
+        absent_since={key: since for key, since in absent.items() if key not in resolved},
     )
 
 

@@ -19,7 +19,7 @@ from hub.alerts import inputs, lifecycle, rules
 from hub.alerts.inputs import AlertInput, WindowedCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList
-from hub.alerts.notifications.delivery import AlertNotifier
+from hub.alerts.notifications.delivery import AlertNotifier, LogLine
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
@@ -34,13 +34,11 @@ STARTUP_GRACE = 120.0
 """Seconds for devices to reconnect after the hub or broker starts; twice the hub's own
 grace period (see `hub.fleet.devices`)."""
 
-LogLine = Callable[[str], None]
-
 
 class AlertEvaluator(Struct, kw_only=True):
     """Evaluates the alert rules and keeps the state between evaluations."""
 
-    desk: StateWriter
+    writer: StateWriter
     enqueue: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
     """Queues notifications and returns the metadata to commit with the alerts."""
     state: AlertState = field(default_factory=AlertState)
@@ -53,32 +51,32 @@ class AlertEvaluator(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
         try:
-            stored = msgspec.json.decode(self.desk.get_meta(ALERTS_KEY) or "{}", type=AlertList)
+            stored = msgspec.json.decode(self.writer.get_meta(ALERTS_KEY) or "{}", type=AlertList)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.emit_event("damaged", ALERTS_KEY, "cannot read stored alerts; reset them")
+            self.writer.emit_event("damaged", ALERTS_KEY, "cannot read stored alerts; reset them")
             stored = AlertList()
-        self.state = AlertState(book=stored)
+        self.state = AlertState(alerts=stored)
         self._publish()
 
     async def evaluate(self) -> None:
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
-        state, now = self.desk.state, self.desk.clock()
+        state, now = self.writer.state, self.writer.clock()
         if is_ready_to_evaluate(state, now):
             self.state = lifecycle.step(self.state, rules.evaluate(self._snapshot(now)), now)
-        if self.state.book != self.published:
+        if self.state.alerts != self.published:
             self._notify()
         if self.unwritten:
-            await self.desk.database.commit(WriteBatch(meta=self.unwritten))
+            await self.writer.database.commit(WriteBatch(meta=self.unwritten))
             self.unwritten = {}
 
     def _notify(self) -> None:
         """Emit events for changed alerts; stage alerts and outbox for one commit."""
-        alerts, changed = (self.state.book, alerts_to_notify(self.published, self.state.book))
+        alerts, changed = (self.state.alerts, alerts_to_notify(self.published, self.state.alerts))
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
             text = f"{alert.kind} {change}: {alert.text}"
-            parts = _event_fields(alert, self.desk.state)
-            self.desk.emit_event("alert", join_some(alert.subjects), text, **parts)
+            parts = _event_fields(alert, self.writer.state)
+            self.writer.emit_event("alert", join_some(alert.subjects), text, **parts)
         self.unwritten = {
             ALERTS_KEY: msgspec.json.encode(alerts).decode(),
             **self.enqueue(tuple(alert.row for alert in changed)),
@@ -86,19 +84,19 @@ class AlertEvaluator(Struct, kw_only=True):
         self._publish()
 
     def _publish(self) -> None:
-        alerts = self.published = self.state.book
-        self.desk.alerts = Alerts(
+        alerts = self.published = self.state.alerts
+        self.writer.alerts = Alerts(
             alerts=tuple(each.row for each in alerts.open),
             ended=tuple(each.row for each in alerts.ended),
         )
-        self.desk.queue.publish_fleet()
-        self.desk.changes.notify()
+        self.writer.queue.publish_fleet()
+        self.writer.changes.notify()
 
     def _snapshot(self, now: float) -> AlertInput:
-        state = self.desk.state
+        state = self.writer.state
         view = state.view(now)
         names: Iterable[str] = view.statuses
-        reconnects = {name: self.desk.reconnects.get(name, 0) for name in names}
+        reconnects = {name: self.writer.reconnects.get(name, 0) for name in names}
         self.reconnects = inputs.update_counters(self.reconnects, reconnects, now)
         self.restarts = inputs.update_counters(self.restarts, _restarts(state), now)
         return AlertInput(
@@ -114,15 +112,15 @@ class AlertEvaluator(Struct, kw_only=True):
 
     def _clock_skew(self, node: str) -> float:
         """Return how many seconds a device's clock was ahead in its last metrics."""
-        return -self.desk.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
+        return -self.writer.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
 
 
 async def run(writer: StateWriter, folder: Path, log: LogLine) -> None:
     """Evaluate alerts and notify the receivers in ``folder`` until cancelled."""
     await writer.adopted.wait()
-    delivery = AlertNotifier(desk=writer, folder=folder, log=log)
+    delivery = AlertNotifier(writer=writer, folder=folder, log=log)
     delivery.load()
-    evaluator = AlertEvaluator(desk=writer, enqueue=delivery.enqueue)
+    evaluator = AlertEvaluator(writer=writer, enqueue=delivery.enqueue)
     evaluator.load()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())
@@ -161,7 +159,7 @@ def _event_fields(alert: Alert, state: HubState) -> EventFields:
 
 def _restarts(state: HubState) -> Mapping[str, int]:
     return {
-        f"{status.slot} on {heard.report.node}": status.restarts
-        for heard in state.reports.values()
-        for status in heard.report.replicas
+        f"{status.slot} on {latest.report.node}": status.restarts
+        for latest in state.reports.values()
+        for status in latest.report.replicas
     }

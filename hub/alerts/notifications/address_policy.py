@@ -8,24 +8,17 @@ hub's network. Names must therefore resolve to public addresses unless the webho
 
 import ipaddress
 
-Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-
-def rejection_reason(text: str, *, is_written: bool, is_private_meant: bool) -> str:
+def rejection_reason(text: str, *, is_literal: bool, allow_private: bool) -> str:
     """Return why a webhook must not connect to an address, or "" if it may.
 
-    ``is_written`` means that the URL contains the IP address itself, not a host name.
+    ``is_literal`` means that the URL contains the IP address itself, not a host name.
     """
-    address = _unwrap_ipv4(ipaddress.ip_address(text.partition("%")[0]))
+    address = ipaddress.ip_address(text.partition("%")[0])
+    if isinstance(address, ipaddress.IPv6Address):  # check the embedded IPv4 address, if any
+        address = address.ipv4_mapped or address.sixtofour or address
     if address.is_link_local or address.is_multicast or address.is_unspecified:
         return f"{address} is not allowed: it is link-local, multicast or unspecified"
-    if address.is_global or is_written or is_private_meant:
+    if address.is_global or is_literal or allow_private:
         return ""
     return f"it resolves to {address}, in a private network; allow with `private = true`"
-
-
-def _unwrap_ipv4(address: Address) -> Address:
-    """Return the IPv4 address embedded in an IPv6 address, or the address itself."""
-    if isinstance(address, ipaddress.IPv4Address):
-        return address
-    return address.ipv4_mapped or address.sixtofour or address

@@ -38,7 +38,7 @@ class ReceiverBackoff(Struct, frozen=True):
 class AlertNotifier(Struct, kw_only=True):
     """Sends the outbox's notifications to the configured receivers."""
 
-    desk: StateWriter
+    writer: StateWriter
     folder: Path
     log: LogLine
     queue: Outbox = field(default_factory=Outbox)
@@ -52,15 +52,15 @@ class AlertNotifier(Struct, kw_only=True):
     def load(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
         try:
-            self.queue = msgspec.json.decode(self.desk.get_meta(OUTBOX_KEY) or "{}", type=Outbox)
+            self.queue = msgspec.json.decode(self.writer.get_meta(OUTBOX_KEY) or "{}", type=Outbox)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.desk.emit_event("damaged", OUTBOX_KEY, "cannot read pending notifications")
+            self.writer.emit_event("damaged", OUTBOX_KEY, "cannot read pending notifications")
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue notifications; return the metadata to commit with the alerts."""
         if not rows:
             return {}
-        self.queue = outbox.add(self.queue, rows, self.desk.clock())
+        self.queue = outbox.add(self.queue, rows, self.writer.clock())
         return self._serialise()
 
     async def run(self) -> None:
@@ -86,17 +86,17 @@ class AlertNotifier(Struct, kw_only=True):
         except ConfigError as error:
             if str(error) != self.problem:
                 self.problem = str(error)
-                self.desk.emit_event("untold", receivers.FILE, self.problem)
+                self.writer.emit_event("untold", receivers.FILE, self.problem)
                 self.log(self.problem)
             return
         self.problem = ""
         self.backoffs = {}
         self.queue = outbox.set_receivers(self.queue, self.receivers)
-        self.log(f"alerts go to: {receivers.format_names(self.receivers)}")
+        self.log(f"alerts go to: {', '.join(sorted(self.receivers)) or 'none'}")
 
     async def deliver(self) -> bool:
         """Send each receiver its next notification; return whether any succeeded."""
-        now = self.desk.clock()
+        now = self.writer.clock()
         due = {
             name: pending
             for name in self.receivers
@@ -105,19 +105,19 @@ class AlertNotifier(Struct, kw_only=True):
         }
         delivered = await asyncio.gather(*(self._notify(*each) for each in due.items()))
         if any(delivered):
-            await self.desk.database.commit(WriteBatch(meta=self._serialise()))
+            await self.writer.database.commit(WriteBatch(meta=self._serialise()))
         return any(delivered)
 
     async def _notify(self, name: str, notification: AlertNotification) -> bool:
         try:
-            fleet, now = self.desk.state.ledger.fleet, self.desk.clock()
+            fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
             await asyncio.to_thread(send, self.receivers[name], notification, fleet, now)
         except Unreachable as error:
             failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
-            until = self.desk.clock() + outbox.retry_delay(failures)
+            until = self.writer.clock() + outbox.retry_delay(failures)
             self.backoffs[name] = ReceiverBackoff(failures, until)
             if failures == 1:  # once per outage, not per attempt
-                self.desk.emit_event("untold", name, f"{error}; will retry")
+                self.writer.emit_event("untold", name, f"{error}; will retry")
             return False
         self.backoffs.pop(name, None)
         self.queue = outbox.mark_delivered(self.queue, name, notification)
@@ -132,11 +132,8 @@ def send(receiver: AlertReceiver, notification: AlertNotification, fleet: str, n
     match receiver:
         case Webhook():
             content = messages.webhook_body(notification, fleet)
-            transports.post_webhook(
-                receiver,
-                content,
-                messages.webhook_headers(notification, content, receiver.key, now),
-            )
+            headers = messages.webhook_headers(notification, content, receiver.key, now)
+            transports.post_webhook(receiver, content, headers)
         case Email():
             transports.send_email(receiver, messages.build_email(notification, fleet, receiver))
 
@@ -145,12 +142,8 @@ def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
     """Send a test alert to all receivers; return each one's error, or ""."""
     path = folder / receivers.FILE
     content = files.read(path, at_most=receivers.FILE_MAX) or b""
-    row = AlertRow(
-        id=f"trial-{now:.0f}",
-        kind="trial",
-        text="this is a test alert; nothing is wrong",
-        began_at=now,
-    )
+    text = "this is a test alert; nothing is wrong"
+    row = AlertRow(id=f"trial-{now:.0f}", kind="trial", text=text, began_at=now)
     errors: dict[str, str] = {}
     for name, receiver in receivers.parse(content, str(path)).items():
         try:

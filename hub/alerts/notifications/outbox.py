@@ -12,12 +12,13 @@ import msgspec
 from msgspec import structs
 
 from edge.api.alerts import AlertRow
+from edge.units import DAY, HOUR
 
 NOTIFICATIONS_MAX = 200
 """Enough for a worst-case day (see `hub.alerts.lifecycle`); older ones are dropped."""
-MAX_AGE = 2 * 86_400.0
+MAX_AGE = 2 * DAY
 """Seconds after which a notification is too old to send."""
-RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, 3600.0
+RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, HOUR
 """Seconds before the first retry, and the longest time between retries."""
 
 
@@ -65,9 +66,7 @@ def add(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
 
 def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
     """Start new receivers at the end of the queue, and forget removed ones."""
-    positions = {
-        receiver: outbox.told.get(receiver, outbox.number) for receiver in sorted(receivers)
-    }
+    positions = {name: outbox.told.get(name, outbox.number) for name in sorted(receivers)}
     return structs.replace(outbox, told=positions)
 
 

@@ -19,7 +19,7 @@ Passwords stay in this file: they never appear in an API response or a log.
 import base64
 import binascii
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Annotated
 from urllib.parse import SplitResult, urlsplit
 
@@ -140,8 +140,3 @@ def _is_mailbox(text: str) -> bool:
     name, _, host = text.rpartition("@")
     is_word = text.isprintable() and not set(text) & set(" ,;<>()\"'")
     return is_word and bool(name and host)
-
-
-def format_names(receivers: Mapping[str, AlertReceiver]) -> str:
-    """Return the receivers' names for a log line."""
-    return ", ".join(sorted(receivers)) or "none"

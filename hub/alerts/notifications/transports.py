@@ -41,12 +41,12 @@ def post_webhook(
         raise Unreachable(f"cannot notify {host}: it returned HTTP {status}")
 
 
-def send_email(channel: Email, message: EmailMessage) -> None:
+def send_email(receiver: Email, message: EmailMessage) -> None:
     """Send an email; raise `Unreachable` unless every recipient is accepted.
 
     TLS is required: a server without it receives neither credentials nor the message.
     """
-    parts, port = receivers.split_url(channel.server)
+    parts, port = receivers.split_url(receiver.server)
     host, context = parts.hostname or "", ssl.create_default_context()
     is_secure = parts.scheme == "smtps"
     with _errors(host):
@@ -59,8 +59,8 @@ def send_email(channel: Email, message: EmailMessage) -> None:
         with server, client.deadline(server.sock, SEND_TIMEOUT):
             if not is_secure:
                 server.starttls(context=context)
-            if channel.user:
-                server.login(channel.user, channel.password)
+            if receiver.user:
+                server.login(receiver.user, receiver.password)
             refused = server.send_message(message)
     if refused:
         raise Unreachable(f"cannot notify {', '.join(sorted(refused))}: {host} refused")
@@ -77,7 +77,7 @@ def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
     addresses = dict.fromkeys(str(each[4][0]) for each in records)
     problems = {
         each: address_policy.rejection_reason(
-            each, is_written=each == host, is_private_meant=webhook.private
+            each, is_literal=each == host, allow_private=webhook.private
         )
         for each in addresses
     }
