@@ -13,7 +13,7 @@ import msgspec
 from edge import topics
 from edge.api import schemas
 from edge.api.schemas import JsonObject
-from edge.documents import schemas as numbers
+from edge.documents.schemas import newest_schema
 from hub.integrations import channels
 from hub.integrations.channels import BINARY, CHANNELS, MqttChannel, MqttRole
 from hub.integrations.examples import example_messages
@@ -43,7 +43,7 @@ def describe() -> JsonObject:
         "asyncapi": "3.1.0",
         "info": {
             "title": "Tutti over MQTT",
-            "version": f"1.{numbers.newest_schema()}.0",
+            "version": f"1.{newest_schema()}.0",
             "description": (
                 "The messages between hub, devices and dashboards. Signed documents "
                 "are DSSE envelopes: `payload` is base64url of the JSON that "
@@ -110,8 +110,7 @@ def _operations() -> Iterator[tuple[str, JsonObject]]:
     for name, channel in CHANNELS.items():
         yield (f"{channel.sender}_sends_{name}", _operation(name, channel, channel.sender, "send"))
         for role in channel.receivers:
-            operation = _operation(name, channel, role, "receive")
-            yield f"{role}_receives_{name}", operation
+            yield f"{role}_receives_{name}", _operation(name, channel, role, "receive")
 
 
 def _operation(name: str, channel: MqttChannel, role: MqttRole, action: str) -> JsonObject:

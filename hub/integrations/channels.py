@@ -5,6 +5,7 @@
 """
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -24,7 +25,7 @@ SIGNED_TYPES: tuple[type[Document], ...] = (*kinds.STORED_TYPES, documents.Repor
 """The signed document types that are sent over MQTT."""
 
 
-class MqttChannel(Struct, frozen=True, kw_only=True):
+class MqttChannel(Struct, frozen=True):
     """The description of one MQTT topic."""
 
     sender: MqttRole
@@ -103,47 +104,36 @@ def _bytes(text: str) -> JsonObject:
 
 
 FRAME = _bytes("a frame: 16 bytes of call ID, one of kind, the rest encrypted")
+_hub_to_all = partial(MqttChannel, "hub", ("device", "dashboard"))
+_hub_to_device = partial(MqttChannel, "hub", ("device",))
+_hub_to_dashboard = partial(MqttChannel, "hub", ("dashboard",))
+_device_to_hub = partial(MqttChannel, "device", ("hub",))
+_device_to_hub_and_dashboard = partial(MqttChannel, "device", ("hub", "dashboard"))
 CHANNELS: Mapping[str, MqttChannel] = {
-    "reads": MqttChannel(
-        sender="hub",
-        receivers=("device", "dashboard"),
-        description="The highest schema version that hub and devices support.",
-        payload=schemas.Notice,
+    "reads": _hub_to_all(
+        "The highest schema version that hub and devices support.", schemas.Notice, is_retained=True
+    ),
+    "trust": _hub_to_all(
+        "The latest trust documents (keys and their rights), oldest first.",
+        _bundle(documents.Trust),
         is_retained=True,
     ),
-    "trust": MqttChannel(
-        sender="hub",
-        receivers=("device", "dashboard"),
-        description="The latest trust documents (keys and their rights), oldest first.",
-        payload=_bundle(documents.Trust),
+    "revocation": _hub_to_all(
+        "The revocation list.", _bundle(documents.Revocation), is_retained=True
+    ),
+    "beacon": _hub_to_all(
+        "The hub's signed statement that its documents are current.",
+        _bundle(documents.Beacon),
         is_retained=True,
     ),
-    "revocation": MqttChannel(
-        sender="hub",
-        receivers=("device", "dashboard"),
-        description="The revocation list.",
-        payload=_bundle(documents.Revocation),
-        is_retained=True,
-    ),
-    "beacon": MqttChannel(
-        sender="hub",
-        receivers=("device", "dashboard"),
-        description="The hub's signed statement that its documents are current.",
-        payload=_bundle(documents.Beacon),
-        is_retained=True,
-    ),
-    "soon": MqttChannel(
-        sender="hub",
-        receivers=("device", "dashboard"),
-        description="A deploy is imminent, so devices start Podman early.",
-        payload={"type": "object", "description": "Empty"},
+    "soon": _hub_to_all(
+        "A deploy is imminent, so devices start Podman early.",
+        {"type": "object", "description": "Empty"},
         qos=0,
     ),
-    "desired": MqttChannel(
-        sender="hub",
-        receivers=("device",),
-        description="A device's desired state, and the documents that it still needs.",
-        payload=_bundle(
+    "desired": _hub_to_device(
+        "A device's desired state, and the documents that it still needs.",
+        _bundle(
             documents.Node,
             documents.Deployment,
             documents.Tombstone,
@@ -155,11 +145,9 @@ CHANNELS: Mapping[str, MqttChannel] = {
         ),
         is_retained=True,
     ),
-    "plan": MqttChannel(
-        sender="hub",
-        receivers=("device",),
-        description="The failover plan of a site, and the documents that it needs.",
-        payload=_bundle(
+    "plan": _hub_to_device(
+        "The failover plan of a site, and the documents that it needs.",
+        _bundle(
             documents.Voucher,
             documents.Member,
             documents.Node,
@@ -169,60 +157,35 @@ CHANNELS: Mapping[str, MqttChannel] = {
         ),
         is_retained=True,
     ),
-    "wanted": MqttChannel(
-        sender="hub",
-        receivers=("device",),
-        description="Documents that a restored hub requests from a device; may be empty.",
-        payload=Question,
+    "wanted": _hub_to_device(
+        "Documents that a restored hub requests from a device; may be empty.",
+        Question,
         is_retained=True,
     ),
-    "documents": MqttChannel(
-        sender="device",
-        receivers=("hub",),
-        description="The documents that the hub requested from this device.",
-        payload=_bundle(*kinds.STORED_TYPES),
+    "documents": _device_to_hub(
+        "The documents that the hub requested from this device.", _bundle(*kinds.STORED_TYPES)
     ),
-    "secrets": MqttChannel(
-        sender="hub",
-        receivers=("device",),
-        description="Secrets, sealed to this device.",
-        payload=_bundle(documents.Secret),
+    "secrets": _hub_to_device(
+        "Secrets, sealed to this device.", _bundle(documents.Secret), is_retained=True
+    ),
+    "report": _device_to_hub(
+        "A device's report: its facts, replicas and documents.",
+        _schema_ref(documents.Report),
         is_retained=True,
     ),
-    "report": MqttChannel(
-        sender="device",
-        receivers=("hub",),
-        description="A device's report: its facts, replicas and documents.",
-        payload=_schema_ref(documents.Report),
-        is_retained=True,
+    "status": _device_to_hub_and_dashboard(
+        "Whether a device is connected; its last will says offline.", NodeStatus, is_retained=True
     ),
-    "status": MqttChannel(
-        sender="device",
-        receivers=("hub", "dashboard"),
-        description="Whether a device is connected; its last will says offline.",
-        payload=NodeStatus,
-        is_retained=True,
+    "event": _device_to_hub("A device's events.", DeviceEvent),
+    "telemetry_system": _device_to_hub_and_dashboard(
+        "A device's system metrics.", _metrics_schema("device")
     ),
-    "event": MqttChannel(
-        sender="device", receivers=("hub",), description="A device's events.", payload=DeviceEvent
+    "telemetry_workload": _device_to_hub_and_dashboard(
+        "A workload's resource metrics and custom metrics.", _metrics_schema("workload")
     ),
-    "telemetry_system": MqttChannel(
-        sender="device",
-        receivers=("hub", "dashboard"),
-        description="A device's system metrics.",
-        payload=_metrics_schema("device"),
-    ),
-    "telemetry_workload": MqttChannel(
-        sender="device",
-        receivers=("hub", "dashboard"),
-        description="A workload's resource metrics and custom metrics.",
-        payload=_metrics_schema("workload"),
-    ),
-    "telemetry_past": MqttChannel(
-        sender="device",
-        receivers=("hub", "dashboard"),
-        description="Metrics that a device buffered while the hub was unreachable.",
-        payload=_metrics_schema(
+    "telemetry_past": _device_to_hub_and_dashboard(
+        "Metrics that a device buffered while the hub was unreachable.",
+        _metrics_schema(
             "device",
             "workload",
             at=Annotated[int, Meta(description="end of the window, in Unix time")],
@@ -230,25 +193,15 @@ CHANNELS: Mapping[str, MqttChannel] = {
             of=Annotated[str, Meta(description="deployment/workload, if any")],
         ),
     ),
-    "alert": MqttChannel(
-        sender="hub",
-        receivers=("dashboard",),
-        description="An active or ended alert; cleared an hour after it ends.",
-        payload=AlertRow,
-        is_retained=True,
+    "alert": _hub_to_dashboard(
+        "An active or ended alert; cleared an hour after it ends.", AlertRow, is_retained=True
     ),
-    "versions": MqttChannel(
-        sender="hub",
-        receivers=("dashboard",),
-        description="A device's edge-node version, while Home Assistant is enabled.",
-        payload=Versions,
-        is_retained=True,
+    "versions": _hub_to_dashboard(
+        "A device's edge-node version, while Home Assistant is enabled.", Versions, is_retained=True
     ),
-    "home_assistant": MqttChannel(
-        sender="hub",
-        receivers=("dashboard",),
-        description="A device's Home Assistant discovery message, while that is enabled.",
-        payload={
+    "home_assistant": _hub_to_dashboard(
+        "A device's Home Assistant discovery message, while that is enabled.",
+        {
             "type": "object",
             "description": "Home Assistant's device discovery payload",
             "externalDocs": {
@@ -266,19 +219,9 @@ CHANNELS: Mapping[str, MqttChannel] = {
         content_type=BINARY,
         qos=0,
     ),
-    "call": MqttChannel(
-        sender="hub",
-        receivers=("device",),
-        description="Remote calls to a device: logs, exec, cp, port-forward, restart.",
-        payload=FRAME,
-        content_type=BINARY,
+    "call": _hub_to_device(
+        "Remote calls to a device: logs, exec, cp, port-forward, restart.", FRAME, BINARY
     ),
-    "answer": MqttChannel(
-        sender="device",
-        receivers=("hub",),
-        description="A device's replies to remote calls.",
-        payload=FRAME,
-        content_type=BINARY,
-    ),
+    "answer": _device_to_hub("A device's replies to remote calls.", FRAME, BINARY),
 }
 """Name of the function in `edge.topics` → description of that topic."""

@@ -20,6 +20,7 @@ from edge.names import FleetName, NodeName, SiteName
 from edge.remote import frames
 from edge.remote.frames import GREETING, CallFrame
 from edge.telemetry import aggregation, messages
+from edge.units import MINUTE
 from hub.fleet.devices import DeviceStatus
 from hub.integrations import home_assistant
 from netmesh import wire
@@ -31,7 +32,6 @@ EXAMPLE_TIME = 1_767_225_600.0
 """New Year 2026."""
 KEY = sealing.to_text(bytes(32))
 SIGNATURE = Signature(keyid=KEY, sig=sealing.to_text(bytes(64)))
-MINUTE = 60.0
 SYSTEM = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
 WORKLOAD = {"cpu_percent": 0.4, "restarts": 0, "app_water_c": 21.5}
 WEB_REPLICA = ReplicaPlace(slot="web/proxy.1", deployment="web", workload="proxy", version=2)
@@ -63,12 +63,13 @@ EXAMPLE_DEVICE = DeviceStatus(
 def example_messages() -> Mapping[str, bytes]:
     """Return a message for each channel, by its name in `hub.integrations.channels`."""
     datagram = DatagramHeader(hint=wire.id_hash(DEVICE), session=bytes(8), count=1)
+    frame = frames.encode(CallFrame(call=bytes(16), kind=GREETING, content=bytes(32)))
     return {
         **_signed(),
         **_plain(),
         "mesh": wire.encode_header(datagram) + bytes(2 * wire.AUTH_TAG_BYTES),
-        "call": _frame(bytes(32)),
-        "answer": _frame(bytes(32)),
+        "call": frame,
+        "answer": frame,
     }
 
 
@@ -167,7 +168,3 @@ def _envelope(document: Document) -> bytes:
             signatures=(SIGNATURE,),
         )
     )
-
-
-def _frame(content: bytes) -> bytes:
-    return frames.encode(CallFrame(call=bytes(16), kind=GREETING, content=content))

@@ -15,7 +15,7 @@ LABEL_MAX = 128
 LABEL_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
 
-class Metric(Struct, frozen=True, kw_only=True):
+class Metric(Struct, frozen=True):
     """A Prometheus metric's name, help text and type."""
 
     name: str

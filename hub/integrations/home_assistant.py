@@ -8,7 +8,7 @@ Home Assistant executes the templates in these messages, so text from a device n
 becomes part of a template.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
@@ -100,10 +100,13 @@ def discovery_payload(
     https://www.home-assistant.io/integrations/mqtt/#device-discovery-payload
     """
     node = device.name
-    components = {"update": _update(fleet, node)}
-    components |= {
-        key: _sensor(fleet, node, METRICS_BY_NAME[key]) for key in _device_metrics(metric_keys)
-    }
+    # Without a command topic, the update entity has no install button.
+    update: Object = {"platform": "update", "name": "edge-node"}
+    components = {"update": update | {"state_topic": topics.versions(fleet, node)}}
+    reported = frozenset(metric_keys)
+    for key, metric in METRICS_BY_NAME.items():
+        if key in reported and "device" in metric.subjects:
+            components[key] = _sensor(fleet, node, metric)
     for name, component in components.items():
         component["unique_id"] = f"tutti_{fleet}_{node}_{name}"
     return {
@@ -120,19 +123,6 @@ def discovery_payload(
         "availability_template": "{{ value_json.state }}",
         "components": components,
     }
-
-
-def _device_metrics(metric_keys: Iterable[str]) -> Iterator[str]:
-    """Yield the device-level metric keys, in the order of the metric table."""
-    reported = frozenset(metric_keys)
-    return (
-        key for key, row in METRICS_BY_NAME.items() if key in reported and "device" in row.subjects
-    )
-
-
-def _update(fleet: FleetName, node: NodeName) -> Object:
-    """Return an update entity. Without a command topic it has no install button."""
-    return {"platform": "update", "name": "edge-node", "state_topic": topics.versions(fleet, node)}
 
 
 def _sensor(fleet: FleetName, node: NodeName, key: MetricDefinition) -> Object:

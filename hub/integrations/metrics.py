@@ -22,43 +22,29 @@ UNITS: Mapping[str, tuple[str, str, float]] = {
     "milliseconds": ("_ms", "_seconds", 0.001),
 }
 """Unit → suffix of the metric key, Prometheus suffix, and conversion factor."""
-WORKLOAD_PUBLISHED = Metric(
-    name="tutti_workload_published", text="custom metric published by a workload"
-)
-NODE_UP = Metric(name="tutti_node_up", text="whether the device reports to the hub")
-NODE_INFO = Metric(name="tutti_node_info", text="state and release of a device, always 1")
-NODE_LAST_SEEN = Metric(
-    name="tutti_node_last_seen_timestamp_seconds", text="when the device last reported"
-)
+WORKLOAD_PUBLISHED = Metric("tutti_workload_published", "custom metric published by a workload")
+NODE_UP = Metric("tutti_node_up", "whether the device reports to the hub")
+NODE_INFO = Metric("tutti_node_info", "state and release of a device, always 1")
+NODE_LAST_SEEN = Metric("tutti_node_last_seen_timestamp_seconds", "when the device last reported")
 NODE_CERTIFICATE_EXPIRY = Metric(
-    name="tutti_node_certificate_expiry_timestamp_seconds",
-    text="when the newest certificate of a device expires",
+    "tutti_node_certificate_expiry_timestamp_seconds",
+    "when the newest certificate of a device expires",
 )
-REPLICAS_EXPECTED = Metric(
-    name="tutti_deployment_replicas_expected", text="replicas assigned to a device"
-)
-REPLICAS_HEALTHY = Metric(
-    name="tutti_deployment_replicas_healthy", text="replicas healthy at this revision"
-)
-REPLICAS_UNPLACED = Metric(name="tutti_deployment_replicas_unplaced", text="unschedulable replicas")
-JOB_RUNNING = Metric(name="tutti_job_running", text="whether the job is running")
-JOB_NEXT_RUN = Metric(name="tutti_job_next_run_timestamp_seconds", text="when it is due next")
-JOB_LAST_RUN = Metric(name="tutti_job_last_run_timestamp_seconds", text="when a run ended last")
-JOB_DURATION = Metric(
-    name="tutti_job_last_run_duration_seconds", text="duration of the last attempt"
-)
-JOB_FAILED = Metric(
-    name="tutti_job_last_run_failed", text="whether the last run failed all attempts"
-)
+REPLICAS_EXPECTED = Metric("tutti_deployment_replicas_expected", "replicas assigned to a device")
+REPLICAS_HEALTHY = Metric("tutti_deployment_replicas_healthy", "replicas healthy at this revision")
+REPLICAS_UNPLACED = Metric("tutti_deployment_replicas_unplaced", "unschedulable replicas")
+JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
+JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when it is due next")
+JOB_LAST_RUN = Metric("tutti_job_last_run_timestamp_seconds", "when a run ended last")
+JOB_DURATION = Metric("tutti_job_last_run_duration_seconds", "duration of the last attempt")
+JOB_FAILED = Metric("tutti_job_last_run_failed", "whether the last run failed all attempts")
 JOB_LAST_SUCCESS = Metric(
-    name="tutti_job_last_success_timestamp_seconds",
-    text="when a run last succeeded on this device, 0 for never",
+    "tutti_job_last_success_timestamp_seconds",
+    "when a run last succeeded on this device, 0 for never",
 )
-HUB_INFO = Metric(name="tutti_hub_info", text="release of the hub, always 1")
+HUB_INFO = Metric("tutti_hub_info", "release of the hub, always 1")
 HUB_REFUSED = Metric(
-    name="tutti_hub_refused_total",
-    text="rejections since the hub started, by reason",
-    kind="counter",
+    "tutti_hub_refused_total", "rejections since the hub started, by reason", kind="counter"
 )
 
 
