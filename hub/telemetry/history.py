@@ -15,17 +15,15 @@ from msgspec import Struct
 
 from edge.api.telemetry import Point
 from edge.telemetry.messages import MetricsMessage
+from edge.units import DAY
 from hub.telemetry import block
 from hub.telemetry.block import OpenBlock
 
-__all__ = ["MetricsHistory", "Point"]
-
-RETENTION = 24 * 3600.0
+RETENTION = DAY
 TRAFFIC_KEYS = ("net_rx_bytes", "net_tx_bytes")
 """The device counters for which a current rate is computed."""
 KEYS_MAX = 256
 """Metrics per device: its own 30, and those of 20 workloads."""
-Keys = Iterable[str]
 
 
 class _CounterSample(Struct, frozen=True):
@@ -103,12 +101,8 @@ class MetricsHistory:
         device = self._devices.get(node)
         return device.at if device else 0.0
 
-    def series(self, node: str, key: str) -> tuple[Point, ...]:
-        """Return the last day of one metric, oldest first."""
-        return self.last_day(node, (key,))[key]
-
-    def last_day(self, node: str, keys: Keys) -> dict[str, tuple[Point, ...]]:
-        """Return the last day of several metrics; cheaper than one call for each."""
+    def last_day(self, node: str, keys: Iterable[str]) -> dict[str, tuple[Point, ...]]:
+        """Return the last day of each of these metrics, oldest first."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
         since = device.at - RETENTION

@@ -66,13 +66,12 @@ async def save(history: MetricsHistory, state: Path, now: float, log: LogLine) -
         history.compact(node, now)
         if count % DEVICES_PER_BATCH == 0:
             await asyncio.sleep(0)
+    first = block.hour_index(now - RETENTION)
     try:
         for hour, path in _hours(state / FOLDER):
-            if hour < block.hour_index(now - RETENTION):
+            if hour < first:
                 files.remove(path)
-        history.unsaved_hours = {
-            e for e in history.unsaved_hours if e >= block.hour_index(now - RETENTION)
-        }
+        history.unsaved_hours = {hour for hour in history.unsaved_hours if hour >= first}
         for hour in sorted(history.unsaved_hours):
             await _save_hour(history, hour, state / FOLDER / str(hour))
     except (StoreError, OSError) as error:
