@@ -29,14 +29,15 @@ from edge import names
 from edge.errors import ConfigError
 from edge.tls import Validity
 from edge.trust.device_rules import VIEWER_PREFIX
+from edge.units import DAY
 
 EPOCH = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
-YEAR = 365.25 * 24 * 3600.0
+YEAR = 365.25 * DAY
 CA_LIFETIME = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
 # An expired list refuses every device, so it is renewed daily and lasts for years.
 CRL_LIFETIME = 10 * YEAR
 EVICTION_LIFETIME = 300.0  # seconds; it is used for a single connection
-EVICTION_BACKDATED = 24 * 3600.0  # the broker's clock may be behind the hub's
+EVICTION_BACKDATED = DAY  # the broker's clock may be behind the hub's
 PROBE_PREFIX, PROBE_LIFETIME = "probe.", 600.0  # no device name has a dot; seconds
 SECRET_BYTES = 32  # of a private key of curve P-256
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
@@ -65,8 +66,7 @@ def generate_key() -> bytes:
 
 def private_scalar(ca: Authority) -> bytes:
     """Return the CA's private key as its 32-byte scalar."""
-    number = ca.key.private_numbers().private_value
-    return number.to_bytes(SECRET_BYTES)
+    return ca.key.private_numbers().private_value.to_bytes(SECRET_BYTES)
 
 
 def key_from_scalar(secret: bytes) -> bytes:
@@ -81,7 +81,8 @@ def create(key_pem: bytes, fleet: str, now: float) -> bytes:
     """Return a self-signed CA certificate for a fleet."""
     key = _p256(key_pem)
     subject = _common_name(f"Tutti CA {_valid_name(fleet, 'fleet')}")
-    builder = _builder(subject, subject, key.public_key(), _ca_validity(now))
+    validity = Validity(not_before=EPOCH, not_after=max(now, EPOCH) + CA_LIFETIME)
+    builder = _builder(subject, subject, key.public_key(), validity)
     constraints = x509.BasicConstraints(ca=True, path_length=0)
     return _pem(
         builder.add_extension(constraints, critical=True)
@@ -132,22 +133,23 @@ def issue_eviction(ca: Authority, name: str, now: float) -> Credential:
     When the hub connects with it, the broker drops the existing connection of that
     name. Discard the certificate right afterwards.
     """
-    key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + EVICTION_LIFETIME)
-    bare = name.removeprefix(VIEWER_PREFIX)
-    prefix = name[: len(name) - len(bare)]
-    cn = prefix + _valid_name(bare, "device")
-    certificate = _client(ca, cn, key.public_key(), window)
-    return Credential(certificate=certificate, key=_private_pem(key))
+    prefix = VIEWER_PREFIX if name.startswith(VIEWER_PREFIX) else ""
+    cn = prefix + _valid_name(name.removeprefix(prefix), "device")
+    return _short_lived(ca, cn, now, EVICTION_LIFETIME)
 
 
 def issue_probe(ca: Authority, name: str, now: float) -> Credential:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
-    key = ed25519.Ed25519PrivateKey.generate()
-    window = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + PROBE_LIFETIME)
     cn = PROBE_PREFIX + _valid_name(name.removeprefix(PROBE_PREFIX), "probe")
-    certificate = _client(ca, cn, key.public_key(), window)
-    return Credential(certificate=certificate, key=_private_pem(key))
+    return _short_lived(ca, cn, now, PROBE_LIFETIME)
+
+
+def _short_lived(ca: Authority, cn: str, now: float, lifetime: float) -> Credential:
+    key = ed25519.Ed25519PrivateKey.generate()
+    validity = Validity(not_before=now - EVICTION_BACKDATED, not_after=now + lifetime)
+    return Credential(
+        certificate=_client(ca, cn, key.public_key(), validity), key=_private_pem(key)
+    )
 
 
 def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> bytes:
@@ -165,8 +167,7 @@ def crl(ca: Authority, revoked: Iterable[int], now: float, *, number: int) -> by
     )
     for entry in sorted(set(revoked)):
         builder = builder.add_revoked_certificate(_revoked(entry))
-    signed = builder.sign(ca.key, hashes.SHA256())
-    return signed.public_bytes(serialization.Encoding.PEM)
+    return builder.sign(ca.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 def serial(certificate_pem: bytes) -> int:
@@ -245,10 +246,6 @@ def _signed(ca: Authority, builder: x509.CertificateBuilder) -> bytes:
     return _pem(builder.sign(ca.key, hashes.SHA256()))
 
 
-def _ca_validity(now: float) -> Validity:
-    return Validity(not_before=EPOCH, not_after=max(now, EPOCH) + CA_LIFETIME)
-
-
 def _key_usage(*, ca: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not ca,
@@ -314,11 +311,9 @@ def _p256(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
         key = serialization.load_pem_private_key(key_pem, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise ConfigError("cannot read a private key: not unencrypted PEM") from error
-    match key:
-        case ec.EllipticCurvePrivateKey() if isinstance(key.curve, ec.SECP256R1):
-            return key
-        case _:
-            raise ConfigError("cannot use a private key: it is not of curve P-256")
+    if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
+        return key
+    raise ConfigError("cannot use a private key: it is not of curve P-256")
 
 
 def _certificate(certificate_pem: bytes) -> x509.Certificate:

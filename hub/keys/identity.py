@@ -20,25 +20,20 @@ from edge.sealing import SEED_BYTES, SigningKey
 from edge.tls import Validity
 from edge.trust.device_rules import VIEWER_PREFIX
 from edge.trust.hubkeys import HubKeys
+from edge.units import DAY
 from hub.keys import authority
 from hub.keys.authority import Authority
 from hub.keys.enrolment import IssuedCertificate
 from hub.settings import command_line
 
-KEY, CA_KEY, CA, SERVER_KEY, SERVER, HOSTS = (
-    "hub.key",
-    "ca.key",
-    "ca.pem",
-    "server.key",
-    "server.pem",
-    "server.hosts",
-)
+KEY, CA_KEY, CA = "hub.key", "ca.key", "ca.pem"
+SERVER_KEY, SERVER, HOSTS = "server.key", "server.pem", "server.hosts"
 FILES = (CA_KEY, CA, SERVER_KEY, SERVER, HOSTS, KEY)
 """All identity files. The last is written last and marks the set as complete."""
 HOSTS_MAX = 100
 """Names and addresses in a server certificate; the oldest are dropped first."""
 FILE_MAX = 16 * 1024  # bytes
-BACKDATED = 24 * 3600.0
+BACKDATED = DAY
 """Seconds by which certificates are backdated: an external broker's clock may lag."""
 SERVER_LIFETIME = 5 * authority.YEAR
 CLIENT_LIFETIME = 10 * authority.YEAR
