@@ -7,7 +7,6 @@ readable while Podman hangs or is busy.
 from collections.abc import Callable, Iterable
 from itertools import takewhile
 from pathlib import Path
-from typing import Protocol
 
 from msgspec import Struct
 
@@ -55,7 +54,7 @@ class EventLogReader:
         self._position = max(self._position, self._journal.last_seq - lines)
 
     def skip_before(self, at: int) -> None:
-        """Seek to the first event at ``at`` or later."""
+        """Seek to the first event at ``at`` (nanoseconds) or later."""
         old = takewhile(lambda each: each.at * NANOS_PER_SECOND < at, self._journal.events)
         self._position = max([self._position, *(each.seq for each in old)])
 
@@ -81,35 +80,8 @@ def _format_event(event: Event) -> str:
     return words.replace("\n", " ")
 
 
-class LogReader(Protocol):
-    """A seekable reader of a container's log or of the device's event log."""
-
-    has_gap: bool
-
-    @property
-    def cursor(self) -> str:
-        """Return the cursor of the read position."""
-
-    def check_rotation(self) -> None:
-        """Open rotated files before they are deleted."""
-
-    def close(self) -> None:
-        """Close all files."""
-
-    def resume(self, mark: str) -> None:
-        """Continue after a cursor."""
-
-    def skip_to_last(self, lines: int) -> None:
-        """Seek to the last ``lines`` lines."""
-
-    def skip_before(self, at: int) -> None:
-        """Seek to the first line at ``at`` (nanoseconds) or later."""
-
-    def stop_at_current_end(self) -> None:
-        """Stop reading at the current end of the log."""
-
-    def read(self) -> bytes:
-        """Return the next records, or b"" if there are none yet."""
+LogReader = RotatingLogReader | EventLogReader
+"""A seekable reader of a container's log or of the device's event log."""
 
 
 class LogSource(Struct, frozen=True, kw_only=True):

@@ -44,13 +44,13 @@ async def _stream(session: "LogSession", clock: Clock, send: Send) -> None:
         if not has_caught_up:
             await send(messages.encode(LogCaughtUp(now=clock())))
             has_caught_up = True
-        if not session.is_following:
+        if not session.request.follow:
             return
         await asyncio.sleep(POLL_INTERVAL)
 
 
 async def _watch(session: "LogSession") -> None:
-    while session.is_following:
+    while session.request.follow:
         await asyncio.sleep(POLL_INTERVAL)
         session.refresh()
 
@@ -60,7 +60,7 @@ class LogSession:
 
     def __init__(self, request: DeviceLogsRequest, catalog: LogCatalog, now: float) -> None:
         """Open the logs at the requested start position."""
-        self._request = request
+        self.request = request
         self._slot = request.slot if isinstance(request, ReplicaLogsRequest) else ""
         self._catalog = catalog
         self._logs: dict[str, tuple[LogSource, LogReader]] = {}
@@ -72,11 +72,6 @@ class LogSession:
         """Sources for which no chunk has been sent yet."""
         for source, log in self._open_new():
             self._seek_to_start(source, log, now)
-
-    @property
-    def is_following(self) -> bool:
-        """Return whether new lines are streamed as they are written."""
-        return self._request.follow
 
     def refresh(self) -> None:
         """Open rotated files and the logs of newly started containers."""
@@ -127,13 +122,13 @@ class LogSession:
 
     def _seek_to_start(self, source: LogSource, log: LogReader, now: float) -> None:
         """Seek to the requested start; on resume, a new source is read in full."""
-        if self._request.after:
-            if mark := self._request.after.get(source.name):
+        if self.request.after:
+            if mark := self.request.after.get(source.name):
                 log.resume(mark)
         else:
-            if self._request.lines is not None:
-                log.skip_to_last(self._request.lines)
-            if self._request.since is not None:
-                log.skip_before(int((now - self._request.since) * NANOS_PER_SECOND))
-        if not self._request.follow:
+            if self.request.lines is not None:
+                log.skip_to_last(self.request.lines)
+            if self.request.since is not None:
+                log.skip_before(int((now - self.request.since) * NANOS_PER_SECOND))
+        if not self.request.follow:
             log.stop_at_current_end()

@@ -73,12 +73,12 @@ def _importance(entry: BacklogEntry) -> tuple[bool, float, str]:
 
 
 def _most_important(entries: tuple[BacklogEntry, ...], max_bytes: int) -> tuple[BacklogEntry, ...]:
-    kept, room = [], max_bytes
+    selected, room = [], max_bytes
     for entry in sorted(entries, key=_importance, reverse=True):
         if (needed := size_on_disk([entry])) <= room:
-            kept.append(entry)
+            selected.append(entry)
             room -= needed
-    return tuple(kept)
+    return tuple(selected)
 
 
 def _halve(entries: tuple[BacklogEntry, ...]) -> tuple[BacklogEntry, ...]:

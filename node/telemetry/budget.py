@@ -8,7 +8,8 @@ thus reports each less often, and its data use stays the same.
 import math
 from dataclasses import dataclass
 
-DAY = 86_400.0
+from edge.units import DAY
+
 BURST_DAYS = 0.25
 """Days of budget that can accumulate, so that a month stays within its limit."""
 MESSAGE_OVERHEAD = 230

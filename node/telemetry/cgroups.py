@@ -5,8 +5,6 @@ hierarchy (cgroups(7)). If both versions are mounted, each controller is in only
 them, so both are checked.
 """
 
-from collections.abc import Iterable
-
 ROOT = "sys/fs/cgroup"
 UNIFIED = f"{ROOT}/unified"
 """Where systemd mounts cgroup v2 next to v1."""
@@ -38,5 +36,4 @@ def parse_field(text: str, name: str) -> int | None:
 
 def parse_bytes_written(text: str) -> int:
     """Return the bytes written to all disks, from cgroup v2's ``io.stat``."""
-    words: Iterable[str] = text.split()
-    return sum(int(word[7:]) for word in words if word.startswith("wbytes="))
+    return sum(int(word[7:]) for word in text.split() if word.startswith("wbytes="))

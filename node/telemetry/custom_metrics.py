@@ -37,12 +37,14 @@ class MetricsRejection(Struct, frozen=True):
         return head.encode() + text
 
 
+TOO_LARGE = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
+
+
 def parse_body(data: bytes) -> bytes | MetricsRejection | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)
     if not separator:
-        too_long = MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
-        return too_long if len(data) > REQUEST_MAX else None
+        return TOO_LARGE if len(data) > REQUEST_MAX else None
     if not head.startswith(METHODS):
         return MetricsRejection("send metrics with POST", "405 Method Not Allowed")
     length = CONTENT_LENGTH.search(head + b"\r\n")
@@ -50,7 +52,7 @@ def parse_body(data: bytes) -> bytes | MetricsRejection | None:
         return MetricsRejection("Content-Length is required", "411 Length Required")
     size = int(length[1])
     if size > REQUEST_MAX:
-        return MetricsRejection("the request is larger than 8 KiB", "413 Content Too Large")
+        return TOO_LARGE
     return rest[:size] if len(rest) >= size else None
 
 

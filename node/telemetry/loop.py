@@ -7,7 +7,7 @@ unreachable, metrics are kept in memory for a while and then in a small file.
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -129,15 +129,14 @@ class MetricsReporter:
         entry = backlog.next_to_send(self.buffered)
         if entry is None:
             return
-        if not await self._send_within_budget(
-            messages.PAST_LEAF, entry.encoded, share=BACKLOG_BUDGET_SHARE
-        ):
+        leaf, share = messages.PAST_LEAF, BACKLOG_BUDGET_SHARE
+        if not await self._send_within_budget(leaf, entry.encoded, share=share):
             self._backlog_after = self._sample_at
             return
         self._backlog_after = self.clock() + BACKLOG_SEND_INTERVAL
         self.buffered = tuple(each for each in self.buffered if each is not entry)
         self._unsaved += 1
-        if self._unsaved >= SAVE_AFTER_MESSAGES or (self._unsaved and not self.buffered):
+        if self._unsaved >= SAVE_AFTER_MESSAGES or not self.buffered:
             self._save()
 
     async def _send_within_budget(self, leaf: str, payload: bytes, *, share: float) -> bool:
@@ -165,19 +164,12 @@ class MetricsReporter:
     def _buffer(self, seconds: float) -> None:
         """Move pending windows of at least this length to the backlog on disk."""
         ahead = self.wall() - self.clock()
-        new = [
-            BacklogEntry(
-                workload,
-                aggregation.shift_time(aggregation.without_droppable(window), ahead),
-                is_from_this_run=True,
-            )
-            for workload, window in self._pending.pop_longer_than(seconds)
-        ]
+        new = []
+        for workload, window in self._pending.pop_longer_than(seconds):
+            stored = aggregation.shift_time(aggregation.without_droppable(window), ahead)
+            new.append(BacklogEntry(workload, stored, is_from_this_run=True))
         if not new:
             return
-        self._add(new)
-
-    def _add(self, new: Iterable[BacklogEntry]) -> None:
         self.buffered = (*self.buffered, *new)
         if backlog.size_on_disk(self.buffered) > self._backlog_limit:
             target = round(self._backlog_limit * backlog.DOWNSAMPLE_TO)

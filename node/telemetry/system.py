@@ -12,7 +12,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-KIB = 1024
+from edge.units import KIB
+
 MILLI = 1000.0
 SECTOR = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
 FS_ROOT = Path("/")
@@ -105,13 +106,13 @@ def read(before: CpuTime | None, disk: Path, root: Path = FS_ROOT) -> SystemSamp
 
 def _space(disk: Path) -> dict[str, float]:
     space = os.statvfs(disk)
-    values = {
+    values: dict[str, float] = {
         "disk_free_bytes": space.f_bavail * space.f_frsize,
         "disk_total_bytes": space.f_blocks * space.f_frsize,
     }
-    if not space.f_files:  # btrfs allocates inodes on demand
-        return {**values}
-    return {**values, "inodes_free_percent": 100.0 * space.f_favail / space.f_files}
+    if space.f_files:  # btrfs has no limit: it allocates inodes on demand
+        values["inodes_free_percent"] = 100.0 * space.f_favail / space.f_files
+    return values
 
 
 def _temperature(root: Path) -> dict[str, float]:
@@ -123,11 +124,11 @@ def _temperature(root: Path) -> dict[str, float]:
 
 def throttling(root: Path) -> dict[str, float]:
     """Return whether the CPU is throttled now, as 0 or 100 %."""
-    states = [each for each in _throttle_flags(root) if each is not None]
+    states = list(_throttle_flags(root))
     return {"throttled_percent": 100.0 * any(states)} if states else {}
 
 
-def _throttle_flags(root: Path) -> Iterator[bool | None]:
+def _throttle_flags(root: Path) -> Iterator[bool]:
     with suppress(OSError, ValueError):
         yield bool(int((root / PI_THROTTLED).read_text(), 16) & PI_THROTTLED_NOW)
     for device in (root / COOLING).glob("cooling_device*"):

@@ -54,9 +54,10 @@ class WorkloadSampler(Struct, kw_only=True):
                 values["restarts"] = health.restarts[container.slot]
             if container.slot in health.probes:
                 values[PROBE_KEY] = health.probes[container.slot] * system.MILLI
-            add_replica_metrics(
-                metrics.setdefault(f"{container.deployment}/{container.workload}", {}), values
-            )
+            totals = metrics.setdefault(f"{container.deployment}/{container.workload}", {})
+            for key, value in values.items():
+                total = totals.get(key, 0.0)
+                totals[key] = max(total, value) if key == PROBE_KEY else total + value
         return metrics
 
     def _read(self, container: Container, before: CpuUsage | None, now: float) -> dict[str, float]:
@@ -113,10 +114,3 @@ class WorkloadSampler(Struct, kw_only=True):
         folders = groups.get(controller, ())
         texts = (files.read_small(f"{self.root}/{each}/{name}") for each in folders)
         return next(filter(None, texts), "")
-
-
-def add_replica_metrics(totals: dict[str, float], values: Mapping[str, float]) -> None:
-    """Add one replica's metrics to its workload's totals."""
-    for key, value in values.items():
-        before = totals.get(key, 0.0)
-        totals[key] = max(before, value) if key == PROBE_KEY else before + value
