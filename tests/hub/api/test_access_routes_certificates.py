@@ -16,70 +16,70 @@ OWNER, ANNA, BOB = map(builders.operator, ("operator", "anna", "bob"))
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> AsyncIterator[StateWriter]:
+async def writer(tmp_path: Path) -> AsyncIterator[StateWriter]:
     """A hub with three unscoped operators."""
     desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as desk:
-        await desks.founded(desk)
-        await set_operators(desk, OWNER, ANNA, BOB)
-        yield desk
+    async with desks.open_desk(tmp_path) as writer:
+        await desks.founded(writer)
+        await set_operators(writer, OWNER, ANNA, BOB)
+        yield writer
 
 
-async def set_operators(desk: StateWriter, *operators) -> None:
+async def set_operators(writer: StateWriter, *operators) -> None:
     """Have root sign the next trust document."""
-    version = desk.state.ledger.trust.version + 1
-    trust = desks.trust_for(desk.identity, version, operators=operators)
-    assert (await desks.post(desk, signed(trust))).status == 200
+    version = writer.state.ledger.trust.version + 1
+    trust = desks.trust_for(writer.identity, version, operators=operators)
+    assert (await desks.post(writer, signed(trust))).status == 200
 
 
-async def request(desk: StateWriter, operator: str, serial: int) -> int:
+async def request(writer: StateWriter, operator: str, serial: int) -> int:
     """Request a certificate for the viewer ``wall``; return the HTTP status."""
     key = builders.signing_key(f"wall-{serial}").public
     document = CertificateRequest(fleet=builders.FLEET, subject="view.wall", key=key, serial=serial)
     envelope = signed(document, builders.signing_key(operator))
-    return (await desks.post(desk, envelope)).status
+    return (await desks.post(writer, envelope)).status
 
 
-async def logged_in(desk: StateWriter) -> Operator:
+async def logged_in(writer: StateWriter) -> Operator:
     """Return the owner's API client."""
-    client = Operator(desk, Api(desk, ApiInfo(url="", broker="", version="1")))
+    client = Operator(writer, Api(writer, ApiInfo(url="", broker="", version="1")))
     await client.log_in()
     return client
 
 
-async def listed(desk: StateWriter) -> list[tuple[list[str], bool]]:
+async def listed(writer: StateWriter) -> list[tuple[list[str], bool]]:
     """Return the operators of each certificate, and whether it is revoked."""
-    rows = (await (await logged_in(desk)).get("/v1/certificates")).json["certificates"]
+    rows = (await (await logged_in(writer)).get("/v1/certificates")).json["certificates"]
     revoked = {int(row["serial"], 16) for row in rows if row["is_revoked"]}
-    assert desk.state.revoked_serials(NOW) == revoked
+    assert writer.state.revoked_serials(NOW) == revoked
     return sorted((row["operators"], row["is_revoked"]) for row in rows)
 
 
-async def test_a_replaced_certificate_ends_with_its_own_operator(desk, tmp_path):
+async def test_a_replaced_certificate_ends_with_its_own_operator(writer, tmp_path):
     """The hub stores only the newest request, so a restart must not lose the signer."""
-    await request(desk, "anna", 1)
-    await request(desk, "bob", 2)
-    await request(desk, "operator", 3)
+    await request(writer, "anna", 1)
+    await request(writer, "bob", 2)
+    await request(writer, "operator", 3)
     async with desks.open_desk(tmp_path) as restarted:
         await set_operators(restarted, OWNER, BOB)
         expected = [(["anna"], True), (["bob"], False), (["operator"], False)]
         assert await listed(restarted) == expected
 
 
-async def test_a_certificate_ends_when_its_operator_gets_a_scope(desk):
+async def test_a_certificate_ends_when_its_operator_gets_a_scope(writer):
     """It shows every site."""
-    await request(desk, "anna", 1)
+    await request(writer, "anna", 1)
     scoped = builders.operator("anna", scope=Scope(name="lab", sites=("lab",)))
-    await set_operators(desk, OWNER, scoped)
-    assert await listed(desk) == [(["anna"], True)]
-    assert access.valid_viewers(desk.state, NOW) == ()
+    await set_operators(writer, OWNER, scoped)
+    assert await listed(writer) == [(["anna"], True)]
+    assert access.valid_viewers(writer.state, NOW) == ()
 
 
-async def test_certificates_of_an_earlier_release(desk, tmp_path):
+async def test_certificates_of_an_earlier_release(writer, tmp_path):
     """The newest has a stored request; a replaced one may be any operator's."""
-    await request(desk, "anna", 1)
-    await request(desk, "bob", 2)
-    await desk.update_meta(viewers.SIGNERS, lambda _: "")
+    await request(writer, "anna", 1)
+    await request(writer, "bob", 2)
+    await writer.update_meta(viewers.SIGNERS, lambda _: "")
     async with desks.open_desk(tmp_path) as upgraded:
         assert await listed(upgraded) == [([], False), (["bob"], False)]
         await request(upgraded, "operator", 3)
@@ -89,21 +89,21 @@ async def test_certificates_of_an_earlier_release(desk, tmp_path):
         assert await listed(restarted) == expected
 
 
-async def test_a_revocation_survives_a_restart_and_a_replayed_request(desk, tmp_path):
+async def test_a_revocation_survives_a_restart_and_a_replayed_request(writer, tmp_path):
     """A known request is otherwise answered with a fresh certificate."""
-    await request(desk, "anna", 1)
-    client = await logged_in(desk)
+    await request(writer, "anna", 1)
+    client = await logged_in(writer)
     assert (await client.ask("DELETE", "/v1/certificates/wall")).status == 200
-    (event,) = (each for each in desk.backlog.events if each.kind == "access")
+    (event,) = (each for each in writer.backlog.events if each.kind == "access")
     assert (event.subject, event.operator) == ("wall", "operator")
     async with desks.open_desk(tmp_path, desks.Clock(NOW + 60 * DAY)) as restarted:
         assert await request(restarted, "anna", 1) == 403
         assert await listed(restarted) == [(["anna"], True)]
 
 
-async def test_alerts_do_not_see_a_revoked_certificate(desk):
+async def test_alerts_do_not_see_a_revoked_certificate(writer):
     """They would ask for its renewal."""
-    await request(desk, "anna", 1)
-    assert desk.state.view(NOW).issued["view.wall"]
-    await set_operators(desk, OWNER)
-    assert not desk.state.view(NOW).issued["view.wall"]
+    await request(writer, "anna", 1)
+    assert writer.state.view(NOW).issued["view.wall"]
+    await set_operators(writer, OWNER)
+    assert not writer.state.view(NOW).issued["view.wall"]

@@ -6,17 +6,30 @@ from starlette.routing import Route
 
 from hub.api import openapi
 from hub.api.routes import Api, ApiInfo
-from tests.support import desks
+from tests.support import asgi, desks
 
-SECRET = {"401"}
+PUBLIC = {
+    ("/v1/hub", "get"),
+    ("/v1/trust", "get"),
+    ("/v1/revocation", "get"),
+    ("/v1/crl", "get"),
+    ("/v1/documents", "post"),
+    ("/v1/challenge", "get"),
+    ("/v1/sessions", "post"),
+    ("/v1/packages", "get"),
+    ("/v1/packages/{name}", "get"),
+    ("/metrics", "get"),  # takes an integration's token instead
+    ("/openapi.json", "get"),
+    ("/asyncapi.json", "get"),
+}
 
 
 @pytest.fixture
 async def routes(tmp_path: Path) -> set[tuple[str, str]]:
-    """(path, verb) of every route there is."""
+    """The path and method of every route that the API serves."""
     desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as desk:
-        api = Api(desk, ApiInfo(url="", broker="", version="1"))
+    async with desks.open_desk(tmp_path) as writer:
+        api = Api(writer, ApiInfo(url="", broker="", version="1"))
         return {
             (route.path, verb.lower())
             for route in api.app.routes
@@ -26,27 +39,25 @@ async def routes(tmp_path: Path) -> set[tuple[str, str]]:
 
 
 def described() -> set[tuple[str, str]]:
-    """(path, verb) of everything that is written down."""
+    """Return the path and method of every documented route."""
     return {(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs}
 
 
-async def test_every_route_is_described_and_every_description_is_a_route(
+async def test_serves_exactly_the_documented_routes(
     routes: set[tuple[str, str]],
 ) -> None:
-    """Neither may go on without the other."""
     assert routes == described()
 
 
-def test_every_reference_leads_somewhere() -> None:
-    """A generator of clients would stumble."""
-    whole = openapi.describe("1")
-    text = json.dumps(whole)
+def test_every_schema_reference_resolves() -> None:
+    document = openapi.describe("1")
+    text = json.dumps(document)
     names = {part.partition('"')[0] for part in text.split("#/components/schemas/")[1:]}
-    assert names <= set(whole["components"]["schemas"])
+    assert names <= set(document["components"]["schemas"])
 
 
-def test_patterns_are_what_other_languages_read() -> None:
-    """Python has marks of its own for begin and end, which JavaScript refuses."""
+def test_patterns_use_portable_anchors() -> None:
+    """JavaScript rejects Python's own anchors for the start and end of a string."""
     text = json.dumps(openapi.describe("1"))
     patterns = [part.partition('"')[0] for part in text.split('"pattern": "')[1:]]
     assert patterns
@@ -54,15 +65,24 @@ def test_patterns_are_what_other_languages_read() -> None:
 
 
 @pytest.mark.parametrize("path", ["/v1/nodes", "/v1/replicas", "/v1/counters"])
-def test_what_needs_a_session_says_so(path: str) -> None:
-    """And what answer comes without one."""
+def test_private_routes_document_the_session_requirement(path: str) -> None:
     described_as = openapi.describe("1")["paths"][path]["get"]
     assert described_as["security"] == [{"session": []}]
-    assert set(described_as["responses"]) >= SECRET
+    assert "401" in described_as["responses"]
 
 
 def test_the_protocol_page_lists_every_path() -> None:
-    """For people."""
     page = (Path(__file__).parents[3] / "docs/protocol.md").read_text()
     for path, _ in described():
         assert path.replace("{", "<").replace("}", ">") in page, path
+
+
+async def test_all_but_the_public_routes_require_a_session(tmp_path: Path) -> None:
+    """The route table controls access, so a wrong entry there would expose fleet data."""
+    desks.make(tmp_path)
+    async with desks.open_desk(tmp_path) as writer:
+        app = Api(writer, ApiInfo(url="", broker="", version="1")).app
+        for path, verb in described():
+            response = await asgi.ask(app, verb.upper(), path)
+            is_guarded = response.status == 401 and response.json["error"]["reason"] == "no-session"
+            assert is_guarded == ((path, verb) not in PUBLIC), (path, verb)

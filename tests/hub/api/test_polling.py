@@ -10,102 +10,96 @@ from hub.api.polling import LongPoller
 from hub.intake.work_queue import ChangeNotifier
 
 
-def test_the_same_answer_has_the_same_tag() -> None:
-    """And another one has another."""
+def test_etag_depends_only_on_the_body() -> None:
     assert polling.encode_with_etag({"a": 1}) == polling.encode_with_etag({"a": 1})
     assert polling.encode_with_etag({"a": 1}).tag != polling.encode_with_etag({"a": 2}).tag
 
 
-async def test_an_answer_that_is_new_does_not_wait() -> None:
-    """Nothing known, or something else known."""
+async def test_responds_at_once_if_the_etag_differs() -> None:
     poll = LongPoller(changes=ChangeNotifier())
     async with asyncio.timeout(1):
-        found = await poll.wait_for_change(lambda: 1, '"other"', 60.0)
-    assert found.body == b"1"
+        result = await poll.wait_for_change(lambda: 1, '"other"', 60.0)
+    assert result.body == b"1"
 
 
-async def test_a_change_is_answered_at_once() -> None:
-    """`edgectl deploy` sees a replica when the hub does."""
+async def test_responds_as_soon_as_the_value_changes() -> None:
     poll = LongPoller(changes=ChangeNotifier())
     values = [1]
-    known = polling.encode_with_etag(1).tag
+    etag = polling.encode_with_etag(1).tag
     async with asyncio.timeout(1), asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(poll.wait_for_change(lambda: values[0], known, 60.0))
+        request = tasks.create_task(poll.wait_for_change(lambda: values[0], etag, 60.0))
         await asyncio.sleep(0)
         values[0] = 2
         poll.changes.notify()
-    assert asked.result().body == b"2"
+    assert request.result().body == b"2"
 
 
-async def test_a_wake_without_a_change_waits_on() -> None:
-    """Another device reported."""
+async def test_keeps_waiting_if_a_notification_changes_nothing() -> None:
     poll = LongPoller(changes=ChangeNotifier())
-    known = polling.encode_with_etag(1).tag
+    etag = polling.encode_with_etag(1).tag
     async with asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(poll.wait_for_change(lambda: 1, known, 0.3))
+        request = tasks.create_task(poll.wait_for_change(lambda: 1, etag, 0.3))
         await asyncio.sleep(0)
         poll.changes.notify()
         for _ in range(5):
             await asyncio.sleep(0)
-        assert not asked.done()
-    assert asked.result().tag == known
+        assert not request.done()
+    assert request.result().tag == etag
 
 
-async def test_closing_answers_everyone() -> None:
-    """The hub ends within two seconds, whoever waits."""
+async def test_close_ends_all_polls() -> None:
+    """The hub must stop within two seconds."""
     poll = LongPoller(changes=ChangeNotifier())
-    known = polling.encode_with_etag(1).tag
+    etag = polling.encode_with_etag(1).tag
     async with asyncio.timeout(1), asyncio.TaskGroup() as tasks:
-        tasks.create_task(poll.wait_for_change(lambda: 1, known, 60.0))
+        tasks.create_task(poll.wait_for_change(lambda: 1, etag, 60.0))
         await asyncio.sleep(0)
         poll.close()
 
 
-async def test_what_looking_raises_is_the_answer() -> None:
-    """There is no such deployment."""
+async def test_render_errors_propagate() -> None:
 
-    def look() -> object:
+    def render() -> object:
         raise LookupError("gone")
 
     with pytest.raises(LookupError):
-        await LongPoller(changes=ChangeNotifier()).wait_for_change(look, "", 0.0)
+        await LongPoller(changes=ChangeNotifier()).wait_for_change(render, "", 0.0)
 
 
-async def test_followers_of_a_slow_look_take_turns() -> None:
-    """Who asks again at once would have the hub look all the time."""
+async def test_pauses_between_slow_renders() -> None:
+    """A client that polls again at once would otherwise keep the hub busy."""
     poll = LongPoller(changes=ChangeNotifier())
-    looks: list[float] = []
+    renders: list[float] = []
 
-    def look() -> int:
+    def render() -> int:
         time.sleep(0.01)
-        looks.append(time.monotonic())
-        return len(looks)
+        renders.append(time.monotonic())
+        return len(renders)
 
     for _ in range(3):
-        await poll.wait_for_change(look, '"other"', 60.0)
-    await poll.wait_for_change(look, "", 0.0)  # a first question waits for nobody
-    first, second, third = (after - before for before, after in itertools.pairwise(looks))
+        await poll.wait_for_change(render, '"other"', 60.0)
+    await poll.wait_for_change(render, "", 0.0)  # a request without an ETag never waits
+    first, second, third = (after - before for before, after in itertools.pairwise(renders))
     assert min(first, second) >= 0.1
     assert third < 0.1
 
 
-def looks_for(*asked: tuple[str, float]) -> int:
-    """Return how often the fleet is looked at for pages of a list that has three."""
-    looks = itertools.count()
-    pages = polling.DevicePaginator(lambda: next(looks))
-    for after, now in asked:
+def count_snapshots(*request: tuple[str, float]) -> int:
+    """Return how many snapshots are taken for these requests to a three-page list."""
+    renders = itertools.count()
+    pages = polling.DevicePaginator(lambda: next(renders))
+    for after, now in request:
         page = Nodes(next={"": "a", "a": "b", "b": ""}[after])
         assert pages.page(after, now, lambda _, page=page: page) is page
-    return next(looks)
+    return next(renders)
 
 
-def test_a_list_costs_one_look_however_many_pages_it_has() -> None:
-    """A look for each page grows with the square of the fleet."""
-    assert looks_for(("", 0), ("a", 1), ("b", 2)) == 1
+def test_consecutive_pages_share_one_snapshot() -> None:
+    """A snapshot per page would be quadratic in the size of the fleet."""
+    assert count_snapshots(("", 0), ("a", 1), ("b", 2)) == 1
 
 
-def test_a_first_page_a_late_one_and_one_out_of_turn_look_anew() -> None:
-    """Nobody is shown the fleet of an older list."""
-    assert looks_for(("", 0), ("", 0)) == looks_for(("b", 0), ("", 0)) == 2
-    assert looks_for(("", 0), ("a", polling.PAGE_SNAPSHOT_TTL)) == 2
-    assert looks_for(("", 0), ("b", 0)) == 2
+def test_first_late_and_out_of_order_pages_take_a_new_snapshot() -> None:
+    assert count_snapshots(("", 0), ("", 0)) == count_snapshots(("b", 0), ("", 0)) == 2
+    assert count_snapshots(("", 0), ("a", polling.PAGE_SNAPSHOT_TTL)) == 2
+    assert count_snapshots(("", 0), ("b", 0)) == 2

@@ -9,31 +9,30 @@ from tests.support.staged import LIMITS, N1, N2, N3, Hub, version
 
 
 def row(hub: Hub, name: str = "web") -> RolloutRow:
-    """How the hub tells a rollout."""
-    found = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), name)
-    assert found is not None
-    return found
+    """Return the API row of a rollout."""
+    result = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), name)
+    assert result is not None
+    return result
 
 
 def unit(hub: Hub, node: str) -> UnitRow:
-    """What is told of one device's unit."""
-    (found,) = [each for each in row(hub).units if each.node == node]
-    return found
+    """Return the rollout unit on a device."""
+    (result,) = [each for each in row(hub).units if each.node == node]
+    return result
 
 
-def test_a_rollout_is_told_with_its_limits_and_where_it_is() -> None:
-    """Waves are counted from 1."""
+def test_row_has_the_limits_and_progress_of_the_rollout() -> None:
+    """Waves are numbered from 1."""
     hub = staged.opened()
-    told = row(hub)
-    assert (told.name, told.version, told.fallback) == ("web", 2, 1)
-    assert told.strategy == "canary"
-    assert (told.phase, told.wave, told.waves) == ("rolling", 2, 2)
-    assert told.deadline == hub.now + LIMITS.progress_deadline
-    assert (told.unavailable, told.allowed, told.control) == (0, 5, None)
+    actual = row(hub)
+    assert (actual.name, actual.version, actual.fallback) == ("web", 2, 1)
+    assert actual.strategy == "canary"
+    assert (actual.phase, actual.wave, actual.waves) == ("rolling", 2, 2)
+    assert actual.deadline == hub.now + LIMITS.progress_deadline
+    assert (actual.unavailable, actual.allowed, actual.control) == (0, 5, None)
 
 
-def test_who_needs_the_operators_word_is_told() -> None:
-    """Nobody before, and nobody without a rollout."""
+def test_lists_devices_that_need_a_signed_order() -> None:
     hub = staged.opened()
     assert row(hub).stranded == ()
     hub.take(builders.revocation(devices=(N1.id,)))
@@ -42,8 +41,7 @@ def test_who_needs_the_operators_word_is_told() -> None:
     assert row(Hub()).stranded == ()
 
 
-def test_a_unit_is_told_as_it_is_reported_now() -> None:
-    """And which version it is to run."""
+def test_unit_has_its_current_report_and_target_revision() -> None:
     hub = staged.rolling()
     hub.run(2, N1, healthy=False, state="starting", reason="probing")
     assert unit(hub, "n1") == UnitRow(
@@ -61,27 +59,24 @@ def test_a_unit_is_told_as_it_is_reported_now() -> None:
     assert (unit(hub, "n2").state, unit(hub, "n2").healthy) == ("unknown", False)
 
 
-def test_a_failure_is_told_with_its_last_lines() -> None:
-    """Whoever reads it wants to know why."""
+def test_failed_unit_has_its_reason_and_sealed_log() -> None:
     hub = staged.failed()
     assert row(hub).reason == "web/web@n3 failed at revision 2 on n3: it exits"
-    told = unit(hub, "n3")
-    assert (told.bad, told.reason, told.log) == (
+    actual = unit(hub, "n3")
+    assert (actual.bad, actual.reason, actual.log) == (
         True,
         "it exits",
         SealedTextRow(box="last words", keys={}),
     )
 
 
-def test_the_operators_newest_word_is_told() -> None:
-    """Whatever it was about."""
+def test_row_has_the_latest_control_order() -> None:
     hub = staged.rolling()
     hub.take(builders.control(version=4, target=2))
     assert row(hub).control == ControlRow(version=4, action="pause", target=2)
 
 
-def test_what_waits_for_its_turn_is_told() -> None:
-    """It is assigned to nobody yet."""
+def test_lists_units_that_are_not_assigned_yet() -> None:
     hub = Hub()
     more = (staged.EVERYWHERE, builders.workload("extra", every="*"))
     hub.take(version(2, fallback=1, workloads=more))
@@ -91,49 +86,45 @@ def test_what_waits_for_its_turn_is_told() -> None:
 
 
 @pytest.mark.parametrize(("changes", "phase"), [({}, "idle"), ({"rollout": LIMITS}, "rolling")])
-def test_a_deployment_without_a_way_back_goes_everywhere_at_once(
+def test_deployment_without_a_rollback_revision_updates_everywhere_at_once(
     changes: dict[str, Any], phase: str
 ) -> None:
-    """It is told all the same what runs where."""
     hub = Hub(version(1, **changes))
-    told = row(hub)
-    assert (told.phase, told.wave, told.deadline) == (phase, 1, None)
-    assert [each.node for each in told.units] == ["n1", "n2", "n3"]
+    actual = row(hub)
+    assert (actual.phase, actual.wave, actual.deadline) == (phase, 1, None)
+    assert [each.node for each in actual.units] == ["n1", "n2", "n3"]
 
 
-def test_a_first_version_under_limits_is_done_when_it_proved_itself() -> None:
-    """Or failed, and there is nothing to go back to."""
+def test_first_revision_is_done_once_its_health_checks_pass() -> None:
+    """If they fail, there is no revision to roll back to."""
     hub = Hub(version(1, rollout=LIMITS))
     hub.prove(1, N1, N2, N3)
     assert row(hub).phase == "done"
     hub.fail(1, N3)
-    told = row(hub)
-    assert told.phase == "failed"
-    assert told.reason == "web/web@n3 failed on n3: it exits"
+    actual = row(hub)
+    assert actual.phase == "failed"
+    assert actual.reason == "web/web@n3 failed on n3: it exits"
 
 
-def test_before_the_hub_has_decided_it_is_rolling() -> None:
-    """It was started a moment ago."""
+def test_phase_is_rolling_before_the_first_decision() -> None:
     hub = staged.rolling()
     hub.state.rollout_states = {}
     assert row(hub).phase == "rolling"
 
 
-def test_there_is_no_rollout_of_what_is_not_there() -> None:
-    """Or has ended."""
+def test_unknown_deployment_has_no_rollout() -> None:
     hub = Hub()
-    shown = rollout_rows.take_snapshot(hub.state, hub.now)
-    assert rollout_rows.rollout_row(shown, "other") is None
+    snapshot = rollout_rows.take_snapshot(hub.state, hub.now)
+    assert rollout_rows.rollout_row(snapshot, "other") is None
 
 
-def test_versions_are_told_oldest_first() -> None:
-    """With what an undo wants to know."""
+def test_revisions_are_listed_oldest_first() -> None:
     hub = staged.rolling()
     hub.take(builders.tombstone(version=3))
-    lineage = hub.state.cache.history
-    told = rollout_rows.revision_rows(lineage, "web")
-    assert [each.version for each in told] == [1, 2, 3]
-    assert [each.deleted for each in told] == [False, False, True]
-    assert [each.is_newest for each in told] == [False, False, True]
-    assert [each.workloads for each in told] == [1, 1, 0]
-    assert rollout_rows.revision_rows(lineage, "other") == ()
+    history = hub.state.cache.history
+    actual = rollout_rows.revision_rows(history, "web")
+    assert [each.version for each in actual] == [1, 2, 3]
+    assert [each.deleted for each in actual] == [False, False, True]
+    assert [each.is_newest for each in actual] == [False, False, True]
+    assert [each.workloads for each in actual] == [1, 1, 0]
+    assert rollout_rows.revision_rows(history, "other") == ()

@@ -20,8 +20,8 @@ from tests.support.desks import CODE
 from tests.support.figures import told
 
 N1, N2 = Device("n1"), Device("n2")
-FLOOD = RateLimit(burst=20, per_second=0)
-WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+RATE_LIMIT = RateLimit(burst=20, per_second=0)
+INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 PRIVATE = (
     "/v1/nodes",
     "/v1/nodes/n1/telemetry",
@@ -43,11 +43,11 @@ PRIVATE = (
 
 
 class Client:
-    """An operator in front of a hub."""
+    """An operator's API client."""
 
-    def __init__(self, desk: StateWriter) -> None:
-        self.desk = desk
-        self.api = Api(desk, WORD, rate_limit=FLOOD)
+    def __init__(self, writer: StateWriter) -> None:
+        self.writer = writer
+        self.api = Api(writer, INFO, rate_limit=RATE_LIMIT)
         self.token = ""
 
     async def get(self, path: str, **headers: str) -> Answer:
@@ -55,70 +55,68 @@ class Client:
             headers = {"Authorization": f"Bearer {self.token}", **headers}
         return await asgi.ask(self.api.app, "GET", path, **headers)
 
-    async def submit(self, path: str, body: bytes, **headers: str) -> Answer:
+    async def post(self, path: str, body: bytes, **headers: str) -> Answer:
         return await asgi.ask(self.api.app, "POST", path, body, **headers)
 
-    async def recover_documents(self, *envelopes: bytes, **headers: str) -> Answer:
-        return await self.submit("/v1/documents", envelope.bundle(envelopes), **headers)
+    async def post_documents(self, *envelopes: bytes, **headers: str) -> Answer:
+        return await self.post("/v1/documents", envelope.bundle(envelopes), **headers)
 
-    async def open_session(self, key: SigningKey = OPERATOR) -> None:
+    async def log_in(self, key: SigningKey = OPERATOR) -> None:
         nonce = (await self.get("/v1/challenge")).json["nonce"]
-        me = self.desk.identity.key.public
-        answer = Session(fleet=builders.FLEET, nonce=nonce, hub=me)
-        found = await self.submit("/v1/sessions", documents.sign(answer, key))
-        self.token = found.json["token"]
+        hub_key = self.writer.identity.key.public
+        answer = Session(fleet=builders.FLEET, nonce=nonce, hub=hub_key)
+        result = await self.post("/v1/sessions", documents.sign(answer, key))
+        self.token = result.json["token"]
 
 
 @pytest.fixture
 async def fresh(tmp_path: Path) -> AsyncIterator[Client]:
-    """A hub that belongs to nobody."""
+    """A client of a hub that is not adopted yet."""
     desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as desk:
-        yield Client(desk)
+    async with desks.open_desk(tmp_path) as writer:
+        yield Client(writer)
 
 
 @pytest.fixture
 async def client(fresh: Client) -> Client:
     """An operator of a hub with n1 and n2, logged in."""
-    await desks.founded(fresh.desk, N1, N2)
-    await fresh.open_session()
+    await desks.founded(fresh.writer, N1, N2)
+    await fresh.log_in()
     return fresh
 
 
 def problem(answer: Answer) -> tuple[int, str]:
-    """(status, reason) of a refusal."""
+    """Return the status and reason of an error response."""
     return answer.status, answer.json["error"]["reason"]
 
 
-async def test_a_hub_says_who_it_is_to_anybody(fresh: Client) -> None:
-    """Before and after it was adopted."""
+async def test_hub_info_is_public_before_and_after_adoption(fresh: Client) -> None:
     before = (await fresh.get("/v1/hub")).json
     assert (before["adopted"], before["fleet"]) == (False, "")
-    assert before["key"] == fresh.desk.identity.key.public
+    assert before["key"] == fresh.writer.identity.key.public
     assert before["ca"].startswith("-----BEGIN CERTIFICATE")
-    await desks.founded(fresh.desk)
+    await desks.founded(fresh.writer)
     after = (await fresh.get("/v1/hub")).json
     assert (after["adopted"], after["fleet"]) == (True, "shop")
     assert (after["url"], after["broker"]) == ("https://hub:8443", "mqtts://hub")
 
 
-async def test_the_code_adopts_over_https(fresh: Client) -> None:
-    """In a header of its own."""
-    trust = signed(desks.trust_for(fresh.desk.identity))
-    assert (await fresh.recover_documents(trust)).status == 403
-    assert (await fresh.recover_documents(trust, Tutti_Adoption=CODE)).status == 200
+async def test_adoption_requires_the_code_header(fresh: Client) -> None:
+    trust = signed(desks.trust_for(fresh.writer.identity))
+    assert (await fresh.post_documents(trust)).status == 403
+    assert (await fresh.post_documents(trust, Tutti_Adoption=CODE)).status == 200
 
 
-async def test_trust_is_everybodys(client: Client) -> None:
-    """A device begins with it."""
+async def test_trust_documents_are_public(client: Client) -> None:
+    """A new device needs them first."""
     everything = await asgi.ask(client.api.app, "GET", "/v1/trust")
     assert len(envelope.unbundle(everything.body)) == 1
     newer = await client.get("/v1/trust?since=1")
     assert envelope.unbundle(newer.body) == ()
 
 
-async def test_reading_needs_a_session(client: Client) -> None:
-    """No token, another's token, the token in another scheme."""
+async def test_private_routes_require_a_session(client: Client) -> None:
+    """Tries no token, a wrong token, and the right token in another scheme."""
     for number, path in enumerate(PRIVATE):
         for headers in (
             {},
@@ -132,52 +130,47 @@ async def test_reading_needs_a_session(client: Client) -> None:
             assert answer.headers["www-authenticate"] == "Bearer"
 
 
-async def test_another_verb_is_told_which_there_are(client: Client) -> None:
-    """As every HTTP client expects it."""
+async def test_wrong_method_gets_an_allow_header(client: Client) -> None:
     answer = await asgi.ask(client.api.app, "DELETE", "/v1/documents")
     assert problem(answer) == (405, "refused")
     assert answer.headers["allow"] == "GET, HEAD, POST"
 
 
-async def test_a_session_is_an_operators(client: Client) -> None:
-    """A stranger's signature opens none, and it is counted."""
+async def test_rejects_and_counts_a_session_signed_by_an_unknown_key(client: Client) -> None:
     nonce = (await client.get("/v1/challenge")).json["nonce"]
-    me = client.desk.identity.key.public
-    answer = Session(fleet=builders.FLEET, nonce=nonce, hub=me)
+    hub_key = client.writer.identity.key.public
+    answer = Session(fleet=builders.FLEET, nonce=nonce, hub=hub_key)
     forged = documents.sign(answer, builders.STRANGER)
-    assert problem(await client.submit("/v1/sessions", forged)) == (403, "not-authorised")
-    assert client.desk.backlog.counters["message: not-authorised"] == 1
+    assert problem(await client.post("/v1/sessions", forged)) == (403, "not-authorised")
+    assert client.writer.backlog.counters["message: not-authorised"] == 1
 
 
-async def test_a_bundle_is_answered_document_by_document(client: Client) -> None:
-    """Up to the first refusal, whose status is the answer's."""
+async def test_bundle_gets_a_result_per_document_up_to_the_first_rejection(client: Client) -> None:
     forged = signed(builders.deployment("x"), builders.STRANGER)
-    answer = await client.recover_documents(signed(builders.deployment()), forged)
+    answer = await client.post_documents(signed(builders.deployment()), forged)
     assert answer.status == 403
     assert [each["result"] for each in answer.json["results"]] == ["accepted", "refused"]
 
 
-async def test_a_member_is_answered_with_its_certificate(client: Client) -> None:
-    """Again, if it asks again."""
-    first = await client.recover_documents(signed(builders.member(Device("n3"))))
-    again = await client.recover_documents(signed(builders.member(Device("n3"))))
+async def test_enrolment_returns_the_same_certificate_when_repeated(client: Client) -> None:
+    first = await client.post_documents(signed(builders.member(Device("n3"))))
+    again = await client.post_documents(signed(builders.member(Device("n3"))))
     (accepted,), (known,) = first.json["results"], again.json["results"]
     assert (accepted["result"], known["result"]) == ("accepted", "known")
     assert accepted["certificate"] == known["certificate"] != ""
 
 
-async def test_nodes_are_listed_page_by_page(client: Client) -> None:
-    """By name; the last page leads nowhere."""
+async def test_nodes_are_paginated_by_name(client: Client) -> None:
     first = (await client.get("/v1/nodes?limit=1")).json
     second = (await client.get(f"/v1/nodes?limit=1&after={first['next']}")).json
     assert [first["nodes"][0]["name"], second["nodes"][0]["name"]] == ["n1", "n2"]
     assert (first["next"], second["next"]) == ("n1", "")
 
 
-async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(client: Client) -> None:
-    """Also of one that told nothing; `edgectl top` asks once for a thousand."""
-    now = client.desk.clock()
-    client.desk.history.record("n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now)
+async def test_latest_metrics_are_paginated_and_filtered_by_key(client: Client) -> None:
+    """Devices without metrics are listed too."""
+    now = client.writer.clock()
+    client.writer.history.record("n1", told({"temp_c": 40.0, "cpu_percent": 3.0}, now), now)
     first = (await client.get("/v1/telemetry?limit=1&keys=temp_c,none")).json
     assert [(each["node"], each["latest"]) for each in first["nodes"]] == [("n1", {"temp_c": 40.0})]
     second = (await client.get(f"/v1/telemetry?after={first['next']}")).json
@@ -186,13 +179,12 @@ async def test_figures_are_of_all_devices_and_as_few_as_are_asked_for(client: Cl
 
 
 async def deploy(client: Client) -> None:
-    """Web, on n1."""
-    desks.report(client.desk, N1)
-    assert (await client.recover_documents(signed(builders.deployment()))).status == 200
+    """Deploy web to n1."""
+    desks.report(client.writer, N1)
+    assert (await client.post_documents(signed(builders.deployment()))).status == 200
 
 
-async def test_replicas_and_deployments_are_shown(client: Client) -> None:
-    """What `edgectl ps` and `edgectl deploy` print."""
+async def test_lists_replicas_and_deployments(client: Client) -> None:
     await deploy(client)
     rows = (await client.get("/v1/replicas?deployment=web")).json["replicas"]
     assert [(row["replica"], row["node"], row["state"]) for row in rows] == [
@@ -201,71 +193,66 @@ async def test_replicas_and_deployments_are_shown(client: Client) -> None:
     assert (await client.get("/v1/replicas?deployment=other")).json == {"replicas": []}
     status = (await client.get("/v1/deployments/web")).json
     assert status["expected"] == [{"slot": "web/web.1", "node": "n1", "term": 1}]
-    lines = (await client.get("/v1/deployments")).json["deployments"]
-    assert [(each["name"], each["healthy"]) for each in lines] == [("web", 0)]
+    summaries = (await client.get("/v1/deployments")).json["deployments"]
+    assert [(each["name"], each["healthy"]) for each in summaries] == [("web", 0)]
 
 
-async def test_what_never_was_is_not_found(client: Client) -> None:
-    """Nor what could not have a name."""
+async def test_unknown_or_invalid_deployment_name_is_not_found(client: Client) -> None:
     for name in ("nothing", "%2e%2e", "A"):
         answer = await client.get(f"/v1/deployments/{name}")
         assert problem(answer) == (404, "not-found"), name
 
 
-async def test_what_did_not_change_is_not_sent_again(client: Client) -> None:
-    """A poll costs a few bytes."""
+async def test_unchanged_response_is_304(client: Client) -> None:
     first = await client.get("/v1/nodes")
     again = await client.get("/v1/nodes", If_None_Match=first.headers["etag"])
     assert (again.status, again.body) == (304, b"")
-    desks.report(client.desk, N1)
+    desks.report(client.writer, N1)
     changed = await client.get("/v1/nodes", If_None_Match=first.headers["etag"])
     assert changed.status == 200
 
 
-async def test_a_long_poll_ends_with_the_change(client: Client) -> None:
-    """As soon as a device reports."""
+async def test_long_poll_returns_when_a_device_reports(client: Client) -> None:
     await deploy(client)
     first = await client.get("/v1/deployments/web")
     tag = first.headers["etag"]
     async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(client.get("/v1/deployments/web?wait=30", If_None_Match=tag))
+        poll = tasks.create_task(client.get("/v1/deployments/web?wait=30", If_None_Match=tag))
         await asyncio.sleep(0.01)
         running = builders.status("web/web.1")
-        desks.report(client.desk, N1, 2, replicas=(running,))
-    assert asked.result().json["replicas"][0]["healthy"]
+        desks.report(client.writer, N1, 2, replicas=(running,))
+    assert poll.result().json["replicas"][0]["healthy"]
 
 
 def names(answer: Answer) -> list[str]:
-    """The names in a bundle of documents that have one."""
+    """Return the names of the documents in a bundle."""
     opened = (builders.opened(each)[0] for each in envelope.unbundle(answer.body))
     return [str(getattr(each, "name", "")) for each in opened]
 
 
-async def test_documents_are_served_by_prefix(client: Client) -> None:
-    """For whoever judges them itself."""
-    found = await client.get("/v1/documents?prefix=member/")
-    assert set(names(found)) == {"n1", "n2"}
-    assert "tutti-next" not in found.headers
+async def test_documents_are_filtered_by_prefix(client: Client) -> None:
+    result = await client.get("/v1/documents?prefix=member/")
+    assert set(names(result)) == {"n1", "n2"}
+    assert "tutti-next" not in result.headers
 
 
-async def test_an_operator_of_one_site_sees_what_runs_on_all(client: Client) -> None:
-    """Its plan has to know whose ports are taken, and what is left of memory."""
-    await client.recover_documents(signed(builders.deployment()))
+async def test_scoped_operator_can_read_all_deployments(client: Client) -> None:
+    """Planning needs to know which ports are taken and how much memory is left."""
+    await client.post_documents(signed(builders.deployment()))
     narrow = Scope(name="seven", sites=("store-7",))
-    everybody = (builders.operator(), builders.operator("seven", scope=narrow))
-    trust = desks.trust_for(client.desk.identity, version=2, operators=everybody)
-    assert (await client.recover_documents(signed(trust))).status == 200
-    await client.open_session(builders.signing_key("seven"))
+    operators = (builders.operator(), builders.operator("seven", scope=narrow))
+    trust = desks.trust_for(client.writer.identity, version=2, operators=operators)
+    assert (await client.post_documents(signed(trust))).status == 200
+    await client.log_in(builders.signing_key("seven"))
     assert names(await client.get("/v1/documents?prefix=deployment/")) == ["web"]
 
 
-async def test_a_long_list_of_documents_has_pages(client: Client) -> None:
-    """Each of them a bundle."""
+async def test_documents_are_paginated(client: Client) -> None:
     big = {"env": {f"k{n}": "x" * 4096 for n in range(40)}}
     for number in range(6):
         name = f"d{number}"
-        work = builders.workload(name, **big)
-        await client.recover_documents(signed(builders.deployment(name, workloads=(work,))))
+        workload = builders.workload(name, **big)
+        await client.post_documents(signed(builders.deployment(name, workloads=(workload,))))
     seen: list[str] = []
     after = ""
     while True:
@@ -277,23 +264,21 @@ async def test_a_long_list_of_documents_has_pages(client: Client) -> None:
     assert seen == [f"d{number}" for number in range(6)]
 
 
-async def test_events_are_followed_by_number(client: Client) -> None:
-    """The newest first time, what comes after it from then on."""
-    await client.desk.flush()
+async def test_events_long_poll_returns_those_after_an_id(client: Client) -> None:
+    await client.writer.flush()
     events = (await client.get("/v1/events?limit=3")).json["events"]
     assert len(events) == 3
     last = events[-1]["id"]
     async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(client.get(f"/v1/events?after={last}&wait=30"))
+        poll = tasks.create_task(client.get(f"/v1/events?after={last}&wait=30"))
         await asyncio.sleep(0.01)
-        client.desk.emit_event("kind", "subject", "text")
-        await client.desk.flush()
-    assert [each["text"] for each in asked.result().json["events"]] == ["text"]
+        client.writer.emit_event("kind", "subject", "text")
+        await client.writer.flush()
+    assert [each["text"] for each in poll.result().json["events"]] == ["text"]
 
 
-async def test_events_can_be_read_from_the_first(client: Client) -> None:
-    """A program that pages from 0 misses none."""
-    await client.desk.flush()
+async def test_paging_events_from_zero_misses_none(client: Client) -> None:
+    await client.writer.flush()
     everything = (await client.get("/v1/events")).json["events"]
     seen: list[int] = []
     last = 0
@@ -304,16 +289,14 @@ async def test_events_can_be_read_from_the_first(client: Client) -> None:
     assert len(seen) > 2
 
 
-async def test_vouchers_and_counters_are_shown(client: Client) -> None:
-    """For `edgectl doctor`."""
+async def test_lists_vouchers_and_counters(client: Client) -> None:
     assert (await client.get("/v1/vouchers")).json["vouchers"][0]["used"] == 2
-    await client.recover_documents(signed(builders.deployment(), builders.STRANGER))
+    await client.post_documents(signed(builders.deployment(), builders.STRANGER))
     counters = (await client.get("/v1/counters")).json["counters"]
     assert counters == {"deployment: not-authorised": 1}
 
 
-async def test_a_question_that_makes_no_sense_is_refused(client: Client) -> None:
-    """By name, like everything."""
+async def test_rejects_malformed_queries_and_unknown_paths(client: Client) -> None:
     for path in (
         "/v1/nodes?limit=x",
         "/v1/nodes?limit=-1",
@@ -326,19 +309,17 @@ async def test_a_question_that_makes_no_sense_is_refused(client: Client) -> None
         assert problem(await client.get(path)) == (404, "not-found"), path
 
 
-async def test_too_large_a_body_is_not_read(client: Client) -> None:
-    """Not to its end."""
-    answer = await client.submit("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
+async def test_rejects_an_oversized_body(client: Client) -> None:
+    answer = await client.post("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
     assert problem(answer) == (413, "too-large")
-    answer = await client.submit("/v1/sessions", b" " * (routes.SESSION_MAX + 1))
+    answer = await client.post("/v1/sessions", b" " * (routes.SESSION_MAX + 1))
     assert problem(answer) == (413, "too-large")
 
 
-async def test_a_flood_of_forgeries_is_stopped_at_its_address(client: Client) -> None:
-    """Others, and what is accepted, go on."""
+async def test_rate_limits_rejected_documents_per_address(client: Client) -> None:
     forged = signed(builders.member(N1), builders.STRANGER)
     statuses = set()
-    while (answer := await client.recover_documents(forged)).status != 429:
+    while (answer := await client.post_documents(forged)).status != 429:
         statuses.add(answer.status)
     assert statuses == {403}
     assert problem(answer) == (429, "too-many")
@@ -347,9 +328,9 @@ async def test_a_flood_of_forgeries_is_stopped_at_its_address(client: Client) ->
     assert other.status == 200
 
 
-async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> None:
-    """Those of one address; what a device joins with passes all the same."""
-    client.api = Api(client.desk, WORD, rate_limit=RateLimit(burst=99, per_second=0))
+async def test_slow_uploads_have_a_memory_quota_per_address(client: Client) -> None:
+    """Small bodies, such as a device's enrolment, are exempt."""
+    client.api = Api(client.writer, INFO, rate_limit=RateLimit(burst=99, per_second=0))
     app, large, rest = client.api.app, b" " * envelope.BUNDLE_MAX, asyncio.Event()
     most = routes.BODIES_PER_CLIENT_MAX // (envelope.BUNDLE_MAX - 2 * requests.QUOTA_FREE_BYTES)
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
@@ -360,16 +341,15 @@ async def test_slow_bodies_hold_a_bounded_share_of_memory(client: Client) -> Non
         while sum(not each.done() for each in slow) > most:  # noqa: ASYNC110
             await asyncio.sleep(0)
         assert {problem(each.result()) for each in slow if each.done()} == {(503, "busy")}
-        assert (await client.recover_documents(signed(builders.member(N1)))).status == 200
+        assert (await client.post_documents(signed(builders.member(N1)))).status == 200
         other = await asgi.ask(app, "POST", "/v1/documents", large, address="10.0.0.2")
         assert other.status == 400
         rest.set()
-    again = await client.submit("/v1/documents", large)
+    again = await client.post("/v1/documents", large)
     assert again.status == 400
 
 
-async def test_reads_without_a_session_are_limited(client: Client) -> None:
-    """Whoever guesses tokens has 200 guesses at once; whoever has one goes on."""
+async def test_rate_limits_invalid_tokens_but_not_valid_sessions(client: Client) -> None:
     app, guess = client.api.app, {"Authorization": "Bearer x"}
     right = {"Authorization": f"Bearer {client.token}"}
     for number, path in enumerate(PRIVATE):
@@ -383,26 +363,23 @@ async def test_reads_without_a_session_are_limited(client: Client) -> None:
         assert problem(answer) == (401, "no-session")
 
 
-async def test_a_full_disk_is_told(client: Client) -> None:
-    """Nothing was changed; trying again may help."""
-    store = client.desk.database._store  # noqa: SLF001 - the disk is what fails
+async def test_full_disk_is_reported_as_not_stored(client: Client) -> None:
+    store = client.writer.database._store  # noqa: SLF001 - the disk is what fails
 
     def full(batch: WriteBatch) -> None:
         raise StoreError(f"cannot write {len(batch.documents)}: the disk is full")
 
     store.commit = full
-    answer = await client.recover_documents(signed(builders.deployment()))
+    answer = await client.post_documents(signed(builders.deployment()))
     assert problem(answer) == (503, "not-stored")
 
 
-async def test_the_description_is_served(fresh: Client) -> None:
-    """To machines, without a session."""
+async def test_openapi_document_is_public(fresh: Client) -> None:
     assert (await fresh.get("/openapi.json")).json["openapi"] == "3.1.0"
 
 
-async def test_a_rollout_is_followed_like_a_deployment(client: Client) -> None:
-    """404 for what is not there."""
-    await client.recover_documents(signed(builders.deployment()))
+async def test_rollout_status_supports_etags_and_404(client: Client) -> None:
+    await client.post_documents(signed(builders.deployment()))
     answer = await client.get("/v1/rollouts/web")
     assert (answer.status, answer.json["phase"]) == (200, "idle")
     again = await client.get("/v1/rollouts/web", If_None_Match=answer.headers["etag"])
@@ -411,25 +388,23 @@ async def test_a_rollout_is_followed_like_a_deployment(client: Client) -> None:
         assert problem(await client.get(f"/v1/rollouts/{name}")) == (404, "not-found")
 
 
-async def test_versions_are_listed_and_served_as_they_were_signed(client: Client) -> None:
-    """For whoever undoes a change."""
+async def test_revisions_are_listed_and_served_as_signed(client: Client) -> None:
     first = signed(builders.deployment())
-    await client.recover_documents(first, signed(builders.deployment(version=2)))
+    await client.post_documents(first, signed(builders.deployment(version=2)))
     listed = await client.get("/v1/deployments/web/revisions")
     assert [each["version"] for each in listed.json] == [1, 2]
     assert (await client.get("/v1/deployments/web/revisions/1")).body == first
-    odd = ("x", "3", "1234567890123456x", "1" * 5_000)
-    for path in ("other/revisions", *(f"web/revisions/{each}" for each in odd)):
+    invalid = ("x", "3", "1234567890123456x", "1" * 5_000)
+    for path in ("other/revisions", *(f"web/revisions/{each}" for each in invalid)):
         answer = await client.get(f"/v1/deployments/{path}")
         assert problem(answer) == (404, "not-found")
 
 
-async def test_what_a_device_measured(client: Client) -> None:
-    """A day of what was asked for, and 404 for what is no device."""
-    now = client.desk.clock()
-    client.desk.history.record("n1", told({"temp_c": 41.5}, now), now)
-    found = (await client.get("/v1/nodes/n1/telemetry?keys=temp_c")).json
-    assert found["latest"] == {"temp_c": 41.5}
-    assert [each["last"] for each in found["series"]["temp_c"]] == [41.5]
+async def test_serves_the_metrics_of_one_device(client: Client) -> None:
+    now = client.writer.clock()
+    client.writer.history.record("n1", told({"temp_c": 41.5}, now), now)
+    result = (await client.get("/v1/nodes/n1/telemetry?keys=temp_c")).json
+    assert result["latest"] == {"temp_c": 41.5}
+    assert [each["last"] for each in result["series"]["temp_c"]] == [41.5]
     assert (await client.get("/v1/nodes/n2/telemetry")).json["latest"] == {}
     assert problem(await client.get("/v1/nodes/n3/telemetry")) == (404, "not-found")

@@ -19,7 +19,7 @@ NODES = "name id site labels state address revisions last_seen"
 
 
 def view(*envelopes: bytes, **changes: object) -> FleetView:
-    """Devices n1 and n2, n1 reporting; ``assigned`` slots are n1's."""
+    """Return a fleet of n1 and n2, in which n1 is reporting."""
     base = (*enrolled(N1, N2), *envelopes)
     ledger: Ledger = ledger_of(base)
     fields: dict[str, object] = {
@@ -35,60 +35,61 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
 
 
 def reporting(*slots: str, **changes: object) -> dict[str, object]:
-    """Standings in which n1 reports replicas."""
+    """Return device statuses in which n1 reports these slots."""
     ledger = ledger_of(enrolled(N1, N2))
     replicas = tuple(builders.status(slot, **changes) for slot in slots)
-    said = {N1.id: heard(N1, replicas=replicas, address="10.0.0.1")}
-    return {"statuses": devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)}
+    reports = {N1.id: heard(N1, replicas=replicas, address="10.0.0.1")}
+    return {
+        "statuses": devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
+    }
 
 
 def assigned(*slots: str) -> dict[str, object]:
-    """Assignments in which n1 has slots."""
+    """Return assignments that give these slots to n1."""
     replicas = tuple(builders.place(slot) for slot in slots)
     return {"assignments": {N1.id: builders.assignment(N1, replicas=replicas)}}
 
 
 def unplaced(deployment: Deployment) -> dict[str, object]:
-    """A placement of a deployment on no device at all."""
+    """Return a placement in which no replica of the deployment is scheduled."""
     return {"placement": placement.assign([deployment], [], {})}
 
 
-def test_the_first_releases_edgectl_reads_what_a_new_device_says() -> None:
-    """It refuses a device whose facts have a field more; that stands beside them."""
+def test_newer_facts_are_kept_outside_the_facts_object() -> None:
+    """The first release's edgectl rejects unknown fields inside ``facts``."""
     new = {"device_marks": "x", "unlimited": ("memory",), "trouble": "no podman"}
     new |= {"firewall": "ufw"}
-    said = {N1.id: heard(N1, facts=builders.facts(**new))}
-    known = devices.device_statuses(
-        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=said), NOW
+    reports = {N1.id: heard(N1, facts=builders.facts(**new))}
+    by_name = devices.device_statuses(
+        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=reports), NOW
     )
-    row = msgspec.to_builtins(rows.node_row(view(statuses=known), known["n1"]))
+    row = msgspec.to_builtins(rows.node_row(view(statuses=by_name), by_name["n1"]))
     later = {e.field for e in schemas.FEATURE_SCHEMAS if e.shape is Facts}
     assert not later & row["facts"].keys()
     assert later <= new.keys()
     assert {name: row[name] for name in new} == new
 
 
-def test_a_node_row_begins_with_what_people_see() -> None:
-    """`edgectl get nodes -o json` is stable from now on."""
-    here = view(**reporting("web/web.1", version=3))
-    row = rows.node_row(here, here.statuses["n1"])
+def test_node_row_starts_with_the_stable_fields() -> None:
+    """`edgectl get nodes -o json` is a stable interface."""
+    fleet = view(**reporting("web/web.1", version=3))
+    row = rows.node_row(fleet, fleet.statuses["n1"])
     assert list(msgspec.to_builtins(row))[:8] == NODES.split()
     assert (row.name, row.id, row.state) == ("n1", N1.id, "ready")
     assert (row.address, row.revisions) == ("10.0.0.1", {"web": 3})
 
 
-def test_a_node_row_goes_on_with_what_placement_needs() -> None:
-    """`edgectl plan` decides by it."""
-    here = view(signed(builders.secret("web/token", N1)), alarms={N1.id: "two"})
-    row = rows.node_row(here, here.statuses["n1"])
+def test_node_row_has_the_fields_that_placement_needs() -> None:
+    fleet = view(signed(builders.secret("web/token", N1)), alarms={N1.id: "two"})
+    row = rows.node_row(fleet, fleet.statuses["n1"])
     assert row.facts.architecture == "amd64"
     assert (row.sealed, row.approved) == (("web/token",), True)
     assert (row.voucher, row.alarm) == ("v1", "two")
-    assert rows.node_row(here, here.statuses["n2"]).facts is None
+    assert rows.node_row(fleet, fleet.statuses["n2"]).facts is None
 
 
-def test_a_replica_row_begins_with_what_people_see() -> None:
-    """`edgectl ps -o json` is stable from now on."""
+def test_replica_row_starts_with_the_stable_fields() -> None:
+    """`edgectl ps -o json` is a stable interface."""
     (row,) = rows.replica_rows(view(**reporting("web/web.1"), **assigned("web/web.1")))
     assert list(msgspec.to_builtins(row))[:10] == PS.split()
     assert row.replica == "web.1"
@@ -96,86 +97,77 @@ def test_a_replica_row_begins_with_what_people_see() -> None:
     assert (row.state, row.healthy, row.since) == ("running", True, NOW)
 
 
-def test_what_is_wanted_and_not_reported_waits() -> None:
-    """Right after a deploy nothing has been said yet."""
+def test_assigned_but_unreported_replica_is_waiting() -> None:
     (row,) = rows.replica_rows(view(**assigned("web/web.1")))
     assert (row.state, row.healthy, row.revision) == ("waiting", False, 1)
 
 
-def test_what_a_copied_device_should_run_waits_for_people() -> None:
-    """Its reports are not believed: the deploy says why, and so does the device."""
-    here = view(**assigned("web/web.1"), alarms={N1.id: "two machines"})
-    (row,) = rows.replica_rows(here)
+def test_replica_on_a_cloned_device_shows_the_alarm() -> None:
+    fleet = view(**assigned("web/web.1"), alarms={N1.id: "two machines"})
+    (row,) = rows.replica_rows(fleet)
     assert (row.state, row.reason) == ("waiting", "two machines")
-    assert rows.node_row(here, here.statuses["n1"]).reason == "two machines"
+    assert rows.node_row(fleet, fleet.statuses["n1"]).reason == "two machines"
 
 
-def test_what_is_reported_and_not_wanted_is_listed() -> None:
-    """It is still there until it is gone."""
+def test_reported_but_unassigned_replica_is_listed() -> None:
     (row,) = rows.replica_rows(view(**reporting("old/old.1")))
     assert (row.deployment, row.wanted) == ("old", 0)
 
 
-def test_what_found_no_place_says_why() -> None:
-    """It has no node."""
+def test_unschedulable_replica_has_a_reason_and_no_node() -> None:
     (row,) = rows.replica_rows(view(**unplaced(builders.deployment())))
     assert (row.node, row.state) == ("", "waiting")
     assert row.reason.startswith("cannot place web/web.1")
 
 
-def test_what_a_silent_device_said_is_not_what_is() -> None:
-    """Nobody knows whether it still answers."""
-    told = reporting("web/web.1")
+def test_replica_on_an_offline_device_is_unknown() -> None:
+    signalled = reporting("web/web.1")
     ledger = ledger_of(enrolled(N1, N2))
-    silent = devices.DeviceSignals(
-        reports={N1.id: told["standings"]["n1"].latest},
+    offline = devices.DeviceSignals(
+        reports={N1.id: signalled["statuses"]["n1"].latest},
         presence={N1.id: devices.Presence(is_online=False, at=NOW)},
     )
-    (row,) = rows.replica_rows(view(statuses=devices.device_statuses(ledger, silent, NOW)))
+    (row,) = rows.replica_rows(view(statuses=devices.device_statuses(ledger, offline, NOW)))
     assert (row.state, row.healthy) == ("unknown", False)
     assert "running when last heard from" in row.reason
 
 
-def test_a_revoked_devices_replicas_are_not_listed() -> None:
-    """They are no part of the fleet."""
+def test_replicas_of_a_revoked_device_are_not_listed() -> None:
     gone = signed(builders.revocation(devices=(N1.id,)))
     assert rows.replica_rows(view(gone, **assigned("web/web.1"))) == ()
 
 
-def test_replicas_are_listed_by_number_and_by_deployment() -> None:
-    """web.10 comes after web.2."""
+def test_replicas_are_sorted_naturally_and_filtered_by_deployment() -> None:
     slots = ("web/web.10", "web/web.2", "db/db.1")
-    here = view(**assigned(*slots))
-    assert [row.replica for row in rows.replica_rows(here)] == ["db.1", "web.2", "web.10"]
-    assert [row.replica for row in rows.replica_rows(here, "db")] == ["db.1"]
+    fleet = view(**assigned(*slots))
+    assert [row.replica for row in rows.replica_rows(fleet)] == ["db.1", "web.2", "web.10"]
+    assert [row.replica for row in rows.replica_rows(fleet, "db")] == ["db.1"]
 
 
-def test_a_deployment_says_where_it_should_run_and_does() -> None:
-    """What `edgectl deploy` follows."""
+def test_deployment_status_has_expected_and_actual_replicas() -> None:
     document = builders.deployment()
-    here = view(signed(document), **assigned("web/web.1"), **unplaced(document))
-    status = rows.deployment_status(here, "web")
+    fleet = view(signed(document), **assigned("web/web.1"), **unplaced(document))
+    status = rows.deployment_status(fleet, "web")
     assert (status.version, status.digest) == (1, builders.digest(document))
     assert status.expected == (Expected(slot="web/web.1", node="n1", term=1),)
     assert status.unplaced[0].slot == "web/web.1"
     assert len(status.replicas) == 2
 
 
-def test_a_deployment_says_where_its_newest_version_fails() -> None:
-    """With the sealed last lines; what failed before is history."""
+def test_deployment_status_has_failures_of_the_newest_revision_only() -> None:
     deployment = signed(builders.deployment(version=2))
     failures = tuple(
         Failure(slot="web/web.1", deployment="web", version=number, reason=f"exit {number}")
         for number in (1, 2)
     )
-    said = {N1.id: heard(N1, failures=failures)}
+    reports = {N1.id: heard(N1, failures=failures)}
     ledger = ledger_of((*enrolled(N1, N2), deployment))
-    told = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
-    found = rows.deployment_status(view(deployment, statuses=told), "web")
-    assert found.failures == (FailureRow(slot="web/web.1", node="n1", reason="exit 2"),)
+    signalled = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
+    result = rows.deployment_status(view(deployment, statuses=signalled), "web")
+    assert result.failures == (FailureRow(slot="web/web.1", node="n1", reason="exit 2"),)
 
 
-def test_a_workload_that_no_device_carries_the_label_for_is_told() -> None:
+def test_reports_a_workload_whose_selector_matches_no_device() -> None:
     """It has no slots, and would otherwise look finished."""
     sensor = builders.workload("sensor", every="role=sensor")
     document = builders.deployment("sensor", workloads=(sensor,))
@@ -185,8 +177,8 @@ def test_a_workload_that_no_device_carries_the_label_for_is_told() -> None:
     assert why.problem.startswith("cannot place sensor/sensor")
 
 
-def test_a_deployment_that_ended_is_shown_until_nothing_runs() -> None:
-    """`edgectl delete` follows it down; what never was is not found."""
+def test_deleted_deployment_still_has_a_status() -> None:
+    """`edgectl delete` follows it until nothing runs."""
     envelopes = (signed(builders.deployment()), signed(builders.tombstone()))
     status = rows.deployment_status(view(*envelopes, **reporting("web/web.1")), "web")
     assert (status.deleted, status.version) == (True, 2)
@@ -194,113 +186,109 @@ def test_a_deployment_that_ended_is_shown_until_nothing_runs() -> None:
     assert rows.deployment_status(view(), "web") is None
 
 
-def test_deployments_are_told_in_a_line_each() -> None:
-    """How many should run, and how many do, at the newest revision."""
-    here = view(
+def test_deployment_row_counts_expected_and_healthy_replicas() -> None:
+    fleet = view(
         signed(builders.deployment()),
         **assigned("web/web.1", "web/web.2"),
         **reporting("web/web.1"),
     )
-    (line,) = rows.deployment_rows(here)
-    assert (line.name, line.expected, line.healthy) == ("web", 2, 1)
+    (summary,) = rows.deployment_rows(fleet)
+    assert (summary.name, summary.expected, summary.healthy) == ("web", 2, 1)
 
 
-def linked(word: str, reason: str = "n2 says so") -> dict[str, object]:
-    """How n1 is connected."""
-    return {"connectivity": {"n1": neighbours.Connectivity(state=word, reason=reason)}}
+def with_connectivity(state: str, reason: str = "reported by n2") -> dict[str, object]:
+    """Return a connection state for n1."""
+    return {"connectivity": {"n1": neighbours.Connectivity(state=state, reason=reason)}}
 
 
-def test_how_a_device_is_connected_is_its_state() -> None:
-    """With who says so."""
-    for word in ("leaving", "partitioned", "relayed", "dead", "cut from hub"):
-        here = view(**linked(word))
-        row = rows.node_row(here, here.statuses["n1"])
-        assert (row.state, row.reason) == (word, "n2 says so")
-    here = view(**linked("heard", ""))
-    row = rows.node_row(here, here.statuses["n1"])
+def test_connectivity_determines_the_device_state() -> None:
+    for state in ("leaving", "partitioned", "relayed", "dead", "cut from hub"):
+        fleet = view(**with_connectivity(state))
+        row = rows.node_row(fleet, fleet.statuses["n1"])
+        assert (row.state, row.reason) == (state, "reported by n2")
+    fleet = view(**with_connectivity("heard", ""))
+    row = rows.node_row(fleet, fleet.statuses["n1"])
     assert (row.state, row.reason) == ("ready", "")
 
 
-def test_a_revoked_device_is_revoked_however_it_is_connected() -> None:
-    """What counts comes first."""
-    here = view(signed(builders.revocation(devices=(N1.id,))), **linked("dead"))
-    assert rows.node_row(here, here.statuses["n1"]).state == "revoked"
+def test_revoked_overrides_connectivity() -> None:
+    fleet = view(signed(builders.revocation(devices=(N1.id,))), **with_connectivity("dead"))
+    assert rows.node_row(fleet, fleet.statuses["n1"]).state == "revoked"
 
 
-def test_a_replica_of_a_device_that_is_not_heard_says_how_it_is_connected() -> None:
-    """Dead and cut off are not the same to whoever waits for it."""
-    silent = {N1.id: devices.Presence(is_online=False, at=NOW)}
-    said = {N1.id: heard(N1, replicas=(builders.status("web/web.1"),))}
-    signals = devices.DeviceSignals(reports=said, presence=silent)
-    standings_now = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW)
-    (row,) = rows.replica_rows(view(statuses=standings_now, **linked("relayed")))
+def test_unknown_replica_names_the_connection_state_of_its_device() -> None:
+    offline = {N1.id: devices.Presence(is_online=False, at=NOW)}
+    reports = {N1.id: heard(N1, replicas=(builders.status("web/web.1"),))}
+    signals = devices.DeviceSignals(reports=reports, presence=offline)
+    statuses = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW)
+    (row,) = rows.replica_rows(view(statuses=statuses, **with_connectivity("relayed")))
     assert row.state == "unknown"
     assert row.reason == "n1 is relayed; it was running when last heard from"
 
 
-def lost(*envelopes: bytes) -> FleetView:
-    """Both run a replica of web; n1 is dead, and its connection still stands."""
-    return both(*envelopes, **linked("dead"))
+def with_dead_n1(*envelopes: bytes) -> FleetView:
+    """Return a fleet in which n1 is dead, but its broker connection is still open."""
+    return with_two_replicas(*envelopes, **with_connectivity("dead"))
 
 
-def both(*envelopes: bytes, **changes: object) -> FleetView:
-    """Both run a replica of web."""
+def with_two_replicas(*envelopes: bytes, **changes: object) -> FleetView:
+    """Return a fleet in which n1 and n2 each run a replica of web."""
     ledger = ledger_of((*enrolled(N1, N2), *envelopes))
     slots = {N1: "web/web.1", N2: "web/web.2"}
-    said = {each.id: heard(each, replicas=(builders.status(slot),)) for each, slot in slots.items()}
-    now = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
-    return view(*envelopes, statuses=now, **changes)
+    reports = {
+        each.id: heard(each, replicas=(builders.status(slot),)) for each, slot in slots.items()
+    }
+    current = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
+    return view(*envelopes, statuses=current, **changes)
 
 
-def test_a_replica_of_a_dead_device_is_not_healthy_while_its_connection_stands() -> None:
-    """What a device without power said last is not what is."""
-    first, second = rows.replica_rows(lost(signed(builders.deployment())))
+def test_replica_on_a_dead_device_is_unhealthy_while_still_connected() -> None:
+    first, second = rows.replica_rows(with_dead_n1(signed(builders.deployment())))
     assert (first.state, first.healthy) == ("unknown", False)
     assert first.reason == "n1 is dead; it was running when last heard from"
     assert (second.state, second.healthy) == ("running", True)
 
 
-def test_a_replica_that_nobody_can_take_over_says_why() -> None:
-    """Each neighbour that is left has its reason."""
+def test_explains_why_no_neighbour_can_take_over() -> None:
     ports = (Port(container=80, host=8080),)
     web = builders.workload(replicas=2, ports=ports, failover="available")
-    first, _ = rows.replica_rows(lost(signed(builders.deployment(workloads=(web,)))))
+    first, _ = rows.replica_rows(with_dead_n1(signed(builders.deployment(workloads=(web,)))))
     assert first.reason.endswith(
         "; no device can take it over: n2: port 8080/tcp is taken by web/web.2"
     )
 
 
-def test_a_replica_that_cannot_leave_a_drained_device_says_why() -> None:
-    """`drain --wait` would wait in silence."""
+def test_explains_why_a_replica_cannot_leave_a_drained_device() -> None:
+    """`drain --wait` would otherwise wait without explanation."""
     ports = (Port(container=80, host=8080),)
     web = builders.workload(replicas=2, ports=ports, failover="available")
     deployment = signed(builders.deployment(workloads=(web,)))
     drained = signed(builders.node(N1, scheduling="drained"))
-    first, _ = rows.replica_rows(both(deployment, drained, **assigned("web/web.1")))
+    first, _ = rows.replica_rows(with_two_replicas(deployment, drained, **assigned("web/web.1")))
     why = "n2: port 8080/tcp is taken by web/web.2"
     assert first.reason == f"no device can take it over: {why}"
 
 
-def test_a_large_site_names_a_few_that_cannot_take_a_replica_over() -> None:
-    """Each row would hold hundreds of sentences, and the answer none of the rows."""
+def test_takeover_reasons_are_truncated_at_a_large_site() -> None:
     members = [Device(f"n{number}") for number in range(1, 7)]
     web = builders.workload(replicas=6, require={"role": "web"}, failover="available")
     ledger = ledger_of((*enrolled(*members), signed(builders.deployment(workloads=(web,)))))
-    said = {
+    reports = {
         each.id: heard(each, replicas=(builders.status(f"web/web.{number}"),))
         for number, each in enumerate(members, 1)
     }
-    now = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
-    first, *_ = rows.replica_rows(view(ledger=ledger, statuses=now, **linked("dead")))
+    current = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
+    first, *_ = rows.replica_rows(
+        view(ledger=ledger, statuses=current, **with_connectivity("dead"))
+    )
     assert first.reason.endswith("n4: needs label role=web; and 2 more")
 
 
-def test_who_hears_whom_is_listed_by_site_with_the_way_it_takes() -> None:
-    """As each device said it last: two may see each other differently."""
-    said = Neighbour(device=N2.id, name="n2", state="alive", path="peer")
-    known = {N1.id: heard(N1, neighbours=(said,))}
+def test_neighbour_rows_have_the_path_and_are_filtered_by_site() -> None:
+    reports = Neighbour(device=N2.id, name="n2", state="alive", path="peer")
+    by_name = {N1.id: heard(N1, neighbours=(reports,))}
     fleet = devices.device_statuses(
-        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=known), NOW
+        ledger_of(enrolled(N1, N2)), devices.DeviceSignals(reports=by_name), NOW
     )
     (row,) = rows.neighbour_rows(view(statuses=fleet))
     assert (row.node, row.peer, row.state, row.path) == ("n1", "n2", "alive", "peer")
@@ -308,13 +296,12 @@ def test_who_hears_whom_is_listed_by_site_with_the_way_it_takes() -> None:
     assert rows.neighbour_rows(view(statuses=fleet), "elsewhere") == ()
 
 
-def test_a_deployment_more_is_no_further_look_at_the_fleet() -> None:
-    """Its line costs the same, however many devices there are."""
+def test_cost_per_deployment_row_is_independent_of_fleet_size() -> None:
 
     def work(deployments: int, size: int) -> int:
-        made = (signed(builders.deployment(f"d{e}")) for e in range(deployments))
+        documents = (signed(builders.deployment(f"d{e}")) for e in range(deployments))
         one = view().statuses["n1"]
-        here = view(*made, statuses={f"n{each}": one for each in range(size)})
-        return steps.taken(lambda: rows.deployment_rows(here))
+        fleet = view(*documents, statuses={f"n{each}": one for each in range(size)})
+        return steps.taken(lambda: rows.deployment_rows(fleet))
 
     assert work(3, 50) - work(1, 50) == work(3, 5) - work(1, 5)

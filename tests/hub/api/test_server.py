@@ -1,4 +1,4 @@
-"""The server on the loopback: who says nothing goes, who waits for an answer stays."""
+"""The HTTPS server on loopback: timeouts, connection limits and the PROXY protocol."""
 
 import asyncio
 import ssl
@@ -16,31 +16,31 @@ from hub.fleet.rate_limits import ConnectionLimits
 from hub.keys import identity
 from tests.support import desks
 
-PATIENCE = 60.0  # seconds for anything real to happen on a busy machine
-SILENT_FOR = 1.0  # seconds; a handshake has to fit in
+TIMEOUT = 60.0  # seconds to wait for I/O on a busy machine
+HEADER_TIMEOUT = 1.0  # seconds; a handshake has to fit in
 GET = b"GET /%s HTTP/1.1\r\nHost: hub\r\n\r\n"
 FOLLOWER = "127.0.0.77"
-ANSWER = b"HTTP/1.1 200 OK"
+OK_LINE = b"HTTP/1.1 200 OK"
 
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Hub:
-    """A server whose answer to ``/later`` waits for `now`."""
+    """A test application whose response to ``/later`` waits for ``may_respond``."""
 
     def __init__(self) -> None:
         self.port = 0
         self.caller = ""
-        self.asked = asyncio.Event()
-        self.now = asyncio.Event()
+        self.requested = asyncio.Event()
+        self.may_respond = asyncio.Event()
         self.counters: Counter[str] = Counter()
         self._writers: list[asyncio.StreamWriter] = []
 
     async def application(self, scope: Any, _receive: Any, send: Any) -> None:
         self.caller = scope["client"][0]
         if scope["path"] == "/later":
-            self.asked.set()
-            await self.now.wait()
+            self.requested.set()
+            await self.may_respond.wait()
         length = (b"content-length", b"0")
         await send({"type": "http.response.start", "status": 200, "headers": [length]})
         await send({"type": "http.response.body"})
@@ -48,7 +48,7 @@ class Hub:
     async def connect(self, address: str = "127.0.0.1", *, is_plain: bool = False) -> Stream:
         """Open a connection that comes from ``address``."""
         context: ssl.SSLContext | None = None if is_plain else tls.unverified_context()
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             reader, writer = await asyncio.open_connection(
                 "127.0.0.1", self.port, ssl=context, local_addr=(address, 0)
             )
@@ -56,7 +56,7 @@ class Hub:
         return reader, writer
 
     async def close(self) -> None:
-        """Close whatever connection is still open."""
+        """Close all connections that are still open."""
         for writer in self._writers:
             writer.close()
             with suppress(OSError):
@@ -64,12 +64,12 @@ class Hub:
 
 
 @asynccontextmanager
-async def serving(folder: Path, **crowd: Any) -> AsyncIterator[Hub]:
-    """A hub's web server without the hub."""
+async def serving(folder: Path, **options: Any) -> AsyncIterator[Hub]:
+    """Run the HTTPS server with the test application."""
     context = identity.server_context(desks.make(folder))
     hub, listening = Hub(), server.bind("127.0.0.1", 0)
     hub.port = listening.getsockname()[1]
-    limits = ConnectionLimits(**crowd)
+    limits = ConnectionLimits(**options)
     async with server.serving(
         hub.application, listening, context, hub.counters, limits, is_hub=FOLLOWER.__eq__
     ):
@@ -77,40 +77,39 @@ async def serving(folder: Path, **crowd: Any) -> AsyncIterator[Hub]:
         await hub.close()
 
 
-async def ended(stream: Stream) -> bytes:
-    """What still comes until the server closes the connection."""
+async def read_until_closed(stream: Stream) -> bytes:
+    """Return everything received until the server closes the connection."""
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             return await stream[0].read()
     except ConnectionError:
         return b""
 
 
-async def answer(stream: Stream, path: bytes = b"") -> bytes:
-    """The first line of the answer to a request, and all of its head taken."""
+async def status_line(stream: Stream, path: bytes = b"") -> bytes:
+    """Send a request, read the response head and return its status line."""
     reader, writer = stream
     writer.write(GET % path)
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         return (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")[0]
 
 
-async def test_who_asks_nothing_is_not_kept(tmp_path: Path) -> None:
-    """Neither before TLS nor behind it; a few thousand would keep operators out."""
-    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
+async def test_closes_connections_that_send_no_request(tmp_path: Path) -> None:
+    """Before and after the TLS handshake; thousands of them would lock operators out."""
+    async with serving(tmp_path, header_timeout=HEADER_TIMEOUT) as hub:
         streams = []
         for is_plain in (True, False):
-            for said in (b"", b"GET / HTTP/1.1\r\nHost: x\r\n"):
+            for data in (b"", b"GET / HTTP/1.1\r\nHost: x\r\n"):
                 streams.append(await hub.connect(is_plain=is_plain))
-                streams[-1][1].write(said)
+                streams[-1][1].write(data)
         for stream in streams:
-            assert ANSWER not in await ended(stream)
+            assert OK_LINE not in await read_until_closed(stream)
 
 
-async def test_a_request_that_drips_is_not_waited_for(tmp_path: Path) -> None:
-    """A byte now and then is no request, on a new connection or a used one."""
-    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
+async def test_closes_connections_that_send_a_request_too_slowly(tmp_path: Path) -> None:
+    async with serving(tmp_path, header_timeout=HEADER_TIMEOUT) as hub:
         fresh, used = await hub.connect(), await hub.connect()
-        assert await answer(used) == ANSWER
+        assert await status_line(used) == OK_LINE
 
         async def drip() -> None:
             while True:
@@ -120,57 +119,55 @@ async def test_a_request_that_drips_is_not_waited_for(tmp_path: Path) -> None:
 
         async with asyncio.TaskGroup() as tasks:
             dripping = tasks.create_task(drip())
-            await ended(fresh)
-            await ended(used)
+            await read_until_closed(fresh)
+            await read_until_closed(used)
             dripping.cancel()
 
 
-async def test_who_waits_for_an_answer_or_rests_is_kept(tmp_path: Path) -> None:
-    """Long polls, and edgectl between two commands: both outlast a silent one."""
-    async with serving(tmp_path, header_timeout=SILENT_FOR) as hub:
-        resting, polling = await hub.connect(), await hub.connect()
-        assert await answer(resting) == ANSWER
+async def test_keeps_long_polls_and_idle_keepalive_connections(tmp_path: Path) -> None:
+    async with serving(tmp_path, header_timeout=HEADER_TIMEOUT) as hub:
+        idle, polling = await hub.connect(), await hub.connect()
+        assert await status_line(idle) == OK_LINE
         async with asyncio.TaskGroup() as tasks:
-            polled = tasks.create_task(answer(polling, b"later"))
-            await hub.asked.wait()
-            await ended(await hub.connect())  # it came last, and its time is over
-            assert await answer(resting) == ANSWER
-            hub.now.set()
-        assert polled.result() == ANSWER
+            polled = tasks.create_task(status_line(polling, b"later"))
+            await hub.requested.wait()
+            await read_until_closed(await hub.connect())  # opened last, and already timed out
+            assert await status_line(idle) == OK_LINE
+            hub.may_respond.set()
+        assert polled.result() == OK_LINE
 
 
-async def test_one_address_leaves_room_for_others(tmp_path: Path) -> None:
-    """Whatever it does with its connections; a closed one makes room."""
+async def test_limits_connections_per_address(tmp_path: Path) -> None:
     async with serving(tmp_path, address_max=3, requests_max=5) as hub:
         mine = [await hub.connect() for _ in range(3)]
-        with pytest.raises(OSError):  # noqa: PT011 - reset or ended, as it comes
+        with pytest.raises(OSError):  # noqa: PT011 - either a reset or an early close
             await hub.connect()
         assert hub.counters == {"connection: too-many": 1}
         other = await hub.connect("127.0.0.2")
-        assert await answer(other) == ANSWER
+        assert await status_line(other) == OK_LINE
         mine[0][1].close()
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while True:
                 try:
                     again = await hub.connect()
                     break
                 except OSError:
                     await asyncio.sleep(0.05)
-        assert await answer(again) == ANSWER
+        assert await status_line(again) == OK_LINE
 
 
-async def test_only_another_hub_may_say_whose_connection_it_is(tmp_path: Path) -> None:
-    """Anybody else would get a fresh rate limit with each line."""
+async def test_accepts_a_proxy_header_only_from_another_hub(tmp_path: Path) -> None:
+    """Any other client could use it to evade the rate limit."""
     line = b"PROXY TCP4 192.0.2.7 127.0.0.1 1 2\r\n"
-    async with serving(tmp_path) as hub, asyncio.timeout(PATIENCE):
+    async with serving(tmp_path) as hub, asyncio.timeout(TIMEOUT):
         reader, writer = await hub.connect(is_plain=True)
         writer.write(line)
         assert await reader.read(1) != b"+"
-        for said, caller in ((line, "192.0.2.7"), (b"", FOLLOWER)):
+        for data, caller in ((line, "192.0.2.7"), (b"", FOLLOWER)):
             reader, writer = await hub.connect(FOLLOWER, is_plain=True)
-            writer.write(said)
-            assert not said or await reader.read(1) == b"+"
+            writer.write(data)
+            assert not data or await reader.read(1) == b"+"
             await writer.start_tls(tls.unverified_context())
             writer.write(GET % b"")
-            assert (await reader.readline()).startswith(ANSWER)
+            assert (await reader.readline()).startswith(OK_LINE)
             assert hub.caller == caller

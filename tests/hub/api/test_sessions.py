@@ -13,35 +13,34 @@ RANDOM = b"r" * 16
 
 @pytest.fixture
 def ledger() -> Ledger:
-    """What the hub believes: one operator."""
+    """A trust ledger with one operator."""
     return ledger_of([signed(builders.trusted())])
 
 
 @pytest.fixture
 def sessions() -> Sessions:
-    """The sessions of one start of the hub."""
     return Sessions(secret=b"s" * 32, hub=HUB.public)
 
 
 def answer(nonce: str, key: SigningKey = OPERATOR, **changes: str) -> bytes:
-    """An operator's answer to a challenge."""
+    """Return an operator's signed response to a challenge."""
     fields = {"fleet": builders.FLEET, "nonce": nonce, "hub": HUB.public, **changes}
     return documents.sign(Session(**fields), key)
 
 
-def test_an_answered_challenge_lets_the_token_read(sessions: Sessions, ledger: Ledger) -> None:
-    """For a quarter of an hour."""
+def test_signed_challenge_opens_a_session_until_the_token_expires(
+    sessions: Sessions, ledger: Ledger
+) -> None:
     nonce = sessions.challenge(RANDOM, NOW)
     assert sessions.open(answer(nonce), "token", ledger, NOW + 1) is None
-    reader = sessions.find_session("token", ledger, NOW + TOKEN_TTL)
-    assert reader is not None
-    assert reader.key == OPERATOR.public
+    session = sessions.find_session("token", ledger, NOW + TOKEN_TTL)
+    assert session is not None
+    assert session.key == OPERATOR.public
     assert sessions.find_session("token", ledger, NOW + 1 + TOKEN_TTL) is None
     assert sessions.find_session("other", ledger, NOW + 1) is None
 
 
-def test_a_challenge_is_good_once(sessions: Sessions, ledger: Ledger) -> None:
-    """Who listens in cannot use the answer again."""
+def test_challenge_cannot_be_replayed(sessions: Sessions, ledger: Ledger) -> None:
     data = answer(sessions.challenge(RANDOM, NOW))
     assert sessions.open(data, "token", ledger, NOW) is None
     again = sessions.open(data, "stolen", ledger, NOW)
@@ -50,8 +49,7 @@ def test_a_challenge_is_good_once(sessions: Sessions, ledger: Ledger) -> None:
     assert sessions.find_session("stolen", ledger, NOW) is None
 
 
-def test_a_challenge_is_good_for_a_minute(sessions: Sessions, ledger: Ledger) -> None:
-    """And not from the future either."""
+def test_rejects_an_expired_or_future_challenge(sessions: Sessions, ledger: Ledger) -> None:
     nonce = sessions.challenge(RANDOM, NOW)
     late = sessions.open(answer(nonce), "token", ledger, NOW + NONCE_TTL + 1)
     assert late is not None
@@ -60,10 +58,9 @@ def test_a_challenge_is_good_for_a_minute(sessions: Sessions, ledger: Ledger) ->
 
 
 @pytest.mark.parametrize("nonce", ["", "x", "A" * 54, "not base64!"])
-def test_a_challenge_of_someone_else_is_refused(
+def test_rejects_a_nonce_that_this_hub_did_not_issue(
     sessions: Sessions, ledger: Ledger, nonce: str
 ) -> None:
-    """Only this start of this hub made it."""
     refused = sessions.open(answer(nonce), "token", ledger, NOW)
     assert refused is not None
     assert refused.reason == "expired"
@@ -71,8 +68,8 @@ def test_a_challenge_of_someone_else_is_refused(
     assert sessions.open(answer(theirs), "token", ledger, NOW) is not None
 
 
-def test_an_answer_for_another_hub_is_refused(sessions: Sessions, ledger: Ledger) -> None:
-    """A hub in the middle cannot pass it on."""
+def test_rejects_a_response_addressed_to_another_hub(sessions: Sessions, ledger: Ledger) -> None:
+    """Otherwise one hub could replay it to another."""
     data = answer(sessions.challenge(RANDOM, NOW), hub=STRANGER.public)
     refused = sessions.open(data, "token", ledger, NOW)
     assert refused is not None
@@ -88,17 +85,15 @@ def test_an_answer_for_another_hub_is_refused(sessions: Sessions, ledger: Ledger
         (signed(builders.deployment()), "wrong-kind"),
     ],
 )
-def test_what_is_no_operators_answer_is_refused(
+def test_rejects_invalid_responses_with_a_reason_code(
     sessions: Sessions, ledger: Ledger, data: bytes, reason: str
 ) -> None:
-    """Each under its own name."""
     refused = sessions.open(data, "token", ledger, NOW)
     assert refused is not None
     assert refused.reason == reason
 
 
-def test_a_token_ends_with_its_operator(sessions: Sessions, ledger: Ledger) -> None:
-    """Root took the key away: so is what it reads."""
+def test_session_ends_when_its_operator_is_removed(sessions: Sessions, ledger: Ledger) -> None:
     sessions.open(answer(sessions.challenge(RANDOM, NOW)), "token", ledger, NOW)
     other = builders.operator("other")
     trust = builders.trusted(2, operators=(other,))
@@ -106,8 +101,7 @@ def test_a_token_ends_with_its_operator(sessions: Sessions, ledger: Ledger) -> N
     assert sessions.find_session("token", after, NOW) is None
 
 
-def test_tokens_are_bounded(sessions: Sessions, ledger: Ledger) -> None:
-    """The oldest ends first."""
+def test_oldest_session_is_dropped_at_the_limit(sessions: Sessions, ledger: Ledger) -> None:
     for number in range(TOKENS_MAX + 1):
         nonce = sessions.challenge(number.to_bytes(16), NOW)
         assert sessions.open(answer(nonce), f"t{number}", ledger, NOW) is None

@@ -1,4 +1,4 @@
-"""Why nobody takes over what a lost device ran: the neighbours' own reasons."""
+"""The reasons why no neighbour can take over a replica."""
 
 from typing import Any
 
@@ -18,28 +18,27 @@ PORTS = (Port(container=80, host=8080),)
 
 def web(**changes: Any) -> Deployment:
     """Two replicas with one published port."""
-    asked = {"replicas": 2, "ports": PORTS, "failover": "available", **changes}
-    return builders.deployment(workloads=(builders.workload(**asked),))
+    fields = {"replicas": 2, "ports": PORTS, "failover": "available", **changes}
+    return builders.deployment(workloads=(builders.workload(**fields),))
 
 
 def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, str]:
-    """Why n1 and n2 cannot take web.1; ``runs`` is what each has."""
+    """Return why n1 and n2 cannot take over web.1; ``runs`` gives each device's slot."""
     ledger = ledger_of((*enrolled(N1, N2), signed(document), *envelopes))
-    said = {
+    reports = {
         each.id: heard(
             each, replicas=(builders.status(runs[each.name]),) if each.name in runs else ()
         )
         for each in (N1, N2)
     }
-    standings = devices.device_statuses(ledger, devices.DeviceSignals(reports=said), NOW)
-    known = takeover_reasons.TakeoverInput(
+    statuses = devices.device_statuses(ledger, devices.DeviceSignals(reports=reports), NOW)
+    inputs = takeover_reasons.TakeoverInput(
         deployments=ledger.deployments, assignments={}, sealed={}
     )
-    return dict(takeover_reasons.TakeoverCandidates(standings.values(), known).reasons(SLOT))
+    return dict(takeover_reasons.TakeoverCandidates(statuses.values(), inputs).reasons(SLOT))
 
 
 def test_each_neighbour_has_its_own_reason() -> None:
-    """A port that is taken, and an operator's word."""
     cordoned = signed(builders.node(N1, scheduling="cordoned"))
     assert reasons(web(), cordoned, n2="web/web.2") == {
         "n1": "is cordoned",
@@ -47,16 +46,13 @@ def test_each_neighbour_has_its_own_reason() -> None:
     }
 
 
-def test_one_that_can_take_it_is_enough() -> None:
-    """It is about to."""
+def test_no_reasons_if_one_neighbour_can_take_over() -> None:
     assert reasons(web(), n2="web/web.2") == {}
 
 
-def test_what_a_neighbour_has_is_not_homeless() -> None:
-    """The dead device's last report still lists it."""
+def test_no_reasons_if_a_neighbour_already_has_the_slot() -> None:
     assert reasons(web(), n1="web/web.2", n2="web/web.1") == {}
 
 
-def test_what_never_moves_has_no_home_to_look_for() -> None:
-    """It is down until its device is back."""
+def test_no_reasons_without_failover() -> None:
     assert reasons(web(failover="none"), n1="web/web.2", n2="web/web.2") == {}

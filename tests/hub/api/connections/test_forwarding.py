@@ -1,4 +1,4 @@
-"""The old machine after a move: bytes go on to the new one and back."""
+"""TCP forwarding from the hub's old machine to its new one."""
 
 import asyncio
 import socket
@@ -9,61 +9,59 @@ from edge.errors import ConfigError
 from hub.api.connections import forwarding
 from hub.settings import HostPort
 
-HERE, THERE = "127.0.0.1", "127.0.0.2"
-PATIENCE = 60.0
+OLD_HOST, NEW_HOST = "127.0.0.1", "127.0.0.2"
+TIMEOUT = 60.0
 
 
-async def shout(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer like a server that reads a whole question first."""
+async def echo_upper(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Read the whole request, then reply with it in upper case."""
     writer.write((await reader.read()).upper())
     writer.close()
 
 
-async def test_what_comes_is_handed_on_and_answered() -> None:
-    """On the same port of another machine."""
-    ends = asyncio.Event()
-    async with asyncio.timeout(PATIENCE):
-        new = await asyncio.start_server(shout, THERE, 0)
+async def test_forwards_both_directions_to_the_same_port_of_the_new_host() -> None:
+    stop = asyncio.Event()
+    async with asyncio.timeout(TIMEOUT):
+        new = await asyncio.start_server(echo_upper, NEW_HOST, 0)
         port = new.sockets[0].getsockname()[1]
-        place = HostPort(host=HERE, port=port)
-        task = asyncio.create_task(forwarding.run([place], THERE, ends))
-        reader, writer = await connected(port)
+        address = HostPort(host=OLD_HOST, port=port)
+        task = asyncio.create_task(forwarding.run([address], NEW_HOST, stop))
+        reader, writer = await connect(port)
         writer.write(b"hello")
         writer.write_eof()
         assert await reader.read() == b"HELLO"
         writer.close()
         new.close()
-        ends.set()
+        stop.set()
         await task
 
 
-async def connected(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A connection, as soon as somebody listens."""
+async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect as soon as the forwarder listens."""
     while True:
         try:
-            return await asyncio.open_connection(HERE, port)
+            return await asyncio.open_connection(OLD_HOST, port)
         except ConnectionRefusedError:
             await asyncio.sleep(0.01)
 
 
-async def test_a_new_machine_that_is_away_ends_the_connection() -> None:
-    """The device tries again by itself."""
-    with socket.create_server((THERE, 0)) as free:
+async def test_closes_the_connection_if_the_new_host_is_down() -> None:
+    """The device retries by itself."""
+    with socket.create_server((NEW_HOST, 0)) as free:
         port = free.getsockname()[1]
-    ends = asyncio.Event()
-    async with asyncio.timeout(PATIENCE):
-        place = HostPort(host=HERE, port=port)
-        task = asyncio.create_task(forwarding.run([place], THERE, ends))
-        reader, writer = await connected(port)
+    stop = asyncio.Event()
+    async with asyncio.timeout(TIMEOUT):
+        address = HostPort(host=OLD_HOST, port=port)
+        task = asyncio.create_task(forwarding.run([address], NEW_HOST, stop))
+        reader, writer = await connect(port)
         assert await reader.read() == b""
         writer.close()
-        ends.set()
+        stop.set()
         await task
 
 
-async def test_a_port_that_is_taken_is_named() -> None:
-    """The hub runs still."""
-    with socket.create_server((HERE, 0)) as taken:
-        place = HostPort(host=HERE, port=taken.getsockname()[1])
+async def test_reports_a_port_that_is_in_use() -> None:
+    with socket.create_server((OLD_HOST, 0)) as taken:
+        address = HostPort(host=OLD_HOST, port=taken.getsockname()[1])
         with pytest.raises(ConfigError, match="stop the hub on this machine first"):
-            await forwarding.run([place], THERE, asyncio.Event())
+            await forwarding.run([address], NEW_HOST, asyncio.Event())

@@ -1,7 +1,7 @@
-"""Whatever is asked, the hub answers as its description says, and never fails.
+"""Property test: every response matches the OpenAPI description, and none is a server error.
 
-The shapes that the description is made from judge the answers themselves, more strictly
-than a JSON schema could.
+Responses are decoded with the Python types behind the description, which is stricter than
+validating them against the JSON schema.
 """
 
 import asyncio
@@ -27,11 +27,11 @@ from tests.support.asgi import Answer
 from tests.support.builders import OPERATOR, Device, signed
 from tests.support.figures import told
 
-FLOOD = RateLimit(burst=1e9, per_second=1e9)
-CALLS = [(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs]
+NO_RATE_LIMIT = RateLimit(burst=1e9, per_second=1e9)
+OPERATIONS = [(path, verb) for path, verbs in openapi.PATHS.items() for verb in verbs]
 KNOWN = ("n1", "web", "1", "0", "prometheus", "cpu_percent", "deployment/", "9" * 17)
-ODD = st.text(st.characters(exclude_characters="/?#", codec="utf-8"), min_size=1)
-WORDS = st.one_of(st.sampled_from(KNOWN), ODD, st.integers().map(str))
+ANY_TEXT = st.text(st.characters(exclude_characters="/?#", codec="utf-8"), min_size=1)
+VALUES = st.one_of(st.sampled_from(KNOWN), ANY_TEXT, st.integers().map(str))
 WAITS = st.sampled_from(("0", "-1", "nan", "inf", "1e400", "x", "1e-9"))
 BODIES = st.one_of(
     st.binary(max_size=200),
@@ -58,44 +58,44 @@ class Hub:
 
 @pytest.fixture(scope="module")
 def hub(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hub]:
-    """One for all questions: none of them may change it."""
+    """One hub for all requests; none of them may change it."""
     stack = AsyncExitStack()
     with asyncio.Runner() as runner:
-        yield runner.run(_founded(tmp_path_factory.mktemp("hub"), runner, stack))
+        yield runner.run(_create_hub(tmp_path_factory.mktemp("hub"), runner, stack))
         runner.run(stack.aclose())
 
 
-async def _founded(folder: Path, runner: asyncio.Runner, stack: AsyncExitStack) -> Hub:
+async def _create_hub(folder: Path, runner: asyncio.Runner, stack: AsyncExitStack) -> Hub:
     desks.make(folder)
-    desk = await stack.enter_async_context(desks.open_desk(folder))
+    writer = await stack.enter_async_context(desks.open_desk(folder))
     n1 = Device("n1")
-    await desks.founded(desk, n1)
-    await desks.post(desk, signed(builders.deployment()), signed(builders.integration()))
-    desks.report(desk, n1)
-    now = desk.clock()
-    desk.history.record("n1", told({"cpu_percent": 1.0}, now), now)
-    word = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
-    app = Api(desk, word, rate_limit=FLOOD).app
+    await desks.founded(writer, n1)
+    await desks.post(writer, signed(builders.deployment()), signed(builders.integration()))
+    desks.report(writer, n1)
+    now = writer.clock()
+    writer.history.record("n1", told({"cpu_percent": 1.0}, now), now)
+    info = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+    app = Api(writer, info, rate_limit=NO_RATE_LIMIT).app
     nonce = (await asgi.ask(app, "GET", "/v1/challenge")).json["nonce"]
-    answer = Session(fleet=builders.FLEET, nonce=nonce, hub=desk.identity.key.public)
+    answer = Session(fleet=builders.FLEET, nonce=nonce, hub=writer.identity.key.public)
     body = documents.sign(answer, OPERATOR)
     opened = await asgi.ask(app, "POST", "/v1/sessions", body)
     return Hub(runner=runner, app=app, token=opened.json["token"])
 
 
-@given(data=st.data(), call=st.sampled_from(CALLS), is_known=st.booleans())
-def test_every_answer_is_one_that_is_described(
-    hub: Hub, data: st.DataObject, call: tuple[str, str], *, is_known: bool
+@given(data=st.data(), call=st.sampled_from(OPERATIONS), has_session=st.booleans())
+def test_every_response_matches_the_description(
+    hub: Hub, data: st.DataObject, call: tuple[str, str], *, has_session: bool
 ) -> None:
-    """Odd names, numbers that are none, any bodies, with and without a login."""
+    """Uses arbitrary parameters and bodies, with and without a session."""
     path, verb = call
     described = openapi.PATHS[path][verb]
     query, headers = {}, {}
-    if is_known:
+    if has_session:
         headers["Authorization"] = f"Bearer {hub.token}"
     for each in described.get("parameters", ()):
         name = each["name"]
-        value = data.draw(WAITS if name == "wait" else WORDS, label=name)
+        value = data.draw(WAITS if name == "wait" else VALUES, label=name)
         if each["in"] == "path":
             path = path.replace(f"{{{name}}}", value.replace("/", "-"))
         elif each["in"] == "query" and data.draw(st.booleans()):
@@ -103,19 +103,19 @@ def test_every_answer_is_one_that_is_described(
         elif each["in"] == "header":
             headers[name.replace("-", "_")] = quote(value)
     body = data.draw(BODIES) if "requestBody" in described else b""
-    found = hub.ask(verb.upper(), f"{path}?{urlencode(query)}", body, headers)
-    assert found.status < 500, found.body
-    assert str(found.status) in described["responses"], (found.status, found.body)
-    _check(described["responses"][str(found.status)], found)
+    response = hub.ask(verb.upper(), f"{path}?{urlencode(query)}", body, headers)
+    assert response.status < 500, response.body
+    assert str(response.status) in described["responses"], (response.status, response.body)
+    _check(described["responses"][str(response.status)], response)
 
 
-def _check(described: dict[str, Any], found: Answer) -> None:
-    """The answer has the shape that is promised for its status."""
+def _check(described: dict[str, Any], response: Answer) -> None:
+    """Assert that a response has the documented type for its status."""
     content = described.get("content", {})
     if not content:
-        assert found.body == b""
+        assert response.body == b""
         return
-    ((kind, said),) = content.items()
-    assert found.headers["content-type"].startswith(kind)
+    ((kind, media),) = content.items()
+    assert response.headers["content-type"].startswith(kind)
     if kind == "application/json":
-        msgspec.json.decode(found.body, type=said["schema"], strict=True)
+        msgspec.json.decode(response.body, type=media["schema"], strict=True)
