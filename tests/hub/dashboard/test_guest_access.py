@@ -22,32 +22,32 @@ TRIES = 5
 
 
 class Browser:
-    """Keeps the cookie that it is given."""
+    """A browser that keeps its cookie."""
 
-    def __init__(self, desk: StateWriter) -> None:
-        async def fold() -> None:
+    def __init__(self, writer: StateWriter) -> None:
+        async def take_snapshot() -> None:
             return None
 
-        self.desk = desk
-        self.poll = LongPoller(changes=desk.changes)
+        self.writer = writer
+        self.poll = LongPoller(changes=writer.changes)
         dashboard = Dashboard(
             lambda path, *_: SimpleNamespace(
                 page=f"page {path}", parts={"p": "<p id=p>"}, status=200
             ),
-            fold,
+            take_snapshot,
             self.poll,
-            desk.clock,
+            writer.clock,
         )
-        flood = RateLimiter(rate=RateLimit(burst=TRIES, per_second=0))
-        self.app = GuestApp(desk, dashboard, flood, lambda: 0.0).app
+        limiter = RateLimiter(rate=RateLimit(burst=TRIES, per_second=0))
+        self.app = GuestApp(writer, dashboard, limiter, lambda: 0.0).app
         self.cookie = ""
 
     async def get(self, path: str, **headers: Any) -> Answer:
         if self.cookie:
             headers["Cookie"] = self.cookie
         answer = await asgi.ask(self.app, "GET", path, **headers)
-        said = answer.headers.get("set-cookie", "")
-        self.cookie = said.partition(";")[0] or self.cookie
+        cookie = answer.headers.get("set-cookie", "")
+        self.cookie = cookie.partition(";")[0] or self.cookie
         return answer
 
 
@@ -61,55 +61,51 @@ def link(name: str, **changes: object) -> GuestLink:
 
 @pytest.fixture
 async def browser(tmp_path: Path) -> AsyncIterator[Browser]:
-    """A browser before a hub with a wall and a phone."""
+    """A browser at a hub with a wall link, a link to all pages and an expired link."""
     desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as desk:
-        await desks.founded(desk)
-        made = (link("wall"), link("phone", shows="all"), link("old", ends_at=NOW))
-        await desk.update_meta(links.LINKS_KEY, lambda _: links.encode(made))
-        yield Browser(desk)
+    async with desks.open_desk(tmp_path) as writer:
+        await desks.founded(writer)
+        stored = (link("wall"), link("phone", shows="all"), link("old", ends_at=NOW))
+        await writer.update_meta(links.LINKS_KEY, lambda _: links.encode(stored))
+        yield Browser(writer)
 
 
-async def test_a_wall_comes_by_its_link(browser: Browser) -> None:
-    """And sees the wall's page, and nothing else."""
+async def test_wall_link_sets_a_cookie_and_shows_only_the_wall(browser: Browser) -> None:
     assert (await browser.get("/wall")).status == 401
     answer = await browser.get("/enter/wall")
     assert b'url=/wall"' in answer.body
-    said = answer.headers["set-cookie"].split("; ")
-    assert said[0] == f"{COOKIE}=wall"
-    assert {"Secure", "HttpOnly", "SameSite=Lax", "Max-Age=60", "Path=/"} <= set(said)
+    cookie = answer.headers["set-cookie"].split("; ")
+    assert cookie[0] == f"{COOKIE}=wall"
+    assert {"Secure", "HttpOnly", "SameSite=Lax", "Max-Age=60", "Path=/"} <= set(cookie)
     assert (await browser.get("/wall")).body == b"page /wall"
     for path in ("/", "/nodes/n1", "/live/nodes/n1"):
         assert (await browser.get(path)).status == 403, path
 
 
-async def test_a_phone_sees_every_page(browser: Browser) -> None:
-    """But only pages: the API is elsewhere."""
+async def test_full_link_shows_all_pages_but_not_the_api(browser: Browser) -> None:
     await browser.get("/enter/phone")
     assert (await browser.get("/nodes/n1")).status == 200
     for path in ("/v1/nodes", "/v1/links", "/openapi.json"):
         assert (await browser.get(path)).status == 404, path
 
 
-async def test_a_revoked_link_shows_nothing_more(browser: Browser) -> None:
-    """Whatever cookie is left of it."""
+async def test_revoked_link_denies_access(browser: Browser) -> None:
     await browser.get("/enter/phone")
-    await browser.desk.update_meta(links.LINKS_KEY, lambda _: "[]")
+    await browser.writer.update_meta(links.LINKS_KEY, lambda _: "[]")
     answer = await browser.get("/")
     assert (answer.status, answer.headers["content-type"]) == (401, "text/html; charset=utf-8")
     assert b"edgectl dashboard --wall" in answer.body
 
 
-async def test_a_screen_hears_no_more_once_its_link_is_revoked(browser) -> None:
-    """It may be a stolen one."""
+async def test_revoking_a_link_ends_its_live_stream(browser) -> None:
     await browser.get("/enter/wall")
-    heard = asyncio.Event()
+    first_event = asyncio.Event()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        told = group.create_task(browser.get("/live/wall", heard=heard))
-        await heard.wait()
-        await browser.desk.update_meta(links.LINKS_KEY, lambda _: "[]")
-        browser.desk.changes.notify()
-    assert told.result().body == b"event: part\ndata: <p id=p>\n\n"
+        stream = group.create_task(browser.get("/live/wall", heard=first_event))
+        await first_event.wait()
+        await browser.writer.update_meta(links.LINKS_KEY, lambda _: "[]")
+        browser.writer.changes.notify()
+    assert stream.result().body == b"event: part\ndata: <p id=p>\n\n"
 
 
 @pytest.mark.parametrize(
@@ -130,8 +126,9 @@ async def test_a_screen_hears_no_more_once_its_link_is_revoked(browser) -> None:
         "/enter/phone/more",
     ],
 )
-async def test_odd_addresses_lead_nowhere(browser: Browser, path: str) -> None:
-    """Not even to the host that the request names."""
+async def test_malformed_paths_are_not_found_and_never_redirect(
+    browser: Browser, path: str
+) -> None:
     await browser.get("/enter/phone")
     answer = await browser.get(path, Host="elsewhere.example")
     assert answer.status == 404
@@ -139,8 +136,7 @@ async def test_odd_addresses_lead_nowhere(browser: Browser, path: str) -> None:
     assert b"<script>" not in answer.body
 
 
-async def test_a_secret_counts_only_where_it_is_for(browser: Browser) -> None:
-    """The hub knows sessions by a header, browsers by their cookie; neither mixes."""
+async def test_accepts_the_secret_only_in_its_cookie_and_only_for_get(browser: Browser) -> None:
     assert (await browser.get("/", Authorization="Bearer phone")).status == 401
     for cookie in ("tutti=phone", f"{COOKIE}=", f"{COOKIE}=\xff\u20ac", "phone"):
         assert (await browser.get("/", Cookie=cookie)).status == 401
@@ -150,18 +146,16 @@ async def test_a_secret_counts_only_where_it_is_for(browser: Browser) -> None:
         assert answer.status == 405
 
 
-async def test_who_guesses_is_not_heard_for_long(browser: Browser) -> None:
-    """Links that are good go on meanwhile."""
-    found = [(await browser.get(f"/enter/{guess}")).status for guess in range(TRIES + 1)]
-    assert found == [401] * TRIES + [429]
+async def test_rate_limits_invalid_links_but_not_valid_ones(browser: Browser) -> None:
+    result = [(await browser.get(f"/enter/{guess}")).status for guess in range(TRIES + 1)]
+    assert result == [401] * TRIES + [429]
     assert (await browser.get("/enter/old")).status == 429
     assert (await browser.get("/enter/wall")).status == 200
 
 
-async def test_another_site_gets_nothing_by_a_persons_cookie(browser: Browser) -> None:
-    """A link there may be followed, a script there may not ask."""
+async def test_rejects_cross_site_requests_except_navigation(browser: Browser) -> None:
     await browser.get("/enter/phone")
-    asked = {"Sec_Fetch_Site": "cross-site", "Sec_Fetch_Mode": "no-cors"}
-    assert (await browser.get("/", **asked)).status == 403
+    cross_site = {"Sec_Fetch_Site": "cross-site", "Sec_Fetch_Mode": "no-cors"}
+    assert (await browser.get("/", **cross_site)).status == 403
     followed = {"Sec_Fetch_Mode": "navigate", "Sec_Fetch_Dest": "document"}
-    assert (await browser.get("/", **{**asked, **followed})).status == 200
+    assert (await browser.get("/", **{**cross_site, **followed})).status == 200

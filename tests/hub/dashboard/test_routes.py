@@ -1,4 +1,4 @@
-"""The dashboard over HTTP, with a page of one line: what pages say is tested there."""
+"""The dashboard's HTTP routes, with a fake one-line page."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,45 +16,44 @@ from tests.support import builders, desks
 from tests.support.desks import open_desk
 from tests.support.operators import Operator
 
-WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
-LINE = '<p id="said">{} {} {}</p>'
+INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+LINE = '<p id="line">{} {} {}</p>'
 
 
-class Known:
-    """What is known of a fleet: another one each time."""
+class FakeSnapshot:
+    """A snapshot that is a new object each time."""
 
     def __str__(self) -> str:
         return "known"
 
 
-def show(path: str, query: str, known: object, now: float) -> RenderedPage | None:
-    """Show what was asked for; there is no device but n1."""
+def render(path: str, query: str, snapshot: object, now: float) -> RenderedPage | None:
+    """Render the path and query; n1 is the only device."""
     if path not in {"/", "/nodes/n1"}:
         return None
-    line = LINE.format(path, query, known)
-    return RenderedPage(page=f"<!doctype html>{now}{line}", parts={"said": line})
+    line = LINE.format(path, query, snapshot)
+    return RenderedPage(page=f"<!doctype html>{now}{line}", parts={"line": line})
 
 
 @pytest.fixture
 async def client(tmp_path: Path) -> AsyncIterator[Operator]:
     """An operator, logged in at a hub with a page of one line."""
     desks.make(tmp_path)
-    async with open_desk(tmp_path) as desk:
-        await desks.founded(desk)
-        api = Api(desk, WORD)
+    async with open_desk(tmp_path) as writer:
+        await desks.founded(writer)
+        api = Api(writer, INFO)
 
-        async def fold() -> Known:
-            return Known()
+        async def take_snapshot() -> FakeSnapshot:
+            return FakeSnapshot()
 
-        made = Dashboard(show, fold, api.poll, desk.clock)
-        api.app.router.routes += made.routes(api.require_session)
-        found = Operator(desk, api)
-        await found.log_in()
-        yield found
+        dashboard = Dashboard(render, take_snapshot, api.poll, writer.clock)
+        api.app.router.routes += dashboard.routes(api.require_session)
+        operator = Operator(writer, api)
+        await operator.log_in()
+        yield operator
 
 
-async def test_an_operator_sees_pages(client: Operator) -> None:
-    """With their filters, under the strict policy, and kept by no browser."""
+async def test_serves_pages_with_security_and_no_cache_headers(client: Operator) -> None:
     answer = await client.get("/nodes/n1?q=a")
     assert answer.status == 200
     assert LINE.format("/nodes/n1", "q=a", "known") in answer.body.decode()
@@ -64,8 +63,7 @@ async def test_an_operator_sees_pages(client: Operator) -> None:
         assert answer.headers[name.lower()] == value
 
 
-async def test_a_page_is_made_once_until_something_changes(client: Operator) -> None:
-    """Browsers ask for it and for its live parts, and many open the first one."""
+async def test_page_is_cached_until_the_fleet_changes(client: Operator) -> None:
     first = await client.get("/")
     client.desk.clock.now += 1
     assert (await client.get("/")).body == first.body
@@ -75,36 +73,32 @@ async def test_a_page_is_made_once_until_something_changes(client: Operator) -> 
             await asyncio.sleep(0.01)
 
 
-async def test_nobody_else_sees_any(client: Operator) -> None:
-    """Without a session, or with one that is none."""
+async def test_pages_require_a_session(client: Operator) -> None:
     for token in ("", "x"):
         client.token = token
         for path in ("/", "/nodes/n1", "/live/", "/live/nodes/n1", "/wall"):
             assert (await client.get(path)).status == 401, path
 
 
-async def test_an_old_session_shows_nothing(client: Operator) -> None:
-    """Whoever found it."""
+async def test_expired_session_is_rejected(client: Operator) -> None:
     assert (await client.get("/")).status == 200
     client.desk.clock.now += TOKEN_TTL
     assert (await client.get("/")).status == 401
 
 
-async def test_who_is_no_operator_any_more_sees_and_hears_nothing(client) -> None:
-    """A stolen session ends with its key."""
-    heard = asyncio.Event()
+async def test_removing_an_operator_ends_the_session_and_its_stream(client) -> None:
+    first_event = asyncio.Event()
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
-        told = group.create_task(client.get("/live/", reports=heard))
-        await heard.wait()
+        stream = group.create_task(client.get("/live/", heard=first_event))
+        await first_event.wait()
         other = (builders.operator("other"),)
         trust = desks.trust_for(client.desk.identity, 2, operators=other)
         assert (await desks.post(client.desk, builders.signed(trust))).status == 200
-    assert told.result().body.count(b"event: part") == 1
+    assert stream.result().body.count(b"event: part") == 1
     assert (await client.get("/")).status == 401
 
 
-async def test_what_is_not_there_is_not_found(client: Operator) -> None:
-    """Neither a device that is gone, nor ways out of a folder."""
+async def test_rejects_unknown_paths_and_oversized_queries(client: Operator) -> None:
     for path in ("/nodes/n2", "/live/nodes/n2", "/live/v1/nodes", "/nodes/.."):
         assert (await client.get(path)).status == 404, path
     for path in ("/static/none.css", "/static/.."):
@@ -112,23 +106,21 @@ async def test_what_is_not_there_is_not_found(client: Operator) -> None:
     assert (await client.get("/?q=" + "a" * 2000)).status == 400
 
 
-async def test_a_script_of_another_site_sees_nothing(client: Operator) -> None:
-    """Whatever it brings along."""
+async def test_rejects_cross_site_requests(client: Operator) -> None:
     answer = await client.get("/", Sec_Fetch_Site="cross-site")
     assert (answer.status, answer.json["error"]["reason"]) == (403, "other-site")
 
 
-async def test_a_live_page_begins_with_what_is_so(client: Operator) -> None:
-    """Whatever changed between the page and its stream is in it."""
-    client.api.poll.close()  # the stream ends after the first look
+async def test_live_stream_starts_with_the_current_state(client: Operator) -> None:
+    """It includes anything that changed between loading the page and opening the stream."""
+    client.api.poll.close()  # the stream ends after the first render
     answer = await client.get("/live/nodes/n1?q=a")
     assert answer.headers["content-type"].startswith("text/event-stream")
     line = LINE.format("/nodes/n1", "q=a", "known")
     assert answer.body.decode() == f"event: part\ndata: {line}\n\n"
 
 
-async def test_styles_are_everybodys_and_sent_once(client: Operator) -> None:
-    """There is nothing of the fleet in them."""
+async def test_static_files_are_public_and_support_etags(client: Operator) -> None:
     client.token = ""
     answer = await client.get("/static/tutti.css")
     assert (answer.status, answer.headers["content-type"]) == (200, "text/css; charset=utf-8")
@@ -136,31 +128,29 @@ async def test_styles_are_everybodys_and_sent_once(client: Operator) -> None:
     assert (again.status, again.body) == (304, b"")
 
 
-async def test_everybody_who_looks_at_once_shares_a_look() -> None:
-    """Also while it is being made."""
-    looks = []
+async def test_concurrent_requests_share_one_snapshot() -> None:
+    snapshots = []
 
-    async def fold() -> int:
+    async def take_snapshot() -> int:
         await asyncio.sleep(0)
-        looks.append(1)
-        return len(looks)
+        snapshots.append(1)
+        return len(snapshots)
 
-    folded = SnapshotCache(ChangeNotifier(), fold)
-    assert await asyncio.gather(*(folded.get() for _ in range(20))) == [1] * 20
+    cache = SnapshotCache(ChangeNotifier(), take_snapshot)
+    assert await asyncio.gather(*(cache.get() for _ in range(20))) == [1] * 20
 
 
-async def test_what_changed_is_seen() -> None:
-    """Whoever approves a device and loads the page again sees it there."""
+async def test_snapshot_is_retaken_after_a_change() -> None:
     changes, fleet = ChangeNotifier(), ["before"]
 
-    async def fold() -> str:
+    async def take_snapshot() -> str:
         return fleet[0]
 
-    folded = SnapshotCache(changes, fold)
-    assert await folded.get() == "before"
+    cache = SnapshotCache(changes, take_snapshot)
+    assert await cache.get() == "before"
     fleet[0] = "after"
-    assert await folded.get() == "before"
+    assert await cache.get() == "before"
     changes.notify()
     async with asyncio.timeout(60):
-        while await folded.get() != "after":  # noqa: ASYNC110 - asking is what it does
+        while await cache.get() != "after":  # noqa: ASYNC110 - polling is under test
             await asyncio.sleep(0.01)

@@ -7,16 +7,15 @@ from tests.support import desks
 from tests.support.builders import Device
 from tests.support.operators import Operator
 
-WORD = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
 
 
-async def test_a_running_hub_shows_its_fleet(tmp_path: Path) -> None:
-    """Pages, and their styles and scripts; what changes on them is told as well."""
+async def test_serves_pages_static_files_and_live_updates(tmp_path: Path) -> None:
     desks.make(tmp_path)
-    async with desks.open_desk(tmp_path) as desk:
-        await desks.founded(desk, Device("n1"))
-        operator = Operator(desk, Api(desk, WORD))
-        front = DashboardService(desk, operator.api, WORD)
+    async with desks.open_desk(tmp_path) as writer:
+        await desks.founded(writer, Device("n1"))
+        operator = Operator(writer, Api(writer, INFO))
+        service = DashboardService(writer, operator.api, INFO)
         await operator.log_in()
         page = (await operator.get("/")).body.decode()
         assert "n1" in page
@@ -27,4 +26,4 @@ async def test_a_running_hub_shows_its_fleet(tmp_path: Path) -> None:
             assert (await operator.get(f"/static/{name}")).status == 200
         operator.api.poll.close()
         assert b"event: part" in (await operator.get("/live/")).body
-        await front.serve_shared(Settings(), print)  # without an address there is no more
+        await service.serve_shared(Settings(), print)  # returns at once: no URL is configured

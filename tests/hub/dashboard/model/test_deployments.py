@@ -6,38 +6,35 @@ from tests.support import corner_shops, staged
 from tests.support.staged import Hub
 
 
-def line(state: HubState, name: str, now: float) -> DeploymentSummary:
-    """A deployment as the first page shows it."""
-    found = snapshot.take_snapshot(state, SnapshotExtras(), now).deployments
-    (only,) = [each for each in found if each.name == name]
+def summary(state: HubState, name: str, now: float) -> DeploymentSummary:
+    """Return a deployment's summary."""
+    result = snapshot.take_snapshot(state, SnapshotExtras(), now).deployments
+    (only,) = [each for each in result if each.name == name]
     return only
 
 
-def test_a_deployment_says_where_it_runs_and_what_is_missing() -> None:
-    """And what becomes of it when a device is lost."""
+def test_summary_has_placement_failover_and_missing_replicas() -> None:
     shops = corner_shops.troubled()
-    tills = line(shops.state, "tills", shops.now)
+    tills = summary(shops.state, "tills", shops.now)
     assert (tills.where, tills.failover) == ("every till", "stays on its device")
     assert (tills.healthy, tills.total, tills.missing) == (20, 24, {"down": 1, "offline": 3})
-    payments = line(shops.state, "payments", shops.now)
+    payments = summary(shops.state, "payments", shops.now)
     assert payments.failover == "moves, never runs twice"
 
 
 def rollout(hub: Hub) -> tuple[int, str, str]:
-    """The version a rollout ends at, and how it is."""
-    found = line(hub.state, "web", hub.now)
-    return found.version, found.badge, found.state
+    """Return the target revision, badge and label of web's rollout."""
+    result = summary(hub.state, "web", hub.now)
+    return result.version, result.badge, result.state
 
 
-def test_a_rollout_is_said_in_two_words() -> None:
-    """The version is the one that everything ends at."""
+def test_summary_has_the_target_revision_and_rollout_state() -> None:
     assert rollout(Hub()) == (1, "ok", "done")
     assert rollout(staged.rolling()) == (2, "busy", "wave 1 of 2")
     assert rollout(staged.failed()) == (1, "busy", "2 rolling back")
 
 
-def test_without_a_rollout_it_is_done_when_everybody_has_it() -> None:
-    """There are no waves to count."""
+def test_without_a_rollout_it_is_done_once_all_replicas_are_updated() -> None:
     hub = Hub()
     hub.take(staged.version(2))
     hub.decide()

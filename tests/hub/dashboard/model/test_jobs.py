@@ -12,13 +12,13 @@ NIGHTLY = builders.workload("collect", every="*", run=Run(at="0 2 * * *"))
 DONE = JobStatus(next_at=NOW + 60, outcome="done", ended_at=NOW - 9, took=4.0)
 
 
-def lines(hub: NewHub):
-    """The jobs that a hub shows."""
+def summaries(hub: NewHub):
+    """Return the hub's job summaries."""
     return snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now).jobs
 
 
 @pytest.mark.parametrize(
-    ("state", "told", "shown"),
+    ("state", "status", "expected"),
     [
         ("ready", DONE, ("ok", "3 done")),
         ("ready", None, ("wait", "3 ready")),
@@ -28,29 +28,28 @@ def lines(hub: NewHub):
         ("ready", JobStatus(turn="passed over"), ("wait", "3 not needed")),
     ],
 )
-def test_a_job_has_the_sign_of_its_run(state, told, shown) -> None:
-    """What a step did yesterday says nothing of tonight's run."""
+def test_job_badge_shows_the_state_of_its_run(state, status, expected) -> None:
     hub = NewHub(staged.version(1, workloads=(NIGHTLY,)))
-    hub.run(1, state=state, job=told)
-    assert lines(hub)[0].badges == [shown]
+    hub.run(1, state=state, job=status)
+    assert summaries(hub)[0].badges == [expected]
 
 
-def test_many_devices_are_one_line_with_the_worst_first() -> None:
-    """The time that a silent one meant to keep is no next run."""
+def test_summarises_all_devices_worst_first() -> None:
+    """The next run time of an offline device is ignored."""
     hub = NewHub(staged.version(1, workloads=(NIGHTLY,)))
     hub.run(1, state="ready", job=DONE)
     hub.run(1, N2, state="failed", healthy=False, job=JobStatus(ended_at=NOW - 1))
     hub.run(1, N1, state="ready", job=JobStatus(next_at=NOW - 99))
     hub.away(N1)
     hub.decide()
-    (line,) = lines(hub)
-    assert [state for _, state in line.badges] == ["1 failed", "1 offline", "1 done"]
-    assert (line.next_at, line.last.ended_at) == (NOW + 60, NOW - 1)
+    (summary,) = summaries(hub)
+    assert [state for _, state in summary.badges] == ["1 failed", "1 offline", "1 done"]
+    assert (summary.next_at, summary.last.ended_at) == (NOW + 60, NOW - 1)
 
 
-def test_steps_stand_in_their_order() -> None:
-    """A job by itself is no workflow, and a service no job."""
-    needed = {"alarm": ("send:failed",), "isolated": (), "send": ("collect",)}
+def test_workflow_steps_are_in_dependency_order() -> None:
+    """Standalone jobs and services belong to no workflow."""
+    needed = {"alarm": ("send:failed",), "other": (), "send": ("collect",)}
     steps = [builders.workload(n, run=Run(), needs=e) for n, e in needed.items()]
     document = builders.deployment(workloads=(*steps, NIGHTLY, builders.workload()))
     (flow,) = jobs.workflows(jobs.summarise_jobs({"web": document}, ()))
@@ -58,7 +57,7 @@ def test_steps_stand_in_their_order() -> None:
     assert [each.cause for each in flow] == causes
 
 
-def test_a_circle_that_somebody_signed_holds_no_page_up() -> None:
-    """Only edgectl refuses it."""
-    circle = builders.workload("a", run=Run(), needs=("a",))
-    assert jobs.summarise_jobs({"web": builders.deployment(workloads=(circle,))}, ())
+def test_tolerates_a_dependency_cycle() -> None:
+    """Only edgectl rejects one, so a signed deployment may have it."""
+    cyclic = builders.workload("a", run=Run(), needs=("a",))
+    assert jobs.summarise_jobs({"web": builders.deployment(workloads=(cyclic,))}, ())

@@ -8,8 +8,8 @@ from hub.dashboard.model.replicas import ReplicaSummary
 
 
 def row(node: str = "n1", **changes: Any) -> ReplicaRow:
-    """web/web.1 on a device, healthy and wanted there."""
-    told = {"slot": "web/web.1", "state": "running", "healthy": True, "wanted": 1}
+    """Return web/web.1, healthy and assigned to the device."""
+    defaults = {"slot": "web/web.1", "state": "running", "healthy": True, "wanted": 1}
     return ReplicaRow(
         **{
             "deployment": "web",
@@ -18,15 +18,15 @@ def row(node: str = "n1", **changes: Any) -> ReplicaRow:
             "revision": 1,
             "node": node,
             "site": "home",
-            **told,
+            **defaults,
             **changes,
         }
     )
 
 
-def fold(*rows: ReplicaRow, **words: str) -> ReplicaSummary:
-    """What is shown of the slot."""
-    (only,) = replicas.summarise_replicas(rows, words).values()
+def summarise(*rows: ReplicaRow, **states: str) -> ReplicaSummary:
+    """Return the summary of the slot."""
+    (only,) = replicas.summarise_replicas(rows, states).values()
     return only
 
 
@@ -37,12 +37,12 @@ def fold(*rows: ReplicaRow, **words: str) -> ReplicaSummary:
         ("offline", "offline"),
         ("relayed", "isolated"),
         ("leaving", "inactive"),
-        ("a word of tomorrow", "offline"),
+        ("a future state", "offline"),
     ],
 )
-def test_what_a_lost_device_ran_is_as_the_device(state: str, badge: str) -> None:
-    """Red is for what runs nowhere: a silent device plays on."""
-    assert fold(row(state="unknown", healthy=False), n1=state).badge == badge
+def test_unknown_replica_gets_its_badge_from_the_device_state(state: str, badge: str) -> None:
+    """Only a replica that runs nowhere is down; an offline device keeps running."""
+    assert summarise(row(state="unknown", healthy=False), n1=state).badge == badge
 
 
 @pytest.mark.parametrize(
@@ -56,34 +56,31 @@ def test_what_a_lost_device_ran_is_as_the_device(state: str, badge: str) -> None
         ({"state": "waiting", "node": ""}, "down"),
     ],
 )
-def test_a_replica_that_is_not_healthy_says_why(changes: Any, badge: str) -> None:
-    """One that starts again and again serves nobody."""
-    assert fold(row(**{"healthy": False, **changes})).badge == badge
+def test_unhealthy_replica_gets_its_badge_from_its_own_state(changes: Any, badge: str) -> None:
+    assert summarise(row(**{"healthy": False, **changes})).badge == badge
 
 
-def test_a_slot_that_changed_hands_is_where_it_serves() -> None:
-    """The hub may not have taken it from the dead device yet."""
+def test_moved_slot_is_shown_where_it_serves() -> None:
+    """The hub may not have unassigned it from the dead device yet."""
     lost = row("n1", state="unknown", healthy=False)
     taken = row("n2", wanted=0, term=2)
     for both in ([lost, taken], [taken, lost]):
-        found = fold(*both, n1="dead", n2="ready")
-        assert (found.row.node, found.badge) == ("n2", "ok")
+        result = summarise(*both, n1="dead", n2="ready")
+        assert (result.row.node, result.badge) == ("n2", "ok")
 
 
-def test_what_nobody_wants_any_more_is_not_shown() -> None:
-    """It is about to be stopped."""
+def test_unassigned_replica_is_hidden() -> None:
     assert replicas.summarise_replicas([row(wanted=0)], {}) == {}
 
 
-def test_nobody_misses_what_belongs_to_a_newcomer() -> None:
-    """It may run nothing before somebody lets it in: that is no outage."""
+def test_replica_of_a_pending_device_is_not_missing() -> None:
+    """The device may run nothing until it is approved."""
     waits = row("", replica="web@n9", slot="web/web@n9", healthy=False, state="waiting")
     assert replicas.summarise_replicas([waits], {"n9": "pending"}) == {}
-    assert fold(waits, n9="cordoned").badge == "down"
+    assert summarise(waits, n9="cordoned").badge == "down"
 
 
-def test_a_name_does_not_repeat_its_device() -> None:
-    """People read it beside the device's name."""
-    bound = fold(row(replica="web@n1", slot="web/web@n1"))
+def test_display_name_omits_the_device() -> None:
+    bound = summarise(row(replica="web@n1", slot="web/web@n1"))
     assert (bound.name, bound.is_bound) == ("web/web", True)
-    assert fold(row()).name == "web/web.1"
+    assert summarise(row()).name == "web/web.1"

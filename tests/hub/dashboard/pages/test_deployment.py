@@ -10,11 +10,11 @@ from tests.support.staged import N1, Hub
 
 
 def page(hub: Hub, name: str = "web") -> DeploymentPage:
-    """A deployment's page."""
-    seen = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
-    found = deployment.build_page(seen, name, TimeFormatter(now=hub.now))
-    assert found is not None
-    return found
+    """Build a deployment's page."""
+    taken = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
+    result = deployment.build_page(taken, name, TimeFormatter(now=hub.now))
+    assert result is not None
+    return result
 
 
 def paused() -> Hub:
@@ -35,18 +35,14 @@ def paused() -> Hub:
         (staged.failed(), "web 2 failed. Rolling back to revision 1.", ""),
     ],
 )
-def test_a_rollout_is_one_sentence_with_the_words_that_count(
-    hub: Hub, title: str, steps: str
-) -> None:
-    """Each word with its command: the page holds no key."""
-    found = page(hub)
-    assert found.title == title
+def test_title_and_commands_match_the_rollout_phase(hub: Hub, title: str, steps: str) -> None:
+    result = page(hub)
+    assert result.title == title
     commands = [f"edgectl rollout {step} web" for step in steps.split()]
-    assert [each.command for each in found.steps] == commands
+    assert [each.command for each in result.steps] == commands
 
 
-def test_a_word_says_what_it_will_do() -> None:
-    """In numbers, before anybody signs it."""
+def test_actions_describe_their_effect() -> None:
     texts = [each.text for each in page(staged.rolling()).steps]
     assert texts == [
         "Started updates finish. 2 replicas stay on revision 1 until you resume.",
@@ -55,34 +51,29 @@ def test_a_word_says_what_it_will_do() -> None:
     ]
 
 
-def test_who_did_not_prove_it_is_listed_with_the_reason() -> None:
-    """That is what a rollout waits for."""
+def test_lists_pending_replicas_with_the_reason() -> None:
     hub = staged.rolling()
     hub.run(2, N1, healthy=False, state="starting", reason="probing")
     (only,) = page(hub).pending
     assert (only.node, only.state, only.text) == ("n1", "updating", "probing")
 
 
-def test_a_failure_says_why() -> None:
-    """Below the headline."""
+def test_failed_rollout_names_the_device() -> None:
     assert "n3" in page(staged.failed()).text
 
 
-def test_versions_are_there_to_go_back_to() -> None:
-    """The newest first."""
-    said = [(row.version, state) for row, _, state in page(staged.rolling()).revisions]
-    assert said == [(2, "rolling out"), (1, "rollback target")]
+def test_lists_revisions_newest_first() -> None:
+    labels = [(row.version, state) for row, _, state in page(staged.rolling()).revisions]
+    assert labels == [(2, "rolling out"), (1, "rollback target")]
 
 
-def test_there_is_no_page_of_no_deployment() -> None:
-    """The address may be an old one."""
+def test_unknown_deployment_has_no_page() -> None:
     hub = Hub()
-    seen = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
-    assert deployment.build_page(seen, "nope", TimeFormatter(now=hub.now)) is None
+    taken = snapshot.take_snapshot(hub.state, SnapshotExtras(), hub.now)
+    assert deployment.build_page(taken, "nope", TimeFormatter(now=hub.now)) is None
 
 
-def test_virtual_machines_are_named_for_their_consoles() -> None:
-    """The hub cannot read those: the page has the commands."""
+def test_lists_virtual_machines_for_their_console_commands() -> None:
     hub, till = Hub(), builders.workload("till", disk=builders.image())
     hub.take(builders.deployment(version=2, workloads=(till, builders.workload())))
     hub.decide()

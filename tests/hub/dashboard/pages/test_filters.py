@@ -6,29 +6,25 @@ from hub.dashboard.pages import filters
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 
 
-def test_an_address_says_all_that_is_asked_for() -> None:
-    """So a view can be sent to a colleague."""
-    found = filters.parse("q=Store-7+till&state=down&state=warning&view=list&page=3")
-    assert found.search_terms == ("store-7", "till")
-    assert (found.badges, found.is_list, found.page) == (("down", "warning"), True, 3)
-    assert found.query_string(3) == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
+def test_query_string_round_trips() -> None:
+    result = filters.parse("q=Store-7+till&state=down&state=warning&view=list&page=3")
+    assert result.search_terms == ("store-7", "till")
+    assert (result.badges, result.is_list, result.page) == (("down", "warning"), True, 3)
+    assert result.query_string(3) == "?q=Store-7+till&state=down&state=warning&view=list&page=3"
 
 
 @pytest.mark.parametrize("query", ["page=0", "page=-1", "page=x", "page=²", "&" * 99])
-def test_what_makes_no_sense_is_passed_over(query: str) -> None:
-    """The page is there all the same."""
+def test_ignores_invalid_values(query: str) -> None:
     assert filters.parse(query) == PageFilters()
 
 
 @given(st.text("q=&page+%;state:view 0129²xÄ", max_size=60))
-def test_any_address_is_answered(query: str) -> None:
-    """People type, and strangers try."""
-    found = filters.parse(query)
-    assert filters.parse(found.query_string(found.page).removeprefix("?")) == found
+def test_any_query_parses_and_round_trips(query: str) -> None:
+    result = filters.parse(query)
+    assert filters.parse(result.query_string(result.page).removeprefix("?")) == result
 
 
-def test_a_row_is_found_by_every_word_and_any_state() -> None:
-    """As people expect of a search with filters."""
+def test_matches_all_search_terms_and_any_badge() -> None:
     some = PageFilters(text="store-7 till", badges=("down", "warning"))
     assert some.matches("store-7-till-2", "down")
     assert not some.matches("store-7-gate", "down")
@@ -37,9 +33,15 @@ def test_a_row_is_found_by_every_word_and_any_state() -> None:
     assert not PageFilters().is_filtered
 
 
-def test_a_list_has_so_many_rows_on_a_page() -> None:
-    """Thousands of rows help nobody."""
+def test_paginates_rows() -> None:
     rows = range(PAGE_SIZE + 5)
     assert len(PageFilters().page_slice(rows)) == PAGE_SIZE
     assert list(PageFilters(page=2).page_slice(rows)) == [100, 101, 102, 103, 104]
     assert not PageFilters(page=3).page_slice(rows)
+
+
+def test_accepts_the_state_values_of_earlier_releases() -> None:
+    """Bookmarks may still have them; links on the page use the current values."""
+    result = filters.parse("state=look&state=silent&state=alone&state=rest&state=warning")
+    assert result.badges == ("warning", "offline", "isolated", "inactive")
+    assert result.query_string() == "?state=warning&state=offline&state=isolated&state=inactive"

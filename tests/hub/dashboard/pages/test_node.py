@@ -14,31 +14,30 @@ CLOCK = TimeFormatter(now=NOW)
 
 
 @pytest.fixture(scope="module")
-def seen() -> DashboardSnapshot:
-    """The afternoon of the design."""
+def taken() -> DashboardSnapshot:
+    """The snapshot of a fleet with several problems."""
     shops = corner_shops.troubled()
     return snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
 
 
-def page(seen: DashboardSnapshot, name: str) -> NodePage:
-    """A device's page."""
-    found = node.build_page(seen, name, CLOCK)
-    assert found is not None
-    return found
+def page(taken: DashboardSnapshot, name: str) -> NodePage:
+    """Build a device's page."""
+    result = node.build_page(taken, name, CLOCK)
+    assert result is not None
+    return result
 
 
-def test_a_lost_device_says_where_its_work_is(seen) -> None:
-    """A technician stands in the shop."""
-    found = page(seen, "store-7-till-2")
-    assert found.title == "store-7-till-2 is dead."
-    assert found.text == (("down", "1 replica is down"), ("ok", "2 moved to neighbours"))
-    assert [(each.replica.name, each.where) for each in found.replicas] == [
+def test_dead_device_shows_where_its_replicas_moved(taken) -> None:
+    result = page(taken, "store-7-till-2")
+    assert result.title == "store-7-till-2 is dead."
+    assert result.text == (("down", "1 replica is down"), ("ok", "2 moved to neighbours"))
+    assert [(each.replica.name, each.where) for each in result.replicas] == [
         ("tills/till", "nowhere: it is bound to this device"),
         ("prices/prices.7", "till-3"),
         ("payments/queue.7", "till-1"),
     ]
-    assert [each.downtime for each in found.replicas] == ["12 min", "1.6 s", "8.1 s"]
-    assert found.reason.startswith("Dead, say store-7-camera-1, ")
+    assert [each.downtime for each in result.replicas] == ["12 min", "1.6 s", "8.1 s"]
+    assert result.reason.startswith("Dead according to store-7-camera-1, ")
 
 
 @pytest.mark.parametrize(
@@ -49,34 +48,30 @@ def test_a_lost_device_says_where_its_work_is(seen) -> None:
         ("store-1-till-2", "Cordon, Drain, Revoke"),
     ],
 )
-def test_each_step_makes_sense_now(seen, name: str, steps: str) -> None:
-    """And each has its command, for the page holds no key."""
-    found = page(seen, name).steps
-    assert ", ".join(each.name for each in found) == steps
-    assert all(each.command.endswith(f" {name}") for each in found if each.command)
+def test_actions_match_the_device_state(taken, name: str, steps: str) -> None:
+    result = page(taken, name).steps
+    assert ", ".join(each.name for each in result) == steps
+    assert all(each.command.endswith(f" {name}") for each in result if each.command)
 
 
-def test_a_device_that_was_set_aside_can_come_back() -> None:
-    """By the command that does it."""
+def test_drained_device_offers_uncordon() -> None:
     shops = corner_shops.well(1)
     shops.join("store-1-spare", "store-1", scheduling="drained")
     shops.add_report("store-1-spare", shops.now)
-    found = page(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare")
-    assert found.title == "store-1-spare is drained."
-    assert found.steps[0].command == "edgectl node uncordon store-1-spare"
+    result = page(snapshot.take_snapshot(shops.state, SnapshotExtras(), NOW), "store-1-spare")
+    assert result.title == "store-1-spare is drained."
+    assert result.steps[0].command == "edgectl node uncordon store-1-spare"
 
 
-def test_a_device_says_what_it_is(seen) -> None:
-    """As it is printed on its box, and on its screen."""
-    found = page(seen, "store-7-till-2")
-    told: dict[str, Any] = dict(found.facts)
-    assert told["Model"] == "Raspberry Pi 4 Model B, arm64"
-    assert told["Size"] == "4 cores, 3.7 GiB memory"
-    assert told["Disk"] == "9.1 of 29 GiB free"
-    assert told["Labels"] == "role=till"
+def test_shows_hardware_labels_and_fingerprint(taken) -> None:
+    result = page(taken, "store-7-till-2")
+    facts: dict[str, Any] = dict(result.facts)
+    assert facts["Model"] == "Raspberry Pi 4 Model B, arm64"
+    assert facts["Size"] == "4 cores, 3.7 GiB memory"
+    assert facts["Disk"] == "9.1 of 29 GiB free"
+    assert facts["Labels"] == "role=till"
     assert node.format_fingerprint("d-94806dc476ac2f3f0689c973") == "9480 6dc4 76ac 2f3f 0689 c973"
 
 
-def test_there_is_no_page_of_nobody(seen) -> None:
-    """The address may be an old one."""
-    assert node.build_page(seen, "store-77", CLOCK) is None
+def test_unknown_device_has_no_page(taken) -> None:
+    assert node.build_page(taken, "store-77", CLOCK) is None

@@ -1,30 +1,30 @@
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import SnapshotExtras
 from hub.dashboard.pages import rendering, router
-from hub.dashboard.parts.times import TimeFormatter
+from tests.support.corner_shops import NOW, Shops
 
 
-def missing(name: str) -> rendering.RenderedPage:
-    """A small page with a name on it."""
-    around = {**router.LAYOUT_DEFAULTS, "clock": TimeFormatter(now=1.0), "title": "none"}
-    values = {**around, "name": name, "suggestion": "", "kind": "nodes"}
-    return rendering.render("not_found.html", values, rendering.NOT_FOUND)
+def footer_with(text: str) -> rendering.RenderedPage:
+    """Render the small "not found" page with this text as the hub's version."""
+    extras = SnapshotExtras(version=text, url="https://hub:1")
+    return router.render_page(
+        "/nodes/x", "", snapshot.take_snapshot(Shops().state, extras, NOW), NOW
+    )
 
 
-def test_what_people_wrote_stays_text() -> None:
-    """A name is no markup, and does not turn the text around it."""
-    page = missing("<script>alert(1)</script>\u202e\x1b[31m").page
+def test_escapes_markup_and_control_characters() -> None:
+    page = footer_with("<script>alert(1)</script>\u202e\x1b[31m").page
     assert "&lt;script&gt;alert(1)&lt;/script&gt;��[31m" in page
     assert "<script>" not in page
 
 
-def test_lines_become_one() -> None:
-    """A reason may have been a page of a program's output."""
-    assert "one two" in missing("one\n\ttwo").page
+def test_collapses_line_breaks() -> None:
+    assert "one two" in footer_with("one\n\ttwo").page
 
 
-def test_a_page_comes_with_its_live_parts() -> None:
-    """Each is an element of the page, found there by its name."""
-    shown = missing("x")
-    assert shown.status == 404
-    assert list(shown.parts) == ["tab", "menu", "notices"]
-    assert shown.parts["notices"].startswith('<aside id="notices"')
-    assert shown.parts["notices"] in shown.page
+def test_returns_the_live_parts_of_the_page() -> None:
+    rendered = footer_with("x")
+    assert rendered.status == 404
+    assert list(rendered.parts) == ["tab", "menu", "notices"]
+    assert rendered.parts["notices"].startswith('<aside id="notices"')
+    assert rendered.parts["notices"] in rendered.page

@@ -10,11 +10,11 @@ from tests.support.corner_shops import Shops, at
 
 
 def page(shops: Shops, name: str) -> SitePage:
-    """A site's page."""
-    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
-    found = site.build_page(seen, name, PageFilters())
-    assert found is not None
-    return found
+    """Build a site's page."""
+    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+    result = site.build_page(taken, name, PageFilters())
+    assert result is not None
+    return result
 
 
 @pytest.mark.parametrize(
@@ -27,28 +27,24 @@ def page(shops: Shops, name: str) -> SitePage:
         ("store-45", "store-45 is awaiting approval."),
     ],
 )
-def test_a_site_is_one_sentence(name: str, title: str) -> None:
-    """A technician looks at a phone."""
+def test_title_summarises_the_site(name: str, title: str) -> None:
     assert page(corner_shops.troubled(), name).title == title
 
 
-def test_a_site_says_what_moved_by_itself() -> None:
-    """That is what nobody has to do."""
-    found = page(corner_shops.troubled(), "store-7")
-    assert found.text == ("7 of 8 replicas healthy, 1 down, 2 failed over to neighbours.")
-    assert found.online_text == "6 of 7 devices online"
+def test_text_counts_healthy_down_and_moved_replicas() -> None:
+    result = page(corner_shops.troubled(), "store-7")
+    assert result.text == ("7 of 8 replicas healthy, 1 down, 2 failed over to neighbours.")
+    assert result.online_text == "6 of 7 devices online"
 
 
-def test_who_was_revoked_is_no_longer_of_the_site() -> None:
-    """Or it would count as one that plays."""
+def test_revoked_device_is_not_counted() -> None:
     shops = corner_shops.well(2)
     gone = corner_shops.print_of("store-1-gate")
     shops.add_document(builders.revocation(devices=(gone,)))
     assert page(shops, "store-1").online_text == "6 of 6 devices online"
 
 
-def test_one_more_loss_is_thought_through() -> None:
-    """Before it happens."""
+def test_outlook_predicts_whether_failover_would_work() -> None:
     shops = corner_shops.well(2)
     outlook = page(shops, "store-1").outlook
     assert (outlook.badge, outlook.text) == ("ok", "Every movable replica can fail over.")
@@ -63,8 +59,7 @@ def test_one_more_loss_is_thought_through() -> None:
     )
 
 
-def test_voters_that_are_missing_are_told() -> None:
-    """Without most of them nothing strict moves."""
+def test_outlook_lists_the_online_voters() -> None:
     shops = corner_shops.well(2)
     names = ["store-1-till-1", "store-1-till-2", "store-1-till-3"]
     ids = tuple(map(corner_shops.print_of, names))
@@ -75,7 +70,6 @@ def test_voters_that_are_missing_are_told() -> None:
     )
 
 
-def test_there_is_no_page_of_no_site() -> None:
-    """Nobody is there."""
-    seen = snapshot.take_snapshot(corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW)
-    assert site.build_page(seen, "store-77", PageFilters()) is None
+def test_unknown_site_has_no_page() -> None:
+    taken = snapshot.take_snapshot(corner_shops.well(1).state, SnapshotExtras(), corner_shops.NOW)
+    assert site.build_page(taken, "store-77", PageFilters()) is None

@@ -5,42 +5,39 @@ from hub.dashboard.parts.mesh import MeshDiagram
 from tests.support import corner_shops
 
 
-def drawn(site: str) -> MeshDiagram | None:
-    """Who hears whom at a site."""
+def diagram(site: str) -> MeshDiagram | None:
+    """Return a site's mesh diagram."""
     shops = corner_shops.troubled()
-    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
-    here = [each for each in seen.devices.values() if each.site == site]
-    return mesh.build_mesh(here, seen.rollouts.fleet.statuses)
+    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+    devices = [each for each in taken.devices.values() if each.site == site]
+    return mesh.build_mesh(devices, taken.rollouts.fleet.statuses)
 
 
-def test_a_device_that_nobody_hears_is_on_top() -> None:
-    """Six others hear each other: fifteen lines."""
-    found = drawn("store-7")
-    assert found.description == "6 devices can reach each other. No device can reach till-2."
-    assert [each.name for each in found.dots if not each.is_reachable] == ["till-2"]
-    assert (found.dots[0].name, found.dots[0].x, found.dots[0].y) == ("till-2", 210, 56)
-    assert len(found.lines) == 15
+def test_unreachable_device_is_drawn_at_the_top() -> None:
+    """The six others are fully connected, which takes fifteen lines."""
+    result = diagram("store-7")
+    assert result.description == "6 devices can reach each other. No device can reach till-2."
+    assert [each.name for each in result.dots if not each.is_reachable] == ["till-2"]
+    assert (result.dots[0].name, result.dots[0].x, result.dots[0].y) == ("till-2", 210, 56)
+    assert len(result.lines) == 15
 
 
-def test_the_table_says_the_same() -> None:
-    """What the lost device said last is not what is."""
-    rows = {each.name: each.cells for each in drawn("store-7").rows}
+def test_table_ignores_the_stale_report_of_a_dead_device() -> None:
+    rows = {each.name: each.cells for each in diagram("store-7").rows}
     assert rows["till-1"] == ("yes", "yes", "yes", "yes", "", "no", "yes")
     assert rows["till-2"] == ("?", "?", "?", "?", "?", "", "?")
 
 
-def test_an_arrow_leads_to_who_took_the_work() -> None:
-    """Outside the ring of names, from the lost device on."""
+def test_arrows_point_to_the_devices_that_took_over() -> None:
     shops = corner_shops.troubled()
-    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
-    here = [each for each in seen.devices.values() if each.site == "store-7"]
-    (loss,) = seen.failures
-    found = mesh.build_mesh(here, seen.rollouts.fleet.statuses, loss)
-    assert [each.text for each in found.arrows] == ["queue.7", "prices.7"]
-    assert all(each.line.startswith("M") for each in found.arrows)
+    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(events=shops.events), shops.now)
+    devices = [each for each in taken.devices.values() if each.site == "store-7"]
+    (failure,) = taken.failures
+    result = mesh.build_mesh(devices, taken.rollouts.fleet.statuses, failure)
+    assert [each.text for each in result.arrows] == ["queue.7", "prices.7"]
+    assert all(each.line.startswith("M") for each in result.arrows)
 
 
-def test_nothing_is_drawn_that_nobody_tells() -> None:
-    """A silent site, and one that is too large for a picture."""
-    assert drawn("store-2") is None
-    assert drawn("store-45") is None
+def test_no_diagram_without_reported_links() -> None:
+    assert diagram("store-2") is None
+    assert diagram("store-45") is None

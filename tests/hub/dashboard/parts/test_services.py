@@ -1,4 +1,4 @@
-"""Who calls whom, as a site's page shows it."""
+"""The services and tunnels on a site's page."""
 
 from msgspec.structs import replace
 
@@ -14,16 +14,15 @@ from tests.support.corner_shops import Shops
 SERVES = (Serve(port=5432),)
 
 
-def at(shops: Shops, site: str) -> list[tuple[str, str, str, str]]:
-    """What a site's page says of services."""
-    seen = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
-    devices = [each for each in seen.devices.values() if each.site == site]
-    found = services.site_services(seen, devices)
-    return [(each.name, each.badge, each.state, each.callers) for each in found]
+def services_at(shops: Shops, site: str) -> list[tuple[str, str, str, str]]:
+    """Return the name, badge, state and allowed callers of each service at a site."""
+    taken = snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now)
+    devices = [each for each in taken.devices.values() if each.site == site]
+    result = services.site_services(taken, devices)
+    return [(each.name, each.badge, each.state, each.callers) for each in result]
 
 
-def test_a_site_shows_what_answers_there() -> None:
-    """With who may call it, and how many of its replicas are healthy."""
+def test_lists_services_with_health_and_allowed_callers() -> None:
     shops = Shops()
     shops.site("kiosk", ["till-1", "till-2"])
     shops.site("store", ["till-1"])
@@ -37,26 +36,25 @@ def test_a_site_shows_what_answers_there() -> None:
     shops.run("kiosk-till-2", "shop/db.2", healthy=False, state="backing-off")
     shops.run("store-till-1", "reports/daily.1")
     shops.expire()
-    said = "all of shop, reports/daily"
-    assert at(shops, "kiosk") == [("shop/db", "ok", "1 of 2 healthy", said)]
-    assert at(shops, "store") == []
+    callers = "all of shop, reports/daily"
+    assert services_at(shops, "kiosk") == [("shop/db", "ok", "1 of 2 healthy", callers)]
+    assert services_at(shops, "store") == []
 
 
-def test_a_tunnel_to_another_site_says_whether_something_passes() -> None:
-    """And which devices have it."""
+def test_tunnel_shows_its_gateways_and_whether_it_has_traffic() -> None:
     shops = Shops()
     shops.site("kiosk", ["till-1"])
     shops.site("store", ["till-1"])
     shops.expire()
     ledger = shops.state.ledger
-    here, there = (ledger.names[f"{site}-till-1"] for site in ("kiosk", "store"))
-    door = Door(site="store", by=here, device=there, number=2, port=8500)
-    plan = replace(builders.plan(), site="kiosk", doors=(door,))
+    local, remote = (ledger.names[f"{site}-till-1"] for site in ("kiosk", "store"))
+    gateway = Door(site="store", by=local, device=remote, number=2, port=8500)
+    plan = replace(builders.plan(), site="kiosk", doors=(gateway,))
     ledger.others[Plan] = {"kiosk": plan}
-    for passing, state in ((frozenset({8500}), "connected"), (frozenset(), "no traffic")):
-        shops.state.active_relay_ports = passing
-        (way,) = services.tunnels(
+    for active_ports, state in ((frozenset({8500}), "connected"), (frozenset(), "no traffic")):
+        shops.state.active_relay_ports = active_ports
+        (tunnel,) = services.tunnels(
             snapshot.take_snapshot(shops.state, SnapshotExtras(), shops.now), "kiosk"
         )
-        assert (way.site, way.ends) == ("store", "kiosk-till-1 ↔ store-till-1")
-        assert way.state.startswith(state)
+        assert (tunnel.site, tunnel.ends) == ("store", "kiosk-till-1 ↔ store-till-1")
+        assert tunnel.state.startswith(state)

@@ -5,26 +5,24 @@ from tests.support import staged
 from tests.support.staged import LIMITS, N2, Hub
 
 
-def seen(hub: Hub) -> tuple[WaveView, ...]:
-    """The waves of a hub's rollout."""
+def wave_views(hub: Hub) -> tuple[WaveView, ...]:
+    """Return the waves of web's rollout."""
     row = rollout_rows.rollout_row(rollout_rows.take_snapshot(hub.state, hub.now), "web")
     return waves.rollout_waves(row, LIMITS)
 
 
-def test_each_wave_shows_its_devices() -> None:
-    """Those that wait refuse to change before."""
-    first, second = seen(staged.rolling())
+def test_each_wave_shows_its_targets_and_progress() -> None:
+    first, second = wave_views(staged.rolling())
     assert (first.position, first.targets, first.headline) == ("here", "n1", "0 of 1 verified")
     assert first.badges == ["busy"]
     assert (second.position, second.targets, second.headline) == ("later", "100%", "2 waiting")
     assert second.text == "Devices update only after wave 1 is verified."
 
 
-def test_who_is_offline_is_not_waited_for() -> None:
-    """It gets the version when it is back."""
+def test_offline_device_does_not_hold_up_a_wave() -> None:
     hub = staged.opened()
     hub.away(N2)
-    first, second = seen(hub)
+    first, second = wave_views(hub)
     assert (first.position, first.badges) == ("past", ["ok"])
     assert sorted(second.badges) == ["busy", "offline"]
     assert second.text == "1 updating, 1 offline."

@@ -1,6 +1,6 @@
-"""Whatever devices, programs and people write stays text on every page.
+"""Untrusted text from devices and users is escaped on every page.
 
-Documents refuse names like these before anybody sees them; pages do not rely on it.
+Document validation already rejects such names, but the pages do not rely on that.
 """
 
 from html.parser import HTMLParser
@@ -17,7 +17,7 @@ from tests.support import builders, corner_shops
 from tests.support.corner_shops import NOW, Shops
 
 MARKUP = "\"'><img src=x onerror=alert(1)><!--{{ 7 * 7 }}`reboot`&lt;"
-ODD = {
+HOSTILE_TEXTS = {
     "markup": MARKUP,
     "turned": "\u202etxt.exe\u2066\u200f",
     "control": "\x1b]0;title\x07\x1b[2J\x00\x7f\x85\u2028",
@@ -27,7 +27,7 @@ ODD = {
 
 
 def fleet(text: str) -> DashboardSnapshot:
-    """A fleet in which everything is called so, and says so."""
+    """Return a fleet that has this text in every name, label and reason."""
     shops = Shops()
     site, till, gate = f"store{text}", f"till{text}", f"gate{text}"
     for name in (till, gate):
@@ -40,17 +40,17 @@ def fleet(text: str) -> DashboardSnapshot:
         shops.add_document(builders.deployment("web", version, workloads=(web,)))
     shops.expire().queue(f"new{text}", site)
     shops.relay(gate, NOW)
-    heard = shops.state.reports[corner_shops.print_of(till)]
+    latest = shops.state.reports[corner_shops.print_of(till)]
     facts = replace(corner_shops.BOARD, model=text, serial=text)
-    said = replace(heard.report, seq=99, facts=facts, address=text)
-    shops.state.add_report(said, NOW, None)
+    report = replace(latest.report, seq=99, facts=facts, address=text)
+    shops.state.add_report(report, NOW, None)
     parts = {"subject": f"{till} {text}", "text": text, "node": till, "site": site}
-    told = Event(id=1, at=NOW, kind="alarm", **parts)
+    event = Event(id=1, at=NOW, kind="alarm", **parts)
     alert = AlertRow(
         id="a", kind="clock-wrong", text=f"{text}: {text}", began_at=NOW, subjects=(gate,)
     )
-    backdrop = SnapshotExtras(version=text, url="https://h:1", events=(told,), alerts=(alert,))
-    return replace(snapshot.take_snapshot(shops.state, backdrop, NOW), fleet=text)
+    extras = SnapshotExtras(version=text, url="https://h:1", events=(event,), alerts=(alert,))
+    return replace(snapshot.take_snapshot(shops.state, extras, NOW), fleet=text)
 
 
 class Skeleton(HTMLParser):
@@ -58,25 +58,24 @@ class Skeleton(HTMLParser):
 
     def __init__(self, page: str) -> None:
         super().__init__()
-        self.found: list[tuple[str, ...]] = []
+        self.elements: list[tuple[str, ...]] = []
         self.feed(page)
 
     def handle_starttag(self, tag, attrs) -> None:
-        self.found.append((tag, *(name for name, _ in attrs)))
+        self.elements.append((tag, *(name for name, _ in attrs)))
 
 
-@pytest.mark.parametrize("text", ODD.values(), ids=ODD)
+@pytest.mark.parametrize("text", HOSTILE_TEXTS.values(), ids=HOSTILE_TEXTS)
 @pytest.mark.parametrize(
     "path", ["/", "/deployments/web", "/enrol", "/events", "/nodes/till", "/sites/store", "/wall"]
 )
-def test_a_text_changes_nothing_but_itself(path: str, text: str) -> None:
-    """It adds no element, turns nothing around, and ends no event of the stream."""
+def test_untrusted_text_adds_no_markup_or_control_characters(path: str, text: str) -> None:
     is_named = path.count("/") > 1 and "web" not in path
     query = "q=&state=" if path == "/" else ""
     plain = render_page(f"{path}{'x' if is_named else ''}", query, fleet("x"), NOW)
-    odd = render_page(f"{path}{text if is_named else ''}", query, fleet(text), NOW)
+    hostile = render_page(f"{path}{text if is_named else ''}", query, fleet(text), NOW)
     assert plain is not None
-    assert odd is not None
-    assert odd.status == plain.status == 200
-    assert Skeleton(odd.page).found == Skeleton(plain.page).found
-    assert all(each.isprintable() for each in odd.page.split("\n"))
+    assert hostile is not None
+    assert hostile.status == plain.status == 200
+    assert Skeleton(hostile.page).elements == Skeleton(plain.page).elements
+    assert all(each.isprintable() for each in hostile.page.split("\n"))
