@@ -2,25 +2,22 @@ from hub.alerts import inputs
 from hub.alerts.inputs import COUNT_WINDOW, WindowedCounters
 
 
-def counted(*looks: tuple[float, int]) -> dict[str, int]:
-    """What was counted of one subject."""
-    found = WindowedCounters()
-    for now, value in looks:
-        found = inputs.update_counters(found, {"n1": value}, now)
-    return found.counts
+def counted(*samples: tuple[float, int]) -> dict[str, int]:
+    """Return the counts after these (time, value) samples of one counter."""
+    counters = WindowedCounters()
+    for now, value in samples:
+        counters = inputs.update_counters(counters, {"n1": value}, now)
+    return counters.counts
 
 
-def test_what_was_there_before_is_not_counted() -> None:
-    """A hub that starts knows nothing of the last hour."""
+def test_first_value_is_not_an_increase() -> None:
     assert counted((0, 7)) == {}
     assert counted((0, 7), (1, 9), (2, 10)) == {"n1": 3}
 
 
-def test_a_counter_that_fell_began_anew() -> None:
-    """Another container counts from 0."""
+def test_decrease_is_a_counter_reset() -> None:
     assert counted((0, 7), (1, 0), (2, 1)) == {"n1": 1}
 
 
 def test_only_the_last_hour_counts() -> None:
-    """A device that fell over in spring is well in summer."""
     assert counted((0, 0), (1, 5), (COUNT_WINDOW, 6), (COUNT_WINDOW + 2, 6)) == {"n1": 1}

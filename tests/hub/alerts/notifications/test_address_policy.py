@@ -1,32 +1,29 @@
-"""Which addresses are judged; nothing here connects anywhere."""
+"""The webhook address policy. These tests open no connections."""
 
 import pytest
 
 from hub.alerts.notifications import address_policy
 
 
-def is_good(text: str, *, written: bool = False, private: bool = False) -> bool:
-    """Whether a webhook may lead there."""
-    return not address_policy.rejection_reason(text, is_written=written, is_private_meant=private)
+def is_allowed(text: str, *, literal: bool = False, private: bool = False) -> bool:
+    """Return whether a webhook may connect to the address."""
+    return not address_policy.rejection_reason(text, is_literal=literal, allow_private=private)
 
 
 @pytest.mark.parametrize(
-    "inside", ["127.0.0.1", "10.0.0.7", "192.168.1.1", "::1", "fd00::1", "::ffff:10.0.0.7"]
+    "address", ["127.0.0.1", "10.0.0.7", "192.168.1.1", "::1", "fd00::1", "::ffff:10.0.0.7"]
 )
-def test_a_name_leads_inside_only_if_somebody_says_so(inside: str) -> None:
-    """An address in the file says it by itself."""
-    assert not is_good(inside)
-    assert is_good(inside, private=True)
-    assert is_good(inside, written=True)
+def test_private_address_needs_opt_in_or_a_literal_ip(address: str) -> None:
+    assert not is_allowed(address)
+    assert is_allowed(address, private=True)
+    assert is_allowed(address, literal=True)
 
 
-@pytest.mark.parametrize("nobody", ["169.254.1.1", "fe80::1%eth0", "224.0.0.1", "0.0.0.0", "::"])
-def test_what_is_no_server_is_never_called(nobody: str) -> None:
-    """Whoever says so."""
-    assert not is_good(nobody, written=True, private=True)
+@pytest.mark.parametrize("address", ["169.254.1.1", "fe80::1%eth0", "224.0.0.1", "0.0.0.0", "::"])
+def test_link_local_multicast_and_unspecified_are_never_allowed(address: str) -> None:
+    assert not is_allowed(address, literal=True, private=True)
 
 
-def test_a_public_address_is_good() -> None:
-    """Most are."""
-    assert is_good("9.9.9.9")
-    assert is_good("2620:fe::fe")
+def test_public_address_is_allowed() -> None:
+    assert is_allowed("9.9.9.9")
+    assert is_allowed("2620:fe::fe")

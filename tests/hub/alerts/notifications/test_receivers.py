@@ -16,11 +16,10 @@ to = ["duty@example.org"]
 """
 
 
-def test_ways_have_names() -> None:
-    """Those of their tables."""
-    found = receivers.parse(GOOD.encode(), "alerts.toml")
-    assert list(found) == ["webhook.ops", "email.duty"]
-    hook, mail = found.values()
+def test_parses_receivers_named_after_their_tables() -> None:
+    result = receivers.parse(GOOD.encode(), "alerts.toml")
+    assert list(result) == ["webhook.ops", "email.duty"]
+    hook, mail = result.values()
     assert isinstance(hook, Webhook)
     assert len(hook.key) == 24
     assert isinstance(mail, Email)
@@ -42,8 +41,7 @@ def test_ways_have_names() -> None:
         ("server =", 'password = "hunter2"\nserver =', "password is set but user is not"),
     ],
 )
-def test_a_bad_file_is_named_with_its_place(before: str, after: str, problem: str) -> None:
-    """And its secrets are not repeated: the sentence stands in a log."""
+def test_errors_name_the_file_and_leak_no_secrets(before: str, after: str, problem: str) -> None:
     with pytest.raises(ConfigError) as caught:
         receivers.parse(GOOD.replace(before, after).encode(), "alerts.toml")
     assert problem in str(caught.value)

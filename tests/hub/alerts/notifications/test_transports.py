@@ -1,4 +1,4 @@
-"""Real connections, to servers of this test on loopback and to nothing else."""
+"""Webhook and email delivery, only to servers that these tests run on loopback."""
 
 import asyncio
 import socket
@@ -18,23 +18,21 @@ from tests.support import desks
 from tests.support.receivers import HERE, receiving
 
 
-def test_a_webhook_gets_what_is_posted() -> None:
-    """At its path, with its query."""
+def test_posts_to_the_path_and_query_of_the_webhook() -> None:
     with receiving() as server:
         transports.post_webhook(Webhook(url=server.url), b"{}", {"webhook-id": "1"})
         assert server.posted == [("/hook?a=1", b"{}")]
 
 
-def test_a_redirect_is_not_followed() -> None:
-    """Else a stranger's server would choose what in the hub's network is called."""
+def test_does_not_follow_redirects() -> None:
+    """Otherwise an external server could direct the hub into its own network."""
     with receiving() as inside, receiving(status=307, where=inside.url) as server:
         with pytest.raises(Unreachable, match="returned HTTP 307"):
             transports.post_webhook(Webhook(url=server.url), b"{}", {})
         assert (len(server.posted), inside.posted) == (1, [])
 
 
-def test_a_name_that_leads_inside_is_not_called() -> None:
-    """Unless the file says that it may."""
+def test_refuses_a_host_name_that_resolves_to_a_private_address() -> None:
     with receiving() as server:
         named = server.url.replace(HERE, "localhost")
         with pytest.raises(Unreachable, match="in a private network"):
@@ -42,30 +40,29 @@ def test_a_name_that_leads_inside_is_not_called() -> None:
         assert server.posted == []
 
 
-def test_a_webhook_that_never_ends_its_answer_is_left() -> None:
-    """It sends a byte now and then, so that no read takes long."""
-    left = threading.Event()
+def test_times_out_on_a_response_that_never_ends() -> None:
+    """The server trickles bytes, so no single read times out."""
+    stop = threading.Event()
 
     def drip(server: socket.socket) -> None:
         connection, _ = server.accept()
         with connection, suppress(OSError):
-            while not left.wait(0.01):
+            while not stop.wait(0.01):
                 connection.sendall(b"H")
 
     with socket.create_server((HERE, 0)) as server:
         thread = threading.Thread(target=drip, args=(server,))
         thread.start()
-        way = Webhook(url=f"http://{HERE}:{server.getsockname()[1]}")
+        receiver = Webhook(url=f"http://{HERE}:{server.getsockname()[1]}")
         try:
             with pytest.raises(Unreachable):
-                transports.post_webhook(way, b"{}", {}, timeout=0.2)
+                transports.post_webhook(receiver, b"{}", {}, timeout=0.2)
         finally:
-            left.set()
+            stop.set()
             thread.join()
 
 
-def test_nobody_there_is_a_sentence() -> None:
-    """It is tried again."""
+def test_refused_connection_raises_unreachable() -> None:
     with receiving() as server:
         url = server.url
     with pytest.raises(Unreachable, match=f"cannot notify {HERE}"):
@@ -73,7 +70,7 @@ def test_nobody_there_is_a_sentence() -> None:
 
 
 class Mailbox:
-    """A mail server's other end."""
+    """An SMTP handler that records messages and logins."""
 
     def __init__(self) -> None:
         self.mails: list[Envelope] = []
@@ -85,37 +82,36 @@ class Mailbox:
         self.mails.append(envelope)
         return "250 taken"
 
-    def knows(self, *said: object) -> AuthResult:
-        """Take anybody, and remember the login."""
-        self.logins.append(said[-1])
+    def authenticate(self, *arguments: object) -> AuthResult:
+        """Accept and record any login."""
+        self.logins.append(arguments[-1])
         return AuthResult(success=True)
 
 
 @pytest.mark.parametrize("scheme", ["smtps", "smtp"])
-async def test_mail_goes_under_tls_with_a_login(
+async def test_email_needs_trusted_tls_and_logs_in(
     scheme: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """From the start, or after STARTTLS; a certificate of strangers gets nothing."""
-    me, box = desks.make(tmp_path), Mailbox()
-    secure = identity.server_context(me)
-    is_late = scheme == "smtp"
+    hub, box = desks.make(tmp_path), Mailbox()
+    secure = identity.server_context(hub)
+    uses_starttls = scheme == "smtp"
     server = await asyncio.get_running_loop().create_server(
         lambda: SMTP(
             box,
             hostname="localhost",
-            tls_context=secure if is_late else None,
-            require_starttls=is_late,
-            authenticator=box.knows,
-            auth_required=is_late,
-            auth_require_tls=is_late,
+            tls_context=secure if uses_starttls else None,
+            require_starttls=uses_starttls,
+            authenticator=box.authenticate,
+            auth_required=uses_starttls,
+            auth_require_tls=uses_starttls,
         ),
         HERE,
         0,
-        ssl=None if is_late else secure,
+        ssl=None if uses_starttls else secure,
     )
     async with server:
         port = server.sockets[0].getsockname()[1]
-        way = Email(
+        receiver = Email(
             server=f"{scheme}://localhost:{port}",
             sender="tutti@example.org",
             to=("duty@example.org",),
@@ -123,14 +119,14 @@ async def test_mail_goes_under_tls_with_a_login(
             password="hunter2",
         )
         message = EmailMessage()
-        message["From"], message["To"] = way.sender, way.to[0]
+        message["From"], message["To"] = receiver.sender, receiver.to[0]
         message.set_content("n1 is dead")
         with pytest.raises(Unreachable, match="CERTIFICATE_VERIFY_FAILED"):
-            await asyncio.to_thread(transports.send_email, way, message)
+            await asyncio.to_thread(transports.send_email, receiver, message)
         assert box.mails == []
-        (tmp_path / "trusted.pem").write_bytes(me.ca_pem)
+        (tmp_path / "trusted.pem").write_bytes(hub.ca_pem)
         monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "trusted.pem"))
-        await asyncio.to_thread(transports.send_email, way, message)
+        await asyncio.to_thread(transports.send_email, receiver, message)
     assert box.logins == [LoginPassword(b"tutti", b"hunter2")]
     (mail,) = box.mails
     assert mail.rcpt_tos == ["duty@example.org"]
