@@ -1,4 +1,4 @@
-"""What programs are told of MQTT is what our programs say there."""
+"""The AsyncAPI document matches the MQTT messages that the programs send."""
 
 import inspect
 
@@ -19,9 +19,9 @@ from hub.integrations.examples import EXAMPLE_TIME, example_messages
 from netmesh import wire
 from tests.asyncapi import FILE, check, written
 
-WHOLE = asyncapi.describe()
-NOT_ONE = {"root", "telemetry"}
-"""Functions whose text is a part of a topic, or stands for many."""
+DOCUMENT = asyncapi.describe()
+NOT_TOPICS = {"root", "telemetry"}
+"""Functions that return a topic prefix or a wildcard filter."""
 PLAIN = {
     "reads": schemas.Notice,
     "wanted": Question,
@@ -32,7 +32,7 @@ PLAIN = {
 }
 BINARY = {"mesh", "call", "answer"}
 BUNDLES = ("trust", "revocation", "beacon", "desired", "plan", "documents", "secrets")
-FIGURES = {
+METRICS_LEAVES = {
     "telemetry_system": messages.SYSTEM_LEAF,
     "telemetry_workload": f"{messages.WORKLOAD_LEAF}/web/proxy",
     "telemetry_past": messages.PAST_LEAF,
@@ -40,76 +40,70 @@ FIGURES = {
 
 
 def parse(data: bytes) -> documents.Document:
-    """Read an envelope as devices do, but for who signed it."""
-    found = envelope.decode(data)
-    return documents.parse(found.payload_type, found.body)
+    """Parse a signed document without verifying its signatures."""
+    result = envelope.decode(data)
+    return documents.parse(result.payload_type, result.body)
 
 
-def test_every_topic_has_a_channel() -> None:
-    """And every channel is a topic."""
+def test_channels_match_the_topics() -> None:
     builders = inspect.getmembers(topics, inspect.isfunction)
     strings = {name for name, f in builders if f.__annotations__["return"] is str}
-    assert strings - NOT_ONE == set(WHOLE["channels"])
+    assert strings - NOT_TOPICS == set(DOCUMENT["channels"])
 
 
 @pytest.mark.long
-def test_the_file_is_of_today() -> None:
-    """`./dev python -m tests.asyncapi` writes it anew."""
+def test_checked_in_file_is_up_to_date() -> None:
     assert FILE.read_text() == written(), "run ./dev python -m tests.asyncapi"
 
 
 @pytest.mark.parametrize("name", sorted(example_messages().keys() - BINARY))
-def test_every_example_has_the_shape_that_is_described(name: str) -> None:
-    """Signed documents are looked into as well."""
-    message = WHOLE["components"]["messages"][name]
+def test_every_example_matches_its_schema(name: str) -> None:
+    message = DOCUMENT["components"]["messages"][name]
     assert message["examples"][0]["payload"] == msgspec.json.decode(example_messages()[name])
     check(name, example_messages()[name])
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "payloads"),
     [
         ("status", b'{"state":"away"}'),
         ("telemetry_system", b'{"temp_c":"hot"}'),
         ("trust", example_messages()["beacon"]),
     ],
 )
-def test_nothing_else_has_that_shape(name: str, said: bytes) -> None:
-    """Or the test above would say nothing."""
+def test_schemas_reject_invalid_messages(name: str, payloads: bytes) -> None:
     with pytest.raises(jsonschema.ValidationError):
-        check(name, said)
+        check(name, payloads)
 
 
-def test_our_programs_read_every_example() -> None:
-    """Each as its receiver does."""
-    said = dict(example_messages())
+def test_the_real_decoders_accept_every_example() -> None:
+    payloads = dict(example_messages())
     for name, shape in PLAIN.items():
-        msgspec.json.decode(said.pop(name), type=shape)
+        msgspec.json.decode(payloads.pop(name), type=shape)
     for name in BUNDLES:
-        for each in envelope.unbundle(said.pop(name)):
+        for each in envelope.unbundle(payloads.pop(name)):
             parse(each)
-    parse(said.pop("report"))
-    for name, leaf in FIGURES.items():
-        told = messages.decode(leaf, said.pop(name), EXAMPLE_TIME)
-        assert told is not None
-        assert told.window.series
-    assert wire.decode_header(said.pop("mesh")) is not None
+    parse(payloads.pop("report"))
+    for name, leaf in METRICS_LEAVES.items():
+        decoded = messages.decode(leaf, payloads.pop(name), EXAMPLE_TIME)
+        assert decoded is not None
+        assert decoded.window.series
+    assert wire.decode_header(payloads.pop("mesh")) is not None
     for name in BINARY - {"mesh"}:
-        frames.decode(said.pop(name))
-    assert said.pop("soon") == b"{}"
-    assert set(said) == {"home_assistant"}  # read by Home Assistant alone
+        frames.decode(payloads.pop(name))
+    assert payloads.pop("soon") == b"{}"
+    assert set(payloads) == {"home_assistant"}  # read by Home Assistant alone
 
 
-def test_dashboards_are_told_what_the_broker_lets_them_read() -> None:
-    """`VIEWER_READ_TOPICS`, what is for everybody, and what is Home Assistant's."""
-    for name, channel in WHOLE["channels"].items():
+def test_dashboard_operations_match_the_broker_acl() -> None:
+    for name, channel in DOCUMENT["channels"].items():
         address = channel["address"].replace("{fleet}", "shop")
-        shown = any(
+        is_readable = any(
             _matches(f"{topics.root('shop')}/{each}", address)
             for each in (*mosquitto_config.VIEWER_READ_TOPICS, "fleet/#")
         )
-        is_told = f"dashboard_receives_{name}" in WHOLE["operations"]
-        assert is_told == (shown or name == "home_assistant"), name
+        is_documented = f"dashboard_receives_{name}" in DOCUMENT["operations"]
+        assert is_documented == (is_readable or name == "home_assistant"), name
 
 
 def _matches(pattern: str, topic: str) -> bool:

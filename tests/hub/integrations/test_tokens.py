@@ -11,21 +11,18 @@ def ledger(*more: bytes) -> Ledger:
     return builders.ledger_of([trust, signed(builders.integration()), *more])
 
 
-def test_who_has_the_token_may_read() -> None:
-    """And who has another one, or none, may not."""
+def test_accepts_only_the_exact_token() -> None:
     assert tokens.find_integration("prometheus", ledger()) == "prometheus"
     for other in ("", "Prometheus", "prometheus ", "x" * 10_000, "é"):
         assert tokens.find_integration(other, ledger()) == ""
 
 
-def test_an_integration_without_a_token_lets_nobody_in() -> None:
-    """Home Assistant asks the broker, not the hub."""
+def test_integration_without_a_token_accepts_none() -> None:
     none = builders.integration("home", kind="home-assistant", token="")
     assert tokens.find_integration("", ledger(signed(none))) == ""
 
 
-def test_a_token_ends_with_its_integration() -> None:
-    """The next version switches it off, or has another token."""
+def test_token_ends_when_disabled_or_replaced() -> None:
     off = builders.integration(version=2, is_on=False)
     assert tokens.find_integration("prometheus", ledger(signed(off))) == ""
     other = builders.integration(version=2, token=builders.integration("new").token)
@@ -33,8 +30,7 @@ def test_a_token_ends_with_its_integration() -> None:
     assert tokens.find_integration("new", ledger(signed(other))) == "prometheus"
 
 
-def test_a_token_ends_with_its_operator() -> None:
-    """Who left the fleet may have kept it."""
+def test_token_ends_when_its_operator_is_removed() -> None:
     others = builders.trusted(2, operators=(builders.operator("another"),))
     assert tokens.find_integration("prometheus", ledger(signed(others))) == ""
 
