@@ -15,41 +15,36 @@ def flat(value: float) -> SeriesSummary:
     return SeriesSummary(value, value, value)
 
 
-def one(rows: OpenBlock, key: str = "cpu_percent") -> list[Point]:
-    """The points of a key."""
+def points_of(rows: OpenBlock, key: str = "cpu_percent") -> list[Point]:
     return list(block.points(rows[key]))
 
 
-def test_five_minutes_are_one_point() -> None:
-    """With their extremes: a peak of a minute is what people look for."""
+def test_point_keeps_the_extremes_of_five_minutes() -> None:
     rows: OpenBlock = {}
     for second, value in ((0, 5.0), (60, 90.0), (120, 2.0), (180, 7.0), (300, 8.0)):
         block.add_point(rows, "cpu_percent", HOUR + second, flat(value))
-    assert one(rows) == [
+    assert points_of(rows) == [
         Point(at=HOUR, low=2.0, last=7.0, high=90.0),
         Point(at=HOUR + POINT_SECONDS, low=8.0, last=8.0, high=8.0),
     ]
 
 
-def test_the_extremes_that_a_device_tells_count() -> None:
-    """It measured more often than it told."""
+def test_point_includes_the_extremes_that_the_device_reported() -> None:
     rows: OpenBlock = {}
     block.add_point(rows, "temp_c", HOUR, SeriesSummary(30.0, 40.0, 80.0))
     block.add_point(rows, "temp_c", HOUR + 60, SeriesSummary(35.0, 36.0, 37.0))
-    assert one(rows, "temp_c") == [Point(at=HOUR, low=30.0, last=36.0, high=80.0)]
+    assert points_of(rows, "temp_c") == [Point(at=HOUR, low=30.0, last=36.0, high=80.0)]
 
 
-def test_what_comes_late_goes_where_it_belongs() -> None:
-    """A device that was offline tells of then after it told of now."""
+def test_late_values_are_inserted_in_time_order() -> None:
     rows: OpenBlock = {}
     for second in (900, 0, 600, 610, 300):
         block.add_point(rows, "cpu_percent", HOUR + second, flat(float(second)))
-    assert [each.at - HOUR for each in one(rows)] == [0.0, 300.0, 600.0, 900.0]
-    assert one(rows)[2].high == 610.0
+    assert [each.at - HOUR for each in points_of(rows)] == [0.0, 300.0, 600.0, 900.0]
+    assert points_of(rows)[2].high == 610.0
 
 
-def test_packed_and_opened_it_is_the_same() -> None:
-    """Counters of 2**50 bytes included."""
+def test_pack_and_unpack_round_trip() -> None:
     rows: OpenBlock = {}
     block.add_point(rows, "net_sent_bytes", HOUR, flat(2.0**50 + 1))
     block.add_point(rows, "net_sent_bytes", HOUR + 300, flat(2.0**50 + 2))
@@ -58,20 +53,19 @@ def test_packed_and_opened_it_is_the_same() -> None:
 
 
 @pytest.mark.parametrize("cut", [0, 1, 20, -1])
-def test_a_damaged_block_is_refused(cut: int) -> None:
-    """A disk may have lost half of it."""
+def test_rejects_a_truncated_block(cut: int) -> None:
     rows: OpenBlock = {}
     block.add_point(rows, "temp_c", HOUR, flat(1.0))
     with pytest.raises(ValueError, match="block of telemetry"):
         block.unpack(block.pack(rows)[:cut])
 
 
-def test_an_hour_of_a_device_is_small() -> None:
+def test_packed_hour_is_small() -> None:
     """A day of 1,000 devices has to fit into the hub's 300 MB."""
-    chance, rows = random.Random(1), OpenBlock()
+    rng, rows = random.Random(1), OpenBlock()
     for minute in range(60):
         for number in range(20):
             moves = number < 8
-            value = round(chance.uniform(0, 100), 1) if moves else 4_000_000_000.0
+            value = round(rng.uniform(0, 100), 1) if moves else 4_000_000_000.0
             block.add_point(rows, f"figure_{number}_bytes", HOUR + 60 * minute, flat(value))
     assert len(block.pack(rows)) < 2_000

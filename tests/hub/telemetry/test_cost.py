@@ -8,21 +8,19 @@ NOW = 500_000 * 3600.0
 
 
 def points(*values: float) -> list[Point]:
-    """A counter, five minutes after five minutes."""
+    """Return a counter's values at five-minute intervals."""
     return [
         Point(at=NOW + 300 * n, low=value, last=value, high=value) for n, value in enumerate(values)
     ]
 
 
-def test_a_counter_that_begins_again_goes_on() -> None:
-    """A device that restarts has not given bytes back."""
+def test_counter_increase_allows_for_resets() -> None:
     assert cost.counter_increase(points(100, 150, 20, 50)) == 50 + 20 + 30
     assert cost.counter_increase(points(100)) == 0
     assert cost.counter_increase([]) == 0
 
 
-def test_a_device_and_its_workloads() -> None:
-    """Each by what its counters grew by, and over how long that was."""
+def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
     history, traffic = MetricsHistory(), MqttTraffic(since=NOW)
     for hours in (0, 2):
         at = NOW + 3600 * hours
@@ -32,18 +30,17 @@ def test_a_device_and_its_workloads() -> None:
     traffic.count("n1", "telemetry/system", 50)
     traffic.count("n1", "desired", 1000)
     traffic.count("n1", "odd", 1000)
-    found = cost.cost_row(history, traffic, "n1", "kiel")
-    assert (found.received, found.sent, found.written) == (200, 0, 14)
-    assert found.measured_for == 7200
-    (web,) = found.workloads
+    result = cost.cost_row(history, traffic, "n1", "kiel")
+    assert (result.received, result.sent, result.written) == (200, 0, 14)
+    assert result.measured_for == 7200
+    (web,) = result.workloads
     assert (web.workload, web.sent) == ("shop/web", 10)
-    assert found.features == {
+    assert result.features == {
         "documents": 1000 + MESSAGE_OVERHEAD,
         "telemetry": 50 + MESSAGE_OVERHEAD,
     }
 
 
-def test_a_device_that_said_nothing_costs_nothing_yet() -> None:
-    """It is listed all the same."""
-    found = cost.cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
-    assert (found.node, found.measured_for, found.features) == ("n1", 0, {})
+def test_device_without_metrics_has_an_empty_row() -> None:
+    result = cost.cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
+    assert (result.node, result.measured_for, result.features) == ("n1", 0, {})
