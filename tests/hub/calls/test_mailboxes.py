@@ -1,4 +1,4 @@
-"""Answers wait for an operator's program, within limits."""
+"""Buffering of devices' replies to remote calls."""
 
 import pytest
 
@@ -12,14 +12,14 @@ FRAME = CALL + b"\x03..."
 
 @pytest.fixture
 def boxes():
-    """One call with n1."""
-    found = Mailboxes()
-    found.open(CALL, "n1", 0.0)
-    return found
+    """Mailboxes with one open call to n1."""
+    result = Mailboxes()
+    result.open(CALL, "n1", 0.0)
+    return result
 
 
-def test_what_was_fetched_stays_until_it_is_said_to_have_come(boxes):
-    """A connection may break under the answer."""
+def test_fetched_frames_stay_until_acknowledged(boxes):
+    """The connection may break during the response."""
     assert boxes.put("n1", FRAME)
     box = boxes.find(CALL, "n1")
     assert boxes.fetch(box, 0, 1.0) == (FRAME,) == boxes.fetch(box, 0, 1.0)
@@ -27,24 +27,21 @@ def test_what_was_fetched_stays_until_it_is_said_to_have_come(boxes):
     assert (box.size, box.last) == (0, 1)
 
 
-def test_only_the_device_that_was_called_answers(boxes):
-    """One device cannot speak for another."""
+def test_accepts_frames_only_from_the_called_device(boxes):
     assert not boxes.put("n2", FRAME)
     assert not boxes.put("n1", bytes(15) + b"?\x03")
     with pytest.raises(RequestError):
         boxes.find(CALL, "n2")
 
 
-def test_a_full_box_ends_its_call(boxes):
-    """Or a device that breaks the rules fills the hub."""
+def test_full_mailbox_closes_its_call(boxes):
     while boxes.put("n1", CALL + bytes(MAILBOX_MAX // 4)):
         pass
     with pytest.raises(RequestError, match="has ended"):
         boxes.find(CALL, "n1")
 
 
-def test_calls_that_nobody_asks_for_make_room(boxes):
-    """Programs end without a word."""
+def test_abandoned_calls_are_closed_at_the_limit(boxes):
     for number in range(1, CALLS_MAX):
         boxes.open(number.to_bytes(16, "big"), "n1", 1.0)
     with pytest.raises(RequestError) as busy:
@@ -54,15 +51,13 @@ def test_calls_that_nobody_asks_for_make_room(boxes):
     assert len(boxes.boxes) == 1
 
 
-def test_a_greeting_that_comes_again_opens_no_second_box(boxes):
-    """What is in the first one counts."""
+def test_opening_a_call_twice_keeps_its_mailbox(boxes):
     boxes.put("n1", FRAME)
     boxes.open(CALL, "n1", 2.0)
     assert boxes.find(CALL, "n1").last == 1
 
 
-def test_calls_end_with_the_connection_of_their_device(boxes):
-    """What it said in between is lost; a call that has just begun may go on."""
+def test_disconnect_closes_all_but_just_opened_calls(boxes):
     boxes.open(b"?" * 16, "n1", 9.0)
     boxes.close_device_calls("n1", 10.0)
     assert list(boxes.boxes) == [b"?" * 16]
