@@ -1,4 +1,4 @@
-"""What the fleet's CA signs, and what it refuses to."""
+"""The fleet's certificate authority."""
 
 import ssl
 
@@ -36,21 +36,19 @@ def listed(pem: bytes) -> set[int]:
     return {entry.serial_number for entry in x509.load_pem_x509_crl(pem)}
 
 
-def test_the_ca_outlives_its_devices():
-    """A CA that ends takes every device with it."""
-    found = tls.validity(CA_PEM)
-    assert found.not_before == authority.EPOCH
-    assert found.not_after - NOW >= 20 * authority.YEAR
+def test_ca_is_valid_for_decades():
+    result = tls.validity(CA_PEM)
+    assert result.not_before == authority.EPOCH
+    assert result.not_after - NOW >= 20 * authority.YEAR
 
 
-def test_a_ca_made_with_the_clock_at_1970_holds_all_the_same():
-    """`edge-hub init` on a board without a clock must not make a dead CA."""
-    found = tls.validity(authority.create(CA_KEY, "shop", 0.0))
-    assert found.not_after >= authority.EPOCH + 20 * authority.YEAR
+def test_ca_created_with_the_clock_at_1970_is_valid():
+    """`edge-hub init` may run on a board without a real-time clock."""
+    result = tls.validity(authority.create(CA_KEY, "shop", 0.0))
+    assert result.not_after >= authority.EPOCH + 20 * authority.YEAR
 
 
-def test_the_ca_signs_leaves_only():
-    """No certificate it issues can issue another."""
+def test_ca_issues_only_leaf_certificates():
     constraints = extension(CA_PEM, x509.BasicConstraints)
     assert (constraints.critical, constraints.value.ca) == (True, True)
     assert constraints.value.path_length == 0
@@ -59,21 +57,20 @@ def test_the_ca_signs_leaves_only():
     assert not extension(DEVICE, x509.KeyUsage).value.key_cert_sign
 
 
-def test_the_key_of_another_ca_is_refused():
-    """A restore that mixed two backups is named at the start."""
+def test_rejects_the_key_of_another_ca():
+    """A restore may have mixed two backups."""
     with pytest.raises(ConfigError, match="belongs to another key"):
         authority.load(CA_PEM, authority.generate_key())
 
 
 @pytest.mark.parametrize("key", [b"", b"junk", tls.ed25519_private_pem(bytes(32))])
-def test_a_key_that_is_not_p256_is_refused(key):
-    """A truncated or exchanged key file is named, not used."""
+def test_rejects_a_key_that_is_not_p256(key):
     with pytest.raises(ConfigError, match="private key"):
         authority.load(CA_PEM, key)
 
 
-def test_a_device_certificate_names_the_device_and_its_key():
-    """CN = MQTT user name = client id = node name."""
+def test_device_certificate_has_its_name_and_key():
+    """The CN is also the MQTT user name and client ID."""
     assert common_name(DEVICE) == "n1"
     key = x509.load_pem_x509_certificate(DEVICE).public_key()
     assert isinstance(key, Ed25519PublicKey)
@@ -85,15 +82,14 @@ NOT_DEVICES = ["", "Hub", "view.grafana", "n1\n", "n 1", "a+b", "a/b", "#", "x" 
 
 
 @pytest.mark.parametrize("name", NOT_DEVICES)
-def test_a_device_gets_no_other_identity(name):
-    """No device is the hub, a dashboard, or a wildcard in an ACL."""
+def test_rejects_invalid_device_names(name):
+    """No device may pass as the hub, a dashboard or an ACL wildcard."""
     with pytest.raises(ConfigError, match="cannot issue for device"):
         authority.issue_client(CA, name, PUBLIC, WINDOW)
 
 
 @given(st.text(max_size=70))
-def test_every_device_name_is_one_mqtt_level(name):
-    """Whatever is asked for, what is issued is a plain topic level."""
+def test_every_issued_name_is_a_single_mqtt_topic_level(name):
     try:
         pem = authority.issue_client(CA, name, PUBLIC, WINDOW)
     except ConfigError:
@@ -101,118 +97,106 @@ def test_every_device_name_is_one_mqtt_level(name):
     assert set(common_name(pem)) <= set("abcdefghijklmnopqrstuvwxyz0123456789-")
 
 
-def test_the_hub_and_dashboards_have_names_of_their_own():
-    """Their alphabets and the devices' do not meet."""
+def test_hub_and_viewers_have_reserved_names():
     hub = authority.issue_hub(CA, PUBLIC, WINDOW)
     viewer = authority.issue_viewer(CA, "grafana", PUBLIC, WINDOW)
     names = common_name(hub), common_name(viewer)
     assert names == ("Hub", "view.grafana")
 
 
-def test_clients_and_servers_cannot_change_places():
-    """Each certificate has exactly one purpose, and says so critically."""
+def test_each_certificate_has_one_critical_key_usage():
     server = authority.issue_server(CA, ["hub"], SERVER_KEY, WINDOW)
     for pem, purpose in ((DEVICE, authority.CLIENT), (server, authority.SERVER)):
         usage = extension(pem, x509.ExtendedKeyUsage)
         assert (usage.critical, list(usage.value)) == (True, [purpose])
 
 
-def test_a_server_certificate_lists_names_and_addresses():
-    """Devices dial addresses; people type names."""
+def test_server_certificate_lists_names_and_addresses():
     pem = authority.issue_server(CA, ["hub.local", "10.0.0.1", "::1"], SERVER_KEY, WINDOW)
-    found = extension(pem, x509.SubjectAlternativeName).value
-    assert found.get_values_for_type(x509.DNSName) == ["hub.local"]
-    addresses = found.get_values_for_type(x509.IPAddress)
+    result = extension(pem, x509.SubjectAlternativeName).value
+    assert result.get_values_for_type(x509.DNSName) == ["hub.local"]
+    addresses = result.get_values_for_type(x509.IPAddress)
     assert [str(address) for address in addresses] == ["10.0.0.1", "::1"]
 
 
 @pytest.mark.parametrize("hosts", [[], ["hüb"]])
-def test_a_server_certificate_for_nobody_is_refused(hosts):
-    """No host, or one that DNS cannot carry."""
+def test_rejects_missing_or_non_ascii_hosts(hosts):
     with pytest.raises(ConfigError, match="cannot"):
         authority.issue_server(CA, hosts, SERVER_KEY, WINDOW)
 
 
-def test_a_window_that_ends_before_it_begins_is_refused():
-    """A clock that jumped while issuing."""
+def test_rejects_a_validity_that_ends_before_it_starts():
     backwards = Validity(not_before=NOW, not_after=NOW - 1)
     with pytest.raises(ConfigError, match="expires before it starts"):
         authority.issue_client(CA, "n1", PUBLIC, backwards)
 
 
 @pytest.mark.parametrize("raw", [b"", bytes(31), bytes(33)])
-def test_a_key_of_the_wrong_size_is_refused(raw):
-    """A device that sends something else gets no certificate."""
+def test_rejects_a_public_key_of_the_wrong_size(raw):
     with pytest.raises(ConfigError, match=f"key of {len(raw)} bytes"):
         authority.issue_client(CA, "n1", raw, WINDOW)
 
 
-def test_a_revocation_list_names_its_serials_and_its_number():
-    """Order and repetition do not matter; the number grows with the caller."""
+def test_crl_has_its_serials_number_and_signature():
     serial = authority.serial(DEVICE)
     pem = authority.crl(CA, [serial, 7, serial], NOW, number=3)
     assert listed(pem) == {serial, 7}
-    found = x509.load_pem_x509_crl(pem)
-    assert found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
-    assert found.is_signature_valid(CA.key.public_key())
+    result = x509.load_pem_x509_crl(pem)
+    assert result.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
+    assert result.is_signature_valid(CA.key.public_key())
 
 
 @pytest.mark.parametrize("now", [0.0, NOW])
-def test_a_revocation_list_holds_for_years_from_long_ago(now):
-    """An expired list, or one of the future, refuses every device."""
-    found = x509.load_pem_x509_crl(authority.crl(CA, [], now, number=1))
-    assert found.last_update_utc.timestamp() == authority.EPOCH
-    assert found.next_update_utc is not None
-    left = found.next_update_utc.timestamp() - max(now, authority.EPOCH)
+def test_crl_is_valid_from_the_epoch_for_years(now):
+    """A list that is expired or not yet valid would lock out every device."""
+    result = x509.load_pem_x509_crl(authority.crl(CA, [], now, number=1))
+    assert result.last_update_utc.timestamp() == authority.EPOCH
+    assert result.next_update_utc is not None
+    left = result.next_update_utc.timestamp() - max(now, authority.EPOCH)
     assert left == pytest.approx(authority.CRL_LIFETIME, abs=1)
 
 
-def test_an_eviction_is_another_certificate_of_the_same_name_for_minutes():
-    """It must pass a list that names the old one, and be worth nothing tomorrow."""
+def test_eviction_certificate_has_the_same_name_and_a_short_life():
+    """It needs a new serial number, because the old one is on the revocation list."""
     evicting = authority.issue_eviction(CA, "n1", NOW)
     assert common_name(evicting.certificate) == "n1"
     assert authority.serial(evicting.certificate) != authority.serial(DEVICE)
     assert tls.validity(evicting.certificate).not_after == NOW + 300
 
 
-def test_an_eviction_is_ready_for_tls():
-    """The key that comes with it belongs to it."""
+def test_eviction_certificate_matches_its_key():
     evicting = authority.issue_eviction(CA, "view.grafana", NOW)
     context = tls.identified_context(CA_PEM, evicting.certificate, evicting.key)
     assert context.verify_mode is ssl.CERT_REQUIRED
     assert common_name(evicting.certificate) == "view.grafana"
 
 
-def test_the_hub_is_never_evicted():
-    """A slip must not cut the hub off its own broker."""
+def test_cannot_issue_an_eviction_certificate_for_the_hub():
     with pytest.raises(ConfigError, match="cannot issue"):
         authority.issue_eviction(CA, "Hub", NOW)
 
 
-def test_a_certificate_knows_its_issuer():
-    """The hub renews only what it issued."""
+def test_certificate_verifies_only_against_its_own_ca():
     key = authority.generate_key()
     foreign = authority.load(authority.create(key, "shop", NOW), key)
     assert is_issued_by(CA, DEVICE)
     assert not is_issued_by(foreign, DEVICE)
 
 
-def test_the_fingerprint_of_a_key_survives_a_renewal():
-    """Two certificates, one key, one fingerprint."""
+def test_key_fingerprint_survives_a_renewal():
     again = authority.issue_client(CA, "n1", PUBLIC, WINDOW)
     assert again != DEVICE
     assert key_fingerprint(again) == key_fingerprint(DEVICE)
     assert key_fingerprint(CA_PEM) != key_fingerprint(DEVICE)
 
 
-def test_a_certificate_that_is_not_one_is_refused():
-    """Whoever posts garbage to the API hears so."""
+def test_rejects_a_certificate_that_is_not_pem():
     with pytest.raises(ConfigError, match="cannot read a certificate"):
         authority.serial(b"garbage")
 
 
-def test_a_ca_is_made_again_from_32_bytes():
-    """What a trust document can carry of it."""
+def test_ca_key_round_trips_through_its_scalar():
+    """The scalar is small enough for a trust document."""
     secret = authority.private_scalar(CA)
     assert len(secret) == authority.SECRET_BYTES
     again = authority.load(CA_PEM, authority.key_from_scalar(secret))
@@ -221,11 +205,10 @@ def test_a_ca_is_made_again_from_32_bytes():
         authority.key_from_scalar(bytes(32))
 
 
-def test_a_certificate_names_its_bearer_however_old():
-    """A hub that lost its memory knows its own signature."""
+def test_identifies_the_holder_of_a_certificate_from_a_known_ca():
     other = authority.create(authority.generate_key(), "other", NOW)
-    shown = tls.der(DEVICE)
-    assert authority.identify_holder(shown, [other, CA_PEM]) == ("n1", PUBLIC)
-    assert authority.identify_holder(shown, [other]) is None
+    der = tls.der(DEVICE)
+    assert authority.identify_holder(der, [other, CA_PEM]) == ("n1", PUBLIC)
+    assert authority.identify_holder(der, [other]) is None
     assert authority.identify_holder(tls.der(CA_PEM), [CA_PEM]) is None
     assert authority.identify_holder(b"x", [CA_PEM]) is None

@@ -16,26 +16,23 @@ N1 = Device("n1")
 
 
 @pytest.fixture
-def me(tmp_path: Path) -> HubIdentity:
+def hub(tmp_path: Path) -> HubIdentity:
     """A new hub."""
     return desks.make(tmp_path)
 
 
-def test_a_hub_is_the_same_after_a_restart(me: HubIdentity) -> None:
-    """Key, CA and certificate come from its folder."""
-    again = identity.load(me.folder)
-    assert again.key.public == me.key.public
-    assert identity.fingerprint(again) == identity.fingerprint(me)
+def test_identity_survives_a_restart(hub: HubIdentity) -> None:
+    again = identity.load(hub.folder)
+    assert again.key.public == hub.key.public
+    assert identity.fingerprint(again) == identity.fingerprint(hub)
 
 
-def test_a_hub_is_not_made_over_another(me: HubIdentity) -> None:
-    """Its fleet would be lost."""
+def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
     with pytest.raises(ConfigError, match="there is one already"):
-        identity.prepare(me.folder, desks.HOSTS, NOW)
+        identity.prepare(hub.folder, desks.HOSTS, NOW)
 
 
-def test_a_hub_that_was_half_made_is_made_anew(tmp_path: Path) -> None:
-    """The power went during `edge-hub init`."""
+def test_interrupted_init_can_be_repeated(tmp_path: Path) -> None:
     identity.prepare(tmp_path, desks.HOSTS, NOW)
     assert not identity.exists(tmp_path)
     identity.prepare(tmp_path, desks.HOSTS, NOW)
@@ -44,109 +41,99 @@ def test_a_hub_that_was_half_made_is_made_anew(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", [identity.KEY, identity.CA_KEY, identity.SERVER])
-def test_a_missing_file_is_named(me: HubIdentity, name: str) -> None:
-    """A hub that made itself new keys would be another hub."""
-    (me.folder / name).unlink()
+def test_error_names_a_missing_file(hub: HubIdentity, name: str) -> None:
+    """With newly generated keys it would be a different hub."""
+    (hub.folder / name).unlink()
     with pytest.raises(ConfigError, match=name):
-        identity.load(me.folder)
+        identity.load(hub.folder)
 
 
-def test_a_damaged_key_is_named(me: HubIdentity) -> None:
-    """Restore it from a backup."""
-    (me.folder / identity.KEY).write_text("x")
+def test_error_names_a_damaged_key(hub: HubIdentity) -> None:
+    (hub.folder / identity.KEY).write_text("x")
     with pytest.raises(ConfigError, match=r"hub\.key: it is damaged"):
-        identity.load(me.folder)
+        identity.load(hub.folder)
 
 
-def test_nobody_else_reads_the_keys(me: HubIdentity) -> None:
-    """0600, every one."""
-    modes = {path.stat().st_mode & 0o777 for path in me.folder.glob("*.key")}
+def test_key_files_are_private(hub: HubIdentity) -> None:
+    modes = {path.stat().st_mode & 0o777 for path in hub.folder.glob("*.key")}
     assert modes == {0o600}
 
 
-def test_the_server_certificate_stays_while_it_holds(me: HubIdentity) -> None:
-    """An operator compared its fingerprint."""
-    same = identity.renew_server_certificate(me, desks.HOSTS[:1], NOW + DAY)
-    assert same is me
+def test_keeps_a_valid_server_certificate(hub: HubIdentity) -> None:
+    """An operator has compared its fingerprint."""
+    same = identity.renew_server_certificate(hub, desks.HOSTS[:1], NOW + DAY)
+    assert same is hub
 
 
-def test_a_new_host_needs_a_new_certificate_for_the_same_key(me: HubIdentity) -> None:
-    """The machine got another address."""
-    other = identity.renew_server_certificate(me, (*desks.HOSTS, "10.0.0.7"), NOW)
-    assert other.server != me.server
-    assert key_fingerprint(other.server) == key_fingerprint(me.server)
+def test_new_host_reissues_the_certificate_for_the_same_key(hub: HubIdentity) -> None:
+    other = identity.renew_server_certificate(hub, (*desks.HOSTS, "10.0.0.7"), NOW)
+    assert other.server != hub.server
+    assert key_fingerprint(other.server) == key_fingerprint(hub.server)
     assert identity.renew_server_certificate(other, (*desks.HOSTS, "10.0.0.7"), NOW) is other
 
 
-def test_in_its_last_third_it_is_issued_anew(me: HubIdentity) -> None:
-    """Long before devices would refuse it."""
+def test_reissues_in_the_last_third_of_the_lifetime(hub: HubIdentity) -> None:
     late = NOW + identity.SERVER_LIFETIME * 2 / 3 + DAY
-    assert identity.renew_server_certificate(me, desks.HOSTS, late).server != me.server
+    assert identity.renew_server_certificate(hub, desks.HOSTS, late).server != hub.server
 
 
-def test_a_board_that_boots_in_the_past_believes_the_server(me: HubIdentity) -> None:
-    """Its floor may be years old."""
-    held = tls.validity(me.server)
-    assert held.not_before == authority.EPOCH
-    assert held.not_after > NOW + 4 * authority.YEAR
+def test_server_certificate_is_valid_from_the_epoch(hub: HubIdentity) -> None:
+    """A device's clock may be years behind when it boots."""
+    validity = tls.validity(hub.server)
+    assert validity.not_before == authority.EPOCH
+    assert validity.not_after > NOW + 4 * authority.YEAR
 
 
-def test_a_device_gets_a_certificate_for_its_key(me: HubIdentity) -> None:
-    """By the fleet's CA, under its own name, for so long."""
-    made = identity.issue(me, "n1", N1.tls.public, NOW, 90 * DAY)
-    assert common_name(made.pem) == "n1"
-    assert is_issued_by(me.ca, made.pem)
-    assert made.serial == authority.serial(made.pem)
-    assert tls.validity(made.pem).not_after == made.not_after == NOW + 90 * DAY
+def test_issues_a_device_certificate(hub: HubIdentity) -> None:
+    issued = identity.issue(hub, "n1", N1.tls.public, NOW, 90 * DAY)
+    assert common_name(issued.pem) == "n1"
+    assert is_issued_by(hub.ca, issued.pem)
+    assert issued.serial == authority.serial(issued.pem)
+    assert tls.validity(issued.pem).not_after == issued.not_after == NOW + 90 * DAY
 
 
-def test_a_dashboard_keeps_its_prefix(me: HubIdentity) -> None:
-    """So that it is never mistaken for a device."""
-    made = identity.issue(me, "view.wall", N1.tls.public, NOW, DAY)
-    assert common_name(made.pem) == "view.wall"
+def test_viewer_certificate_keeps_its_prefix(hub: HubIdentity) -> None:
+    issued = identity.issue(hub, "view.wall", N1.tls.public, NOW, DAY)
+    assert common_name(issued.pem) == "view.wall"
 
 
-def test_the_api_and_the_broker_see_tls_contexts(me: HubIdentity) -> None:
-    """TLS 1.3 or nothing; the hub's own key at the broker never is on disk."""
-    assert identity.server_context(me).minimum_version == ssl.TLSVersion.TLSv1_3
-    before = set(me.folder.iterdir())
-    assert identity.broker_context(me, NOW).verify_mode == ssl.CERT_REQUIRED
-    assert set(me.folder.iterdir()) == before
+def test_api_requires_tls_13_and_the_broker_key_stays_in_memory(hub: HubIdentity) -> None:
+    assert identity.server_context(hub).minimum_version == ssl.TLSVersion.TLSv1_3
+    before = set(hub.folder.iterdir())
+    assert identity.broker_context(hub, NOW).verify_mode == ssl.CERT_REQUIRED
+    assert set(hub.folder.iterdir()) == before
 
 
-def test_an_unusable_server_key_is_named(me: HubIdentity) -> None:
-    """Before the API listens."""
-    (me.folder / identity.SERVER_KEY).write_text("x")
+def test_unusable_server_key_is_reported(hub: HubIdentity) -> None:
+    (hub.folder / identity.SERVER_KEY).write_text("x")
     with pytest.raises(ConfigError, match=r"server\.pem: it is damaged"):
-        identity.server_context(me)
+        identity.server_context(hub)
 
 
-def test_another_machine_becomes_the_hub_that_was_lost(tmp_path: Path) -> None:
-    """Key and CA are the lost one's; its server certificate is new, and good."""
+def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
     lost, fresh = (tmp_path / name for name in ("lost", "fresh"))
     for folder in (lost, fresh):
         identity.prepare(folder, desks.HOSTS, NOW)
         identity.finish(folder)
-    me = identity.load(lost)
-    identity.import_keys(fresh, identity.export_keys(me), me.ca_pem.decode())
+    hub = identity.load(lost)
+    identity.import_keys(fresh, identity.export_keys(hub), hub.ca_pem.decode())
     again = identity.renew_server_certificate(identity.load(fresh), desks.HOSTS, NOW)
-    assert again.key.public == me.key.public
-    assert again.ca_pem == me.ca_pem
-    shown = x509.load_pem_x509_certificate(again.server)
-    shown.verify_directly_issued_by(me.ca.certificate)
+    assert again.key.public == hub.key.public
+    assert again.ca_pem == hub.ca_pem
+    certificate = x509.load_pem_x509_certificate(again.server)
+    certificate.verify_directly_issued_by(hub.ca.certificate)
 
 
-def test_keys_of_another_ca_replace_nothing(me: HubIdentity, tmp_path: Path) -> None:
-    """They would serve certificates that no device trusts."""
+def test_rejects_imported_keys_of_another_ca(hub: HubIdentity, tmp_path: Path) -> None:
     other = authority.create(authority.generate_key(), "other", NOW)
-    before = (me.folder / identity.KEY).read_bytes()
+    before = (hub.folder / identity.KEY).read_bytes()
     with pytest.raises(ConfigError, match="belongs to another key"):
-        identity.import_keys(me.folder, identity.export_keys(me), other.decode())
-    assert (me.folder / identity.KEY).read_bytes() == before
+        identity.import_keys(hub.folder, identity.export_keys(hub), other.decode())
+    assert (hub.folder / identity.KEY).read_bytes() == before
 
 
-def test_the_certificate_keeps_the_addresses_of_before(me: HubIdentity) -> None:
-    """After a move the old machine passes connections on."""
-    moved = identity.renew_server_certificate(me, ("10.0.0.7",), NOW)
+def test_server_certificate_keeps_earlier_addresses(hub: HubIdentity) -> None:
+    """After a move, the old machine forwards connections."""
+    moved = identity.renew_server_certificate(hub, ("10.0.0.7",), NOW)
     again = identity.renew_server_certificate(moved, (*desks.HOSTS, "10.0.0.7"), NOW)
     assert again is moved

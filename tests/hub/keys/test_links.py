@@ -18,22 +18,19 @@ KITCHEN = GuestLink(
 
 
 def changed(**changes: object) -> GuestLink:
-    """The same link but for these."""
     return msgspec.structs.replace(KITCHEN, **changes)
 
 
-def test_a_link_is_known_by_its_secret() -> None:
-    """Which the hub does not keep."""
-    kept = links.encode((KITCHEN,))
-    assert "secret" not in kept
-    found = links.parse(kept)
-    assert links.find(found, "secret") == KITCHEN
+def test_finds_a_link_by_its_secret_without_storing_it() -> None:
+    stored = links.encode((KITCHEN,))
+    assert "secret" not in stored
+    result = links.parse(stored)
+    assert links.find(result, "secret") == KITCHEN
     for wrong in ("", "Secret", KITCHEN.digest):
-        assert links.find(found, wrong) is None
+        assert links.find(result, wrong) is None
 
 
-def test_a_link_ends() -> None:
-    """On its day, and with its operator."""
+def test_link_ends_at_expiry_or_with_its_operator() -> None:
     assert links.valid_links((KITCHEN,), LEDGER, NOW) == (KITCHEN,)
     assert links.valid_links((KITCHEN,), LEDGER, NOW + 60) == ()
     stranger = changed(key=builders.STRANGER.public)
@@ -41,8 +38,7 @@ def test_a_link_ends() -> None:
     assert links.valid_links((KITCHEN,), Ledger(fleet="", anchor=""), NOW) == ()
 
 
-def test_a_wall_sees_the_wall() -> None:
-    """Whoever has a keyboard in front of it, too."""
+def test_wall_link_shows_only_the_wall() -> None:
     for path in ("/wall", "/live/wall"):
         assert links.may_see(KITCHEN, path)
     for path in ("/", "/live/", "/nodes/n1", "/wall/x"):
@@ -52,14 +48,12 @@ def test_a_wall_sees_the_wall() -> None:
     assert links.home_path(changed(shows="all")) == "/"
 
 
-def test_damaged_links_let_nobody_in() -> None:
-    """A disk, or a release that wrote something else."""
+def test_corrupt_stored_links_grant_no_access() -> None:
     for text in ("", "{", '[{"name": 1}]', "[" * 5000):
         assert links.parse(text) == ()
 
 
-def test_operators_see_whose_a_link_is() -> None:
-    """And nothing that would open it."""
+def test_row_names_the_operator() -> None:
     (row,) = links.rows((KITCHEN,), LEDGER)
     assert (row.name, row.shows, row.ends_at) == ("kitchen", "wall", NOW + 60)
     assert row.operator == LEDGER.trust.operators[0].name
