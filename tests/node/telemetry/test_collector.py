@@ -1,33 +1,31 @@
-"""The device and its workloads, in one reading."""
+"""One sample of the device's and its workloads' metrics."""
 
 from edge.telemetry import aggregation
 from node.desired.observed import ObservedState
 from node.telemetry.collector import MetricsCollector
 
 
-def test_the_device_is_told_with_what_the_hub_said_of_its_clock(tmp_path):
-    """It is left out until the hub said it."""
+def test_includes_the_clock_offset_once_it_is_known(tmp_path):
     offsets = iter([None, 2.5])
-    meter = MetricsCollector(
+    collector = MetricsCollector(
         cores=1,
         disk=lambda: tmp_path,
         here=ObservedState,
         probes={},
         clock_offset=lambda: next(offsets),
     )
-    assert "clock_offset_s" not in meter.read(1.0)[""]
-    assert meter.read(2.0)[""]["clock_offset_s"].last == 2.5
+    assert "clock_offset_s" not in collector.read(1.0)[""]
+    assert collector.read(2.0)[""]["clock_offset_s"].last == 2.5
 
 
-def test_what_a_workload_says_stands_beside_what_is_measured(tmp_path):
-    """In one message of it."""
-    said = {"web/a": aggregation.add_reading({}, {"app_water_c": 4.0})}
-    meter = MetricsCollector(
+def test_includes_custom_workload_metrics(tmp_path):
+    custom = {"web/a": aggregation.add_reading({}, {"app_water_c": 4.0})}
+    collector = MetricsCollector(
         cores=1,
         disk=lambda: tmp_path,
         here=ObservedState,
         probes={},
         clock_offset=lambda: None,
-        published=lambda: said,
+        published=lambda: custom,
     )
-    assert meter.read(1.0)["web/a"] == said["web/a"]
+    assert collector.read(1.0)["web/a"] == custom["web/a"]

@@ -1,4 +1,4 @@
-"""What workloads send, and the sentences they get for it."""
+"""Parsing and validation of custom metrics requests."""
 
 import pytest
 from hypothesis import given
@@ -13,8 +13,7 @@ CURL = (
 )
 
 
-def test_curl_is_understood():
-    """However its request arrives."""
+def test_parses_a_curl_request_once_it_is_complete():
     whole = CURL + b'{"water_c": 21.5}'
     assert custom_metrics.parse_body(whole) == b'{"water_c": 21.5}'
     assert all(custom_metrics.parse_body(whole[:end]) is None for end in range(len(whole)))
@@ -30,14 +29,13 @@ def test_curl_is_understood():
         (b"x" * 9000, "413"),
     ],
 )
-def test_other_requests_are_told_what_is_missing(request_, status):
-    """With the status that libraries know."""
+def test_rejects_invalid_requests_with_an_http_status(request_, status):
     refused = custom_metrics.parse_body(request_)
     assert refused.response.startswith(f"HTTP/1.1 {status} ".encode())
 
 
-def test_names_get_a_mark_of_their_own():
-    """No later key of ours is one of theirs."""
+def test_custom_metric_names_get_a_prefix():
+    """They can then never collide with a built-in metric."""
     assert custom_metrics.parse_metrics(b'{"cpu_percent": 1}') == {"app_cpu_percent": 1.0}
 
 
@@ -57,15 +55,13 @@ def test_names_get_a_mark_of_their_own():
         (str({f"a{n}": 1 for n in range(33)}).replace("'", '"').encode(), "too many"),
     ],
 )
-def test_what_is_wrong_is_said_in_a_sentence(text, problem):
-    """To whoever writes the workload."""
+def test_explains_invalid_metrics(text, problem):
     refused = custom_metrics.parse_metrics(text)
     assert isinstance(refused, MetricsRejection)
     assert problem in refused.problem
 
 
 @given(st.binary(max_size=300))
-def test_nothing_raises(data):
-    """Whatever runs in the container."""
+def test_arbitrary_bytes_never_raise(data):
     custom_metrics.parse_body(data)
     custom_metrics.parse_metrics(data)

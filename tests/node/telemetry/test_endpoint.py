@@ -1,4 +1,4 @@
-"""Sockets that workloads write to; real ones."""
+"""The Unix sockets on which workloads publish custom metrics."""
 
 import asyncio
 import os
@@ -10,8 +10,8 @@ from node.telemetry.endpoint import SOCKET, CustomMetricsServer
 OK = b"HTTP/1.1 204"
 
 
-def a_folder(tmp_path, name="web/a"):
-    """Make what the runtime makes for a container."""
+def workload_folder(tmp_path, name="web/a"):
+    """Create the folder that the runtime mounts into a container."""
     folder = tmp_path / name
     folder.mkdir(parents=True)
     return folder
@@ -27,13 +27,13 @@ async def serving(endpoint):
 
 
 async def post(folder, text):
-    """Send figures as a workload does; return the answer."""
-    place = os.open(folder, os.O_PATH)
+    """Post metrics as a workload does, and return the response."""
+    descriptor = os.open(folder, os.O_PATH)
     try:
-        path = f"/proc/self/fd/{place}/{SOCKET}"
+        path = f"/proc/self/fd/{descriptor}/{SOCKET}"
         reader, writer = await asyncio.open_unix_connection(path)
     finally:
-        os.close(place)
+        os.close(descriptor)
     body = text.encode()
     writer.write(b"POST / HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
     answer = await reader.read()
@@ -41,9 +41,8 @@ async def post(folder, text):
     return answer
 
 
-async def test_figures_are_given_out_once(tmp_path):
-    """With their extremes since they were asked for last."""
-    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
+async def test_take_returns_the_aggregated_metrics_once(tmp_path):
+    folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         for value in (21, 80, 22):
@@ -52,18 +51,17 @@ async def test_figures_are_given_out_once(tmp_path):
         assert endpoint.take() == {}
 
 
-async def test_a_long_path_is_no_matter(tmp_path):
-    """The kernel takes 108 letters; names alone may have more."""
-    folder = a_folder(tmp_path, f"{'d' * 63}/{'w' * 63}")
+async def test_listens_in_a_path_longer_than_the_socket_limit(tmp_path):
+    """The kernel allows 108 bytes; the names alone may be longer."""
+    folder = workload_folder(tmp_path, f"{'d' * 63}/{'w' * 63}")
     endpoint = CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
 
 
-async def test_one_that_says_nothing_holds_up_no_other(tmp_path):
-    """Each workload has a socket of its own; a silent request is given up."""
-    silent, busy = a_folder(tmp_path), a_folder(tmp_path, "web/b")
+async def test_stalled_request_times_out_and_blocks_no_other_workload(tmp_path):
+    silent, busy = workload_folder(tmp_path), workload_folder(tmp_path, "web/b")
     endpoint = CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
@@ -76,9 +74,8 @@ async def test_one_that_says_nothing_holds_up_no_other(tmp_path):
         os.close(held)
 
 
-async def test_figures_do_not_pile_up(tmp_path):
-    """New names with each request would fill the memory."""
-    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
+async def test_limits_the_number_of_distinct_metrics(tmp_path):
+    folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
     endpoint.open()
     async with serving(endpoint):
         for start in (0, 20):
@@ -87,9 +84,8 @@ async def test_figures_do_not_pile_up(tmp_path):
         assert b"at most 32" in answer
 
 
-async def test_a_restart_listens_again_where_containers_look(tmp_path):
-    """They see the folder, not the socket that was."""
-    folder = a_folder(tmp_path)
+async def test_listens_again_after_a_restart(tmp_path):
+    folder = workload_folder(tmp_path)
     before = CustomMetricsServer(tmp_path)
     before.open()
     before.close()
@@ -99,9 +95,8 @@ async def test_a_restart_listens_again_where_containers_look(tmp_path):
         assert (await post(folder, '{"a": 1}')).startswith(OK)
 
 
-def test_a_workload_that_is_not_root_gets_there(tmp_path):
-    """The daemon's own umask keeps everybody out."""
-    folder, endpoint = a_folder(tmp_path), CustomMetricsServer(tmp_path)
+def test_socket_is_accessible_to_non_root_workloads(tmp_path):
+    folder, endpoint = workload_folder(tmp_path), CustomMetricsServer(tmp_path)
     folder.chmod(0o700)
     endpoint.open()
     modes = [stat.S_IMODE(p.stat().st_mode) for p in (folder, folder / SOCKET)]
@@ -109,11 +104,10 @@ def test_a_workload_that_is_not_root_gets_there(tmp_path):
     assert modes == [0o755, 0o666]
 
 
-def test_folders_of_ended_deployments_go(tmp_path):
-    """The others are still mounted."""
-    kept, ended = a_folder(tmp_path), a_folder(tmp_path, "old/a")
+def test_sweep_removes_folders_of_deleted_deployments(tmp_path):
+    current, ended = workload_folder(tmp_path), workload_folder(tmp_path, "old/a")
     CustomMetricsServer(tmp_path).sweep({"web"})
-    assert kept.exists()
+    assert current.exists()
     assert not ended.exists()
     with suppress(FileNotFoundError):
         CustomMetricsServer(tmp_path / "none").sweep(set())

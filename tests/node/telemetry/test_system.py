@@ -1,4 +1,4 @@
-"""Figures from /proc, pure and from this machine."""
+"""System metrics from /proc and /sys."""
 
 from pathlib import Path
 
@@ -11,33 +11,28 @@ STAT = "cpu  100 0 50 800 50 0 0 0 0 0\ncpu0 1 2 3\n"
 MEMINFO = "MemTotal:  1000 kB\nMemFree: 10 kB\nMemAvailable:   400 kB\n"
 
 
-def test_waiting_for_the_disk_is_not_busy():
-    """Idle and iowait are the rest."""
+def test_iowait_is_not_busy_time():
     assert system.parse_cpu(STAT) == CpuTime(busy=150, total=1000)
 
 
-def test_percent_is_between_two_readings():
-    """Half of the ticks in between were busy."""
+def test_cpu_percent_covers_the_time_between_two_readings():
     before, after = CpuTime(busy=100, total=1000), CpuTime(busy=150, total=1100)
     assert system.cpu_percent(before, after) == 50.0
 
 
-def test_no_time_between_readings_is_zero():
-    """The first moment divides by nothing."""
+def test_cpu_percent_is_zero_without_elapsed_ticks():
     same = CpuTime(busy=1, total=10)
     assert system.cpu_percent(same, same) == 0.0
 
 
-def test_used_memory_is_what_is_not_available():
-    """Caches that can be dropped are not used."""
+def test_used_memory_is_total_minus_available():
     assert system.parse_memory(MEMINFO) == {
         "mem_used_bytes": 600 * 1024,
         "mem_total_bytes": 1000 * 1024,
     }
 
 
-def test_this_machine_can_be_read(tmp_path):
-    """All figures are numbers; a temperature only where there is a sensor."""
+def test_reads_the_metrics_of_this_machine(tmp_path):
     reading = system.read(None, tmp_path)
     assert {"cpu_percent", "mem_used_bytes", "disk_free_bytes"} <= set(reading.values)
     has_sensor = (Path("/") / system.THERMAL).exists()
@@ -52,29 +47,27 @@ NET = """Inter-|   Receive                     |  Transmit
 """
 
 
-def test_what_containers_say_to_each_other_is_no_uplink():
+def test_traffic_counts_only_physical_interfaces():
     """A bridge would count every byte twice."""
     counts = system.parse_network(NET)
     assert system.sum_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
 
 
-def test_without_hardware_all_but_the_loopback_count():
-    """In a container every interface is a virtual one."""
+def test_without_physical_interfaces_all_but_loopback_count():
     assert system.sum_traffic(system.parse_network(NET), []) == {
         "net_rx_bytes": 5100,
         "net_tx_bytes": 4020,
     }
 
 
-def test_partitions_are_not_counted_beside_their_disk():
-    """/proc/diskstats lists both."""
+def test_partitions_are_not_counted_twice():
     stats = "179 0 mmcblk0 1 0 8 0 2 0 16 0 0 0 0\n179 1 mmcblk0p1 1 0 8 0 2 0 16 0 0 0"
     assert system.parse_written(stats, ["mmcblk0"]) == 16 * 512
 
 
 @pytest.mark.parametrize(("bits", "percent"), [("50000\n", 0.0), ("50005\n", 100.0)])
-def test_a_raspberry_pi_says_that_it_is_slowed_down(tmp_path, bits, percent):
-    """The upper bits tell of earlier, the lower ones of now."""
+def test_reads_raspberry_pi_throttling(tmp_path, bits, percent):
+    """The upper bits are past throttling; the lower bits are the current state."""
     file = tmp_path / system.PI_THROTTLED
     file.parent.mkdir(parents=True)
     file.write_text(bits)
@@ -82,8 +75,7 @@ def test_a_raspberry_pi_says_that_it_is_slowed_down(tmp_path, bits, percent):
 
 
 @pytest.mark.parametrize(("state", "percent"), [("0", 0.0), ("3", 100.0)])
-def test_other_boards_say_it_as_a_cooling_device(tmp_path, state, percent):
-    """A fan is none that slows anything."""
+def test_reads_throttling_from_cpu_cooling_devices_but_not_fans(tmp_path, state, percent):
     for number, (kind, now) in enumerate([("pwm-fan", "4"), ("cpufreq-cpu0", state)]):
         folder = tmp_path / system.COOLING / f"cooling_device{number}"
         folder.mkdir(parents=True)
@@ -92,6 +84,5 @@ def test_other_boards_say_it_as_a_cooling_device(tmp_path, state, percent):
     assert system.throttling(tmp_path) == {"throttled_percent": percent}
 
 
-def test_who_cannot_say_it_says_nothing(tmp_path):
-    """A figure is left out rather than made up."""
+def test_omits_throttling_without_a_source(tmp_path):
     assert system.throttling(tmp_path) == {}
