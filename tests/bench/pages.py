@@ -102,7 +102,7 @@ def _hub(devices: int) -> Hub:
 
 def _for_everybody(endpoint: Endpoint) -> Endpoint:
     async def answer(request: Request) -> Response:
-        request.state.is_welcome = lambda: True
+        request.state.is_authorised = lambda: True
         return await endpoint(request)
 
     return answer
