@@ -5,12 +5,13 @@
 
 import functools
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Concatenate, NamedTuple, ParamSpec
 
 import click
 
 from edge import debug_log
+from edge.ctl.output import terminal
 
 Arguments = ParamSpec("Arguments")
 
@@ -39,8 +40,19 @@ class GlobalOptions(NamedTuple):
         """Format a value as JSON or YAML."""
         from edge.ctl.output import tables
 
-        is_yaml = self.output == YAML
-        return tables.to_yaml(value) if is_yaml else tables.to_json(value)
+        return tables.to_yaml(value) if self.output == YAML else tables.to_json(value)
+
+    def print_result(self, data: object, text: str) -> None:
+        """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else ``text``."""
+        terminal.print_data(self.format_data(data) if self.is_json else text)
+
+    def print_table(
+        self, data: object, titles: Sequence[str], rows: Iterable[Sequence[str]]
+    ) -> None:
+        """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else a table."""
+        from edge.ctl.output import tables
+
+        self.print_result(data, tables.format_table(titles, rows))
 
     def format_line(self, value: object) -> str:
         """Format one item of a stream on one line; in YAML, as a list item."""
@@ -66,8 +78,7 @@ class DurationParam(click.ParamType[float]):
             return float(value)
         match = re.fullmatch(DURATION_PATTERN, str(value))
         if match is None:
-            problem = f"{value!r} is not a duration; use 90s, 15m, 24h or 365d"
-            self.fail(problem, param, ctx)
+            self.fail(f"{value!r} is not a duration; use 90s, 15m, 24h or 365d", param, ctx)
         seconds = float(match[1]) * SECONDS_PER_UNIT[match[2]]
         if self._is_lifetime and not seconds:
             self.fail(f"{value!r} must be more than zero, such as 24h", param, ctx)
@@ -127,11 +138,33 @@ def completer(kind: str) -> Callable[..., list[str]]:
 
 
 COMPLETE_NODES, COMPLETE_DEPLOYMENTS = completer("nodes"), completer("deployments")
+output_option = click.option(
+    "-o",
+    "--output",
+    "output_as",
+    type=click.Choice([TABLE, WIDE, JSON, YAML]),
+    help="Output format.",
+)
+log_level_option = click.option(
+    "--log-level",
+    type=click.Choice(debug_log.LEVELS),
+    expose_value=False,
+    callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
+    help=debug_log.OPTION_HELP,
+)
+"""Takes effect as soon as it is parsed."""
+context_option = click.option(
+    "--context",
+    "context_name",
+    metavar="NAME",
+    shell_complete=completer("contexts"),
+    help="Context (fleet) to use.",
+)
 
 
 def with_global_options(
     command: Callable[Concatenate[GlobalOptions, Arguments], int | None],
-) -> Callable[..., None]:
+) -> Callable[..., int | None]:
     """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
 
     If the command returns a number, that is the exit code of `edgectl`.
@@ -153,41 +186,8 @@ def with_global_options(
     return run
 
 
-def output_option(command: Callable[..., Any]) -> Callable[..., None]:
-    """Add ``-o``."""
-    return click.option(
-        "-o",
-        "--output",
-        "output_as",
-        type=click.Choice([TABLE, WIDE, JSON, YAML]),
-        help="Output format.",
-    )(command)
-
-
-def log_level_option(command: Callable[..., Any]) -> Callable[..., None]:
-    """Add ``--log-level``, which takes effect as soon as it is parsed."""
-    return click.option(
-        "--log-level",
-        type=click.Choice(debug_log.LEVELS),
-        expose_value=False,
-        callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
-        help=debug_log.OPTION_HELP,
-    )(command)
-
-
-def context_option(command: Callable[..., Any]) -> Callable[..., None]:
-    """Add ``--context``."""
-    return click.option(
-        "--context",
-        "context_name",
-        metavar="NAME",
-        shell_complete=completer("contexts"),
-        help="Context (fleet) to use.",
-    )(command)
-
-
 def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add ``--profile``, ``--without`` and ``--on``, passed as ``picked``."""
+    """Add ``--profile``, ``--without`` and ``--on``, passed as ``compose``."""
 
     @click.option(
         "--profile",
@@ -222,6 +222,6 @@ def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         selection = ComposeOptions(
             profiles=frozenset(profiles), without=frozenset(without), node=node
         )
-        return command(*args, picked=selection, **kwargs)
+        return command(*args, compose=selection, **kwargs)
 
     return run

@@ -67,8 +67,7 @@ class HandlerSpec:
 
     serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
     targets_container: bool = True
-    """Whether the body names a replica, whose container must be in the operator's
-    scope.
+    """Whether the body names a replica, whose container must be in the operator's scope.
 
     Calls about the device itself need an unscoped operator.
     """
@@ -104,8 +103,7 @@ def container_subject(context: CallContext, container: Container) -> CallTarget 
     for replica in replicas:
         if container_spec.spec_digest(replica, context.host) == container.spec:
             return CallTarget(deployment=replica.deployment, workload=replica.workload)
-    key = (container.deployment, container.version)
-    revision = context.agent.revisions.get(key)
+    revision = context.agent.revisions.get((container.deployment, container.version))
     for workload in revision.workloads if revision else ():
         if workload.name == container.workload:
             return CallTarget(deployment=container.deployment, workload=workload)
@@ -124,7 +122,7 @@ def volume_users(context: CallContext, volume: VolumeRequest) -> tuple[Replica, 
         each
         for each in assigned_replicas(context)
         if each.deployment == volume.deployment
-        and any(one.source == volume.volume for one in each.workload.volumes)
+        and any(mount.source == volume.volume for mount in each.workload.volumes)
     )
 
 

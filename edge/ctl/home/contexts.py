@@ -8,21 +8,21 @@ commands cannot corrupt it.
 
 import fcntl
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import msgspec
 
-from edge import files, names
+from edge import files, names, text_utils
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Value
 from edge.registry.access import RegistryAccess
-from edge.text_utils import decode_text as text_utils_decode_text
+from edge.units import MIB
 
 CONTEXTS_FILE = "contexts.json"
-CONTEXTS_MAX = 1024 * 1024  # bytes; some hundred per context
+CONTEXTS_MAX = MIB  # bytes; some hundred per context
 FOLDER = "contexts"
 CONTEXT_VARIABLE = "EDGE_CONTEXT"
 FORMAT = 1
@@ -119,8 +119,7 @@ def install_context(name: str, context: Context, prepared: Path, home: Path | No
     with _editing(home) as stored:
         target = context_folder(name, home)
         if name in stored.contexts or target.exists():
-            problem = f"cannot create context {name!r}: it already exists"
-            raise ConfigError(f"{problem} in {target}")
+            raise ConfigError(f"cannot create context {name!r}: it already exists in {target}")
         try:
             target.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             prepared.rename(target)
@@ -160,21 +159,16 @@ def remove(name: str, home: Path | None = None) -> None:
     Removing a missing context is no error: `edgectl lab down` runs after crashes too.
     """
     with _editing(home) as stored:
-        remaining = {each: it for each, it in stored.contexts.items() if each != name}
+        remaining = {key: context for key, context in stored.contexts.items() if key != name}
         current = stored.current
         if current == name:
-            current = _previous(stored.contexts, name)
+            before = stored.contexts[name].before if name in stored.contexts else ""
+            current = before if before in remaining else ""
         _save(Contexts(current=current, contexts=remaining), home)
     check_name(name)
     import shutil
 
     shutil.rmtree(context_folder(name, home), ignore_errors=True)
-
-
-def _previous(contexts: Mapping[str, Context], name: str) -> str:
-    """Return the context that was current before ``name``, "" if it is gone too."""
-    before = contexts[name].before if name in contexts else ""
-    return before if before in contexts and before != name else ""
 
 
 def _require(stored: Contexts, name: str, variable: str = "") -> Context:
@@ -234,6 +228,6 @@ def read_text(path: Path, at_most: int, error: type[EdgeError] = ConfigError) ->
 def decode_text(content: bytes, origin: object, error: type[EdgeError]) -> str:
     """Decode bytes that were read from ``origin``; raise ``error`` if not text."""
     try:
-        return text_utils_decode_text(content)
+        return text_utils.decode_text(content)
     except ValueError as problem:
         raise error(f"cannot read {origin}: {problem}") from problem

@@ -23,7 +23,7 @@ CALLERS_MAX = 20
 CONCURRENCY = 5
 RESPONSE_TIMEOUT = 15.0
 """Seconds to wait for a device's response."""
-RESPONSE_MAX = 1 << 20
+RESPONSE_MAX = units.MIB
 """Bytes; a hundred replicas need about a hundredth of it."""
 REFUSED = "refused"
 NO_TARGETS = "nothing to test: no reachable healthy replica, or only UDP ports"
@@ -87,13 +87,9 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
 
 
 def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> ConnectionAttempts:
-    response = b""
     body = PingServiceRequest(slot=row.slot, service=service)
     with call_client.call(fleet, row.node, "reach", body) as stream:
-        while (piece := stream.take(RESPONSE_TIMEOUT)) is not None:
-            response += piece
-            if len(response) > RESPONSE_MAX:
-                raise WireError("the response is too large")
+        response = stream.read_all(RESPONSE_MAX, RESPONSE_TIMEOUT)
     try:
         return msgspec.json.decode(response, type=ConnectionAttempts)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -102,18 +98,16 @@ def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> Connection
 
 def format_results(results: Iterable[PingResult]) -> str:
     """Format the table of `edgectl net ping`."""
-    return tables.format_table(
-        ("FROM", "TO", "ADDRESS", "RESULT"),
+    rows = (
         (
-            (
-                f"{each.replica} on {each.node}",
-                each.to_node or ("another site" if each.address else ""),
-                f"{each.address}:{each.port}" if each.address else "",
-                each.problem if each.seconds is None else _format_latency(each.seconds),
-            )
-            for each in results
-        ),
+            f"{each.replica} on {each.node}",
+            each.to_node or ("another site" if each.address else ""),
+            f"{each.address}:{each.port}" if each.address else "",
+            each.problem if each.seconds is None else _format_latency(each.seconds),
+        )
+        for each in results
     )
+    return tables.format_table(("FROM", "TO", "ADDRESS", "RESULT"), rows)
 
 
 def to_finding(results: Sequence[PingResult], service: str) -> Finding:
