@@ -36,7 +36,7 @@ class Create(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
-        return _line("create", self.replica.slot, self.container, self.reason)
+        return _format_action("create", self.replica.slot, self.container, self.reason)
 
 
 class ProvideSecrets(Struct, frozen=True, kw_only=True):
@@ -48,7 +48,7 @@ class ProvideSecrets(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
-        return _line("provide secrets", self.replica.slot, self.container, self.reason)
+        return _format_action("provide secrets", self.replica.slot, self.container, self.reason)
 
 
 class Reload(Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ class Reload(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
-        return _line("reload", self.replica.slot, self.container, self.reason)
+        return _format_action("reload", self.replica.slot, self.container, self.reason)
 
 
 class Start(Struct, frozen=True, kw_only=True):
@@ -77,7 +77,7 @@ class Start(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
-        return _line("start", self.slot, self.container, self.reason)
+        return _format_action("start", self.slot, self.container, self.reason)
 
 
 class Stop(Struct, frozen=True, kw_only=True):
@@ -91,7 +91,7 @@ class Stop(Struct, frozen=True, kw_only=True):
     def describe(self) -> str:
         """Return the action as a line of a plan."""
         verb = "kill" if self.is_immediate else "stop"
-        return _line(verb, self.slot, self.container, self.reason)
+        return _format_action(verb, self.slot, self.container, self.reason)
 
 
 class Remove(Struct, frozen=True, kw_only=True):
@@ -103,7 +103,7 @@ class Remove(Struct, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         """Return the action as a line of a plan."""
-        return _line("remove", self.slot, self.container, self.reason)
+        return _format_action("remove", self.slot, self.container, self.reason)
 
 
 class WipeSecrets(Struct, frozen=True, kw_only=True):
@@ -123,7 +123,7 @@ ContainerAction = Pull | Create | Reload | Start | Stop | Remove
 Action = ContainerAction | ProvideSecrets | WipeSecrets
 
 
-def _line(verb: str, slot: Slot, container: str, reason: str) -> str:
+def _format_action(verb: str, slot: Slot, container: str, reason: str) -> str:
     # Show a name in full, and an ID shortened as in `podman ps`.
     label = container if container.startswith("tutti-") else container[:12]
     return f"{verb} {replica_of(slot)} ({label}): {reason}"

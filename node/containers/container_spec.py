@@ -6,7 +6,7 @@ Podman would run it through systemd timers. Only fields of the signed workload c
 these settings.
 
 Containers are identified by labels; one without this fleet's `FLEET_LABEL` is not ours.
-`digest` shows whether a container still matches its workload. It excludes replica
+`spec_digest` shows whether a container still matches its workload. It excludes replica
 count, placement, probes and revision, so a deploy that changes one workload leaves the
 others running. It includes the term only for ``strict`` workloads.
 `edge.rollout.replacement` uses the same fields to predict what a revision replaces.
@@ -58,7 +58,7 @@ CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
 TMP_MODE = 0o1777  # world-writable and sticky, like /tmp
 UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
-SHARED_MEMORY = 64 * MIB  # as Docker and Podman have it
+SHARED_MEMORY = 64 * MIB  # the default of Docker and Podman
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
 SECRET_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
@@ -179,18 +179,18 @@ def render(
     ``devices`` the resolved host devices, and ``attachment`` its veth pair, if any.
     Raises `ConfigError` for an invalid workload.
     """
-    workload = replica.workload
+    workload, numbers = replica.workload, passthrough.encode_label(devices)
     spec: dict[str, Any] = {
         "name": container_name(replica),
         # By ID, so that retagging an image on the device has no effect.
         "image": image_id(replica, host.architecture).removeprefix("sha256:"),
-        "labels": _labels(replica, host) | _device_label(devices),
+        "labels": _labels(replica, host) | ({DEVICES_LABEL: numbers} if numbers else {}),
         "env": dict(workload.env) | _environment(replica, host),
         "init": workload.init,
         "mounts": [
             *_bind_mounts(workload),
-            *map(_in_memory, workload.tmpfs),
-            *map(_mask, masks),
+            *map(_workload_tmpfs, workload.tmpfs),
+            *(_tmpfs_mount(path, MASK_OPTIONS) for path in masks),
             *_secret_mounts(replica, host),
             *_telemetry_mount(replica, host),
             *_file_mounts(replica, host),
@@ -203,8 +203,8 @@ def render(
         "systemd": "false",
         "stop_timeout": round(workload.stop_after),
     }
-    spec |= _process(workload, host) | _security(workload)
-    spec |= _restart(replica)
+    spec |= _process_fields(workload, host) | _security_fields(workload)
+    spec |= _restart_policy(replica)
     network = network_spec.render(replica, attachment)
     merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
     spec = _with_hardware(spec | merged, workload, devices)
@@ -271,17 +271,8 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     Databases and browsers need it, and it hides nothing of the image.
     """
     size = f"size={spec.get('shm_size') or SHARED_MEMORY}"
-    return {
-        "Type": "tmpfs",
-        "Source": "tmpfs",
-        "Destination": "/dev/shm",  # noqa: S108 - the container's own
-        "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size],
-    }
-
-
-def _device_label(devices: ResolvedDevices) -> dict[str, str]:
-    numbers = passthrough.encode_label(devices)
-    return {DEVICES_LABEL: numbers} if numbers else {}
+    options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
+    return _tmpfs_mount("/dev/shm", options)  # noqa: S108 - the container's own
 
 
 def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
@@ -297,7 +288,7 @@ def _environment(replica: Replica, host: HostConfig) -> dict[str, str]:
     }
 
 
-def _process(workload: Workload, host: HostConfig) -> dict[str, Any]:
+def _process_fields(workload: Workload, host: HostConfig) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "command": list(workload.command),
         "entrypoint": list(workload.entrypoint),
@@ -323,17 +314,16 @@ def _signal_number(signal: str) -> int:
     return number
 
 
-def _security(workload: Workload) -> dict[str, Any]:
+def _security_fields(workload: Workload) -> dict[str, Any]:
     security = workload.security
-    # podman-py drops security_opt=["no-new-privileges"] in silence; this is the field
-    # the API reads.
-    secured: dict[str, Any] = {
+    # podman-py silently drops security_opt=["no-new-privileges"], so set the API's own field.
+    fields: dict[str, Any] = {
         "cap_drop": ["all"],
         "cap_add": [f"CAP_{word.removeprefix('CAP_')}" for word in security.capabilities],
         "no_new_privileges": not security.privileges,
         "read_only_filesystem": security.read_only,
     }
-    return secured if security.seccomp else secured | {"seccomp_profile_path": "unconfined"}
+    return fields if security.seccomp else fields | {"seccomp_profile_path": "unconfined"}
 
 
 def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a document
@@ -343,7 +333,7 @@ def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a docume
     return base | extra if isinstance(base, dict) else [*base, *extra]
 
 
-def _restart(replica: Replica) -> dict[str, Any]:
+def _restart_policy(replica: Replica) -> dict[str, Any]:
     if replica.is_strict or replica.workload.run:
         return {"restart_policy": "no"}
     return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
@@ -373,12 +363,9 @@ def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
 
 
 def _secret_mounts(replica: Replica, host: HostConfig) -> list[dict[str, Any]]:
+    name = container_name(replica)
     return [
-        _mount(
-            secret_mounts.host_folder(host.secrets, container_name(replica), folder),
-            folder,
-            SECRET_OPTIONS,
-        )
+        _mount(secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_OPTIONS)
         for folder in secret_mounts.secret_folders(replica.workload.secrets.values())
     ]
 
@@ -426,16 +413,16 @@ def _ulimits(workload: Workload, host: HostConfig) -> list[dict[str, Any]]:
     ]
 
 
-def _in_memory(folder: Tmpfs) -> dict[str, Any]:
+def _workload_tmpfs(folder: Tmpfs) -> dict[str, Any]:
     options = ["rw", "nosuid", "nodev", "notmpcopyup"]
     options += [] if folder.exec else ["noexec"]
     options += [f"size={folder.size}"] if folder.size else []
     options.append(f"mode={folder.mode or TMP_MODE:o}")
-    return {"Type": "tmpfs", "Source": "tmpfs", "Destination": folder.target, "Options": options}
+    return _tmpfs_mount(folder.target, options)
 
 
-def _mask(path: str) -> dict[str, Any]:
-    return {"Type": "tmpfs", "Source": "tmpfs", "Destination": path, "Options": list(MASK_OPTIONS)}
+def _tmpfs_mount(target: str, options: Iterable[str]) -> dict[str, Any]:
+    return {"Type": "tmpfs", "Source": "tmpfs", "Destination": target, "Options": list(options)}
 
 
 def _mount(source: str, target: str, options: tuple[str, ...]) -> dict[str, Any]:

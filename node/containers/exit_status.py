@@ -15,7 +15,7 @@ import msgspec
 
 from edge.errors import EdgeError
 from edge.model import MIB
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanCall
 
 STOPPED_STATES = frozenset({"exited", "stopped"})
 KILLED_EXIT_CODE = 137
@@ -52,7 +52,7 @@ class _CachedExit(NamedTuple):
     pid: int
     """The last process seen; 0 once its exit was seen too."""
     finished_at: str = ""
-    ending: str = ""
+    reason: str = ""
 
 
 class ExitTracker:
@@ -71,40 +71,40 @@ class ExitTracker:
         """Return why the container last exited, whether or not it is running again."""
         cached = self._cache.get(run.container)
         if run.state in STOPPED_STATES:
-            return self._stopped(run, cached)
+            return self._exit_of_stopped(run, cached)
         if not run.pid:
             return LastExit()
         if cached is None or cached.pid == run.pid:
-            ending = cached.ending if cached else ""
+            reason = cached.reason if cached else ""
         else:
-            ending = cached.ending if not cached.pid else self._missed(run, cached)
-        self._cache[run.container] = _CachedExit(pid=run.pid, ending=ending)
-        return LastExit(exit_reason=ending)
+            reason = cached.reason if not cached.pid else self._describe_missed_exit(run, cached)
+        self._cache[run.container] = _CachedExit(pid=run.pid, reason=reason)
+        return LastExit(exit_reason=reason)
 
-    def _stopped(self, run: ListedProcess, cached: _CachedExit | None) -> LastExit:
+    def _exit_of_stopped(self, run: ListedProcess, cached: _CachedExit | None) -> LastExit:
         if run.exit_code == 0:
-            ending = describe_exit({}, 0)
-            self._cache[run.container] = _CachedExit(pid=0, ending=ending)
-            return LastExit(exit_reason=ending)
-        inspected = self._inspect(run.container)
+            reason = describe_exit({}, 0)
+            self._cache[run.container] = _CachedExit(pid=0, reason=reason)
+            return LastExit(exit_reason=reason)
+        inspected = self._api.inspect(run.container)
         if not inspected:
             return LastExit()
         finished_at = str(inspected["State"].get("FinishedAt", ""))
         if cached is None or cached.finished_at != finished_at:
-            ending = self._describe(run.container, inspected, run.exit_code)
-            cached = _CachedExit(pid=0, finished_at=finished_at, ending=ending)
+            reason = self._describe(run.container, inspected, run.exit_code)
+            cached = _CachedExit(pid=0, finished_at=finished_at, reason=reason)
             self._cache[run.container] = cached
-        return LastExit(exit_reason=cached.ending, restart_pending=_is_restart_pending(inspected))
+        return LastExit(exit_reason=cached.reason, restart_pending=_is_restart_pending(inspected))
 
-    def _missed(self, run: ListedProcess, cached: _CachedExit) -> str:
+    def _describe_missed_exit(self, run: ListedProcess, cached: _CachedExit) -> str:
         """Describe an exit between two observations, if Podman recorded it."""
         try:
             code = self._last_code(run)
             if code is None:
-                return cached.ending
-            return self._describe(run.container, self._inspect(run.container), code)
+                return cached.reason
+            return self._describe(run.container, self._api.inspect(run.container), code)
         except EdgeError:
-            return cached.ending  # a missing description must not fail the observation
+            return cached.reason  # a missing description must not fail the observation
 
     def _last_code(self, run: ListedProcess) -> int | None:
         filters = {"container": [run.container], "event": ["died"]}
@@ -114,18 +114,10 @@ class ExitTracker:
             "filters": msgspec.json.encode(filters).decode(),
         }
         lines = self._api.call(PodmanCall("GET", "/events", query)).body.splitlines()
-        if not lines:
-            return None
         try:
-            attributes = msgspec.json.decode(lines[-1])["Actor"]["Attributes"]
-            return int(attributes["containerExitCode"])
-        except (msgspec.MsgspecError, KeyError, TypeError, ValueError):
+            return int(msgspec.json.decode(lines[-1])["Actor"]["Attributes"]["containerExitCode"])
+        except (msgspec.MsgspecError, LookupError, TypeError, ValueError):
             return None
-
-    def _inspect(self, container: str) -> dict[str, Any]:
-        request = PodmanCall("GET", f"/containers/{container}/json")
-        answer = self._api.call(request, missing_is_fine=True)
-        return {} if answer.status == NOT_FOUND else dict(answer.json())
 
     def _describe(self, container: str, inspected: dict[str, Any], code: int) -> str:
         if not may_be_init_failure(inspected, code):
@@ -153,15 +145,15 @@ def describe_exit(inspected: Mapping[str, Any], code: int, log: str = "") -> str
     summary = f"ended with exit code {code}"
     cause = ""
     if may_be_init_failure(inspected, code):
-        cause = _not_started(inspected.get("Args") or (), log)
+        cause = _describe_exec_failure(inspected.get("Args") or (), log)
     elif code == KILLED_EXIT_CODE:
         state, limits = inspected.get("State") or {}, inspected.get("HostConfig") or {}
         is_certain = bool(state.get("OOMKilled"))
-        cause = _out_of_memory(int(limits.get("Memory") or 0), is_certain=is_certain)
+        cause = _describe_oom(int(limits.get("Memory") or 0), is_certain=is_certain)
     return f"{summary}: {cause}" if cause else summary
 
 
-def _not_started(arguments: Sequence[str], log: str) -> str:
+def _describe_exec_failure(arguments: Sequence[str], log: str) -> str:
     match = EXEC_FAILED_PATTERN.search(log)
     if match is None:
         return ""
@@ -169,6 +161,6 @@ def _not_started(arguments: Sequence[str], log: str) -> str:
     return f"cannot start {program}: {match[1]}"
 
 
-def _out_of_memory(limit: int, *, is_certain: bool) -> str:
-    words = "out of memory" if is_certain else "killed, most likely out of memory"
-    return f"{words}, its limit is {limit / MIB:.4g} MiB" if limit else words
+def _describe_oom(limit: int, *, is_certain: bool) -> str:
+    cause = "out of memory" if is_certain else "killed, most likely out of memory"
+    return f"{cause}, its limit is {limit / MIB:.4g} MiB" if limit else cause

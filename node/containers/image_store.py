@@ -8,11 +8,12 @@ import msgspec
 from edge.errors import RuntimeFailure, TrustError
 from edge.model import Image, PlatformImage
 from edge.placement import platforms
+from edge.units import DAY
 from node.containers import runtime
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
+from node.containers.podman_api import PodmanApi, PodmanCall, PodmanReply
 from node.containers.runtime import ProxyPull
 
-PULL_TIMEOUT = 7 * 24 * 3600.0
+PULL_TIMEOUT = 7 * DAY
 """Seconds. Podman is silent until a pull completes, however slow the uplink is.
 
 The registry proxy (`node.images.registry_proxy`) detects a stalled registry.
@@ -30,16 +31,13 @@ class ImageStore:
 
     def has(self, image_id: str) -> bool:
         """Return whether an image is present, using the cache."""
-        if image_id in self._seen:
-            return True
-        if self.has_uncached(image_id):
+        if image_id not in self._seen and self.has_uncached(image_id):
             self._seen.add(image_id)
         return image_id in self._seen
 
     def has_uncached(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
-        request = PodmanCall("GET", f"/images/{without_prefix(image_id)}/exists")
-        return self._api.call(request, missing_is_fine=True).status != NOT_FOUND
+        return self._api.exists(f"/images/{without_prefix(image_id)}")
 
     def invalidate(self, image_id: str) -> None:
         """Drop an image from the cache, because it may be gone."""
@@ -54,9 +52,7 @@ class ImageStore:
         query = {"reference": name, "quiet": "true"}
         if proxy:
             query["tlsVerify"] = "false"  # the proxy is on the loopback address
-        answer = self._api.call(
-            PodmanCall("POST", "/images/pull", query=query, within=PULL_TIMEOUT)
-        )
+        answer = self._api.call(PodmanCall("POST", "/images/pull", query, within=PULL_TIMEOUT))
         # A pull that fails halfway still returns 200; the last line has the error.
         lines = answer.body.splitlines()
         last = PodmanReply(answer.status, lines[-1] if lines else b"{}").json()
@@ -71,9 +67,7 @@ class ImageStore:
     def volume_paths(self, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares; Podman is asked once."""
         if (paths := self._volume_paths.get(image_id)) is None:
-            details = self._api.call(
-                PodmanCall("GET", f"/images/{without_prefix(image_id)}/json")
-            ).json()
+            details = self._api.get(f"/images/{without_prefix(image_id)}/json")
             paths = tuple((details.get("Config") or {}).get("Volumes") or ())
             self._volume_paths[image_id] = paths
         return paths
@@ -84,24 +78,23 @@ class ImageStore:
         Podman refuses if the image has gained another name or a container uses it.
         """
         names = self._names(image_id)
-        used_in = {_repository(each) for each in names if not runtime.is_proxy_name(each)}
+        used_in = {each.partition("@")[0] for each in names if not runtime.is_proxy_name(each)}
         if not used_in <= repositories:
             return False
         self._seen.discard(image_id)
         self._volume_paths.pop(image_id, None)
         for path in (*map(quote, names[1:]), without_prefix(image_id)):
-            request = PodmanCall("DELETE", f"/images/{path}")
-            self._api.call(request, missing_is_fine=True)
+            self._api.delete(f"/images/{path}")
         return True
 
     def _verify(self, image: Image, platform: PlatformImage, name: str) -> str:
         path = f"/images/{quote(name, safe='/:@')}"
-        details = self._api.call(PodmanCall("GET", f"{path}/json")).json()
+        details = self._api.get(f"{path}/json")
         image_id = with_prefix(str(details["Id"]))
         is_right = image_id == platform.image_id or platforms.is_unresolved(platform)
         if is_right and platform.manifest in _digests(details):
             return image_id
-        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
+        self._api.delete(path)
         problem = f"cannot use {image.pinned}: the pulled image is {image_id}, but "
         problem += f"{platform.image_id} was signed for {platform.architecture}"
         raise TrustError("image-differs", problem)
@@ -111,14 +104,12 @@ class ImageStore:
         repository, _, tag = proxy.name.rpartition(":")
         path = f"/images/{without_prefix(image_id)}/tag"
         self._api.call(PodmanCall("POST", path, {"repo": repository, "tag": tag}))
-        path = f"/images/{quote(name, safe='/:@')}"
-        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
+        self._api.delete(f"/images/{quote(name, safe='/:@')}")
 
     def _names(self, image_id: str) -> list[str]:
         """Return the names of an image: ``registry/name:tag``, or with its digest."""
         filters = msgspec.json.encode({"id": [without_prefix(image_id)]}).decode()
-        request = PodmanCall("GET", "/images/json", query={"filters": filters})
-        listed = self._api.call(request).json()
+        listed = self._api.get("/images/json", filters=filters)
         return sorted(name for each in listed or () for name in each.get("Names") or ())
 
 
@@ -136,10 +127,5 @@ def _digests(details: Mapping[str, object]) -> frozenset[object]:
     """Return the digests of the manifests that an image is known by."""
     names = details.get("RepoDigests")
     listed = names if isinstance(names, list) else []
-    # What is behind the name in ``registry/name@sha256:…``.
+    # The digest follows the name in ``registry/name@sha256:…``.
     return frozenset({details.get("Digest"), *(e.rpartition("@")[2] for e in listed)})
-
-
-def _repository(reference: str) -> str:
-    """Return what is before the digest in ``registry/name@sha256:…``."""
-    return reference.partition("@")[0]

@@ -21,7 +21,7 @@ from edge import image_volumes
 from edge.errors import RuntimeFailure
 from node.containers import container_spec, podman_api, stored_volumes, volume_store
 from node.containers.container_spec import FLEET_LABEL, SLOT_LABEL
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import SiblingContainer
 from node.containers.volume_store import VolumeStore
@@ -32,7 +32,7 @@ not show that: after a power cut, a container that ran is "created" again."""
 
 
 class _Inspected(Struct, frozen=True, kw_only=True):
-    """What an inspection shows of one of our containers."""
+    """The slot, state and volumes of one Tutti container, from Podman's inspect output."""
 
     slot: str
     version: int
@@ -40,7 +40,7 @@ class _Inspected(Struct, frozen=True, kw_only=True):
     volumes: Mapping[str, str]
     """Path → Podman's name, of image volumes and anonymous volumes."""
     is_disposable: bool
-    """Whether its anonymous volumes may go with it: it is a run, or wrote nothing."""
+    """Whether its anonymous volumes may be removed with it: it is a job run, or never wrote."""
 
 
 class ImageVolumeMounts:
@@ -222,36 +222,26 @@ class ImageVolumeMounts:
         """Return the IDs of a slot's containers, oldest first."""
         filters = msgspec.json.decode(podman_api.LIST_CONTAINERS.query["filters"])
         filters["label"] = [f"{FLEET_LABEL}={self._fleet}", f"{SLOT_LABEL}={slot}"]
-        query = {"all": "true", "filters": msgspec.json.encode(filters).decode()}
-        listed = self._api.call(PodmanCall("GET", "/containers/json", query)).json() or ()
+        encoded = msgspec.json.encode(filters).decode()
+        listed = self._api.get("/containers/json", all="true", filters=encoded) or ()
         ours = [e for e in listed if e["Labels"].get(SLOT_LABEL) == slot]
         return [each["Id"] for each in sorted(ours, key=lambda each: each["Created"])]
 
     def _inspect(self, container: str) -> _Inspected | None:
-        """Return None for a container that is gone, damaged or not ours."""
-        request = PodmanCall("GET", f"/containers/{container}/json")
+        """Inspect a container; return None if it is gone, damaged or not Tutti's."""
         try:
-            answer = self._api.call(request, missing_is_fine=True)
+            details = self._api.inspect(container)
         except RuntimeFailure:  # a damaged container must still be removable
             return None
-        details = {} if answer.status == NOT_FOUND else answer.json()
         labels = (details.get("Config") or {}).get("Labels") or {}
         identity = container_spec.read_labels(labels, self._fleet)
         if identity is None:
             return None
-        mounts = [
-            each
-            for each in details.get("Mounts") or ()
-            if each["Type"] == "volume"
-            and (
-                stored_volumes.is_anonymous(each["Name"])
-                or stored_volumes.is_generated(each["Name"])
-            )
-        ]
+        volumes = [each for each in details.get("Mounts") or () if each["Type"] == "volume"]
+        anonymous = [each for each in volumes if stored_volumes.is_anonymous(each["Name"])]
+        mounts = [e for e in volumes if e in anonymous or stored_volumes.is_generated(e["Name"])]
         is_unused = details["State"]["StartedAt"].startswith(NEVER_STARTED) and all(
-            volume_store.has_no_files(each["Source"])
-            for each in mounts
-            if stored_volumes.is_anonymous(each["Name"])
+            volume_store.has_no_files(each["Source"]) for each in anonymous
         )
         return _Inspected(
             slot=identity.slot,

@@ -35,9 +35,7 @@ class LogRotator:
             for folder in self._folders:
                 with suppress(OSError):  # the container's start will report the error
                     folder.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
-            self._known = frozenset(
-                log_config.parse_file_name(each.name)[0] for each in self._logs()
-            )
+            self._known = frozenset(log_config.parse_file_name(e.name)[0] for e in self._logs())
         for name in self._known - existing:
             for folder in self._folders:
                 for each in folder.glob(f"{log_config.glob_pattern(name)}*"):
@@ -56,9 +54,7 @@ class LogRotator:
 
 
 def _rotate(log: Path) -> None:
-    current, previous = (
-        log.with_name(f"{log.name}{end}") for end in (CURRENT_SUFFIX, PREVIOUS_SUFFIX)
-    )
+    current, previous = Path(f"{log}{CURRENT_SUFFIX}"), Path(f"{log}{PREVIOUS_SUFFIX}")
     if log.stat().st_size > log_config.parse_file_name(log.name)[1]:
         # conmon keeps writing to it, and starts a new file by the next run.
         current.unlink(missing_ok=True)

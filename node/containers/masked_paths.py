@@ -32,13 +32,12 @@ def paths_to_mask(mounts: Sequence[ContainerMount], private: Iterable[str]) -> t
 
 def masked_host_paths(mounts: Iterable[ContainerMount], masks: Iterable[str]) -> tuple[str, ...]:
     """Return the host folders that lie under the given masks."""
-    paths = (
+    return tuple(
         _below(mount.source, mask.removeprefix(mount.target.rstrip("/")))
         for mask in masks
         for mount in mounts
         if mount.source and is_within(mask, mount.target)
     )
-    return tuple(paths)
 
 
 def _is_visible(mount: ContainerMount, folder: str, mounts: Iterable[ContainerMount]) -> bool:

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = (2, 3, 4)  # fields of mountinfo before the separator
+DEVICE_FIELD, ROOT_FIELD, MOUNT_POINT_FIELD = 2, 3, 4  # fields of mountinfo before the separator
 SEPARATOR = " - "
 ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 
@@ -16,7 +16,7 @@ class Mount(NamedTuple):
 
 
 class _Origin(NamedTuple):
-    """Which folder of which file system is mounted where."""
+    """The source of a mount: its device, its root folder on that device, and its mount point."""
 
     disk: str
     root: str
@@ -54,9 +54,8 @@ def _origin(line: str) -> _Origin | None:
     fields = line.partition(SEPARATOR)[0].split(" ")
     if len(fields) <= MOUNT_POINT_FIELD:
         return None
-    return _Origin(
-        fields[DEVICE_FIELD], _unescape(fields[ROOT_FIELD]), _unescape(fields[MOUNT_POINT_FIELD])
-    )
+    root, point = _unescape(fields[ROOT_FIELD]), _unescape(fields[MOUNT_POINT_FIELD])
+    return _Origin(fields[DEVICE_FIELD], root, point)
 
 
 def _joined(folder: str, rest: str) -> str:
@@ -68,12 +67,8 @@ def _parse(line: str) -> Mount | None:
     if not separator:
         return None
     kind, _, rest = after.partition(" ")
-    options = rest.rpartition(" ")[2]
-    return Mount(_unescape(before.split(" ")[MOUNT_POINT_FIELD]), kind, _words(options))
-
-
-def _words(options: str) -> tuple[str, ...]:
-    return tuple(options.split(","))
+    options = tuple(rest.rpartition(" ")[2].split(","))
+    return Mount(_unescape(before.split(" ")[MOUNT_POINT_FIELD]), kind, options)
 
 
 def _unescape(text: str) -> str:

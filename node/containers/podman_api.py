@@ -38,13 +38,13 @@ CHUNK_BYTES = 64 * 1024
 CONNECT_TIMEOUT = 10.0
 """Seconds for the socket to accept; the kernel does it before the service runs."""
 REPLY_TIMEOUT = 60.0
-"""Seconds for an ordinary answer; a start on a small busy board takes 5."""
+"""Seconds to wait for an ordinary response; a start on a small, busy board takes 5."""
 MAX_ERROR_LENGTH = 500
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
 CHARSET_DETECTORS = ("chardet", "charset_normalizer")
 """Optional imports of requests that we do not need; hiding them saves 3 MiB."""
-OK, NOT_MODIFIED, BAD_REQUEST, NOT_FOUND, SERVER_FAILED = 200, 304, 400, 404, 500
+BAD_REQUEST, NOT_FOUND = 400, 404
 
 
 class PodmanReply(NamedTuple):
@@ -54,7 +54,7 @@ class PodmanReply(NamedTuple):
     body: bytes
 
     def json(self) -> Any:  # noqa: ANN401 - the JSON boundary
-        """Return the decoded body; raise `RuntimeFailure` for what is not JSON."""
+        """Return the decoded body; raise `RuntimeFailure` if it is not JSON."""
         try:
             return msgspec.json.decode(self.body)
         except msgspec.MsgspecError as error:
@@ -112,6 +112,25 @@ class PodmanApi:
             raise RuntimeFailure(f"cannot {operation}: {error_message(response)}")
         return response
 
+    def get(self, path: str, **query: str) -> Any:  # noqa: ANN401 - the JSON boundary
+        """Return the decoded response to a GET request."""
+        return self.call(PodmanCall("GET", path, query)).json()
+
+    def exists(self, path: str) -> bool:
+        """Return whether the container, image or network at ``path`` exists."""
+        reply = self.call(PodmanCall("GET", f"{path}/exists"), missing_is_fine=True)
+        return reply.status != NOT_FOUND
+
+    def delete(self, path: str, **query: str) -> bool:
+        """Delete the object at ``path``; return whether it existed."""
+        reply = self.call(PodmanCall("DELETE", path, query), missing_is_fine=True)
+        return reply.status != NOT_FOUND
+
+    def inspect(self, container: str) -> dict[str, Any]:
+        """Return a container's inspect output, which is empty if it is gone."""
+        reply = self.call(PodmanCall("GET", f"/containers/{container}/json"), missing_is_fine=True)
+        return {} if reply.status == NOT_FOUND else dict(reply.json())
+
     def _exchange(self, request: PodmanCall) -> PodmanReply:
         try:
             return self._send(request)
@@ -138,13 +157,7 @@ class PodmanApi:
             kind = "application/x-tar"
         elif body is not None:
             body = msgspec.json.encode(body)
-        send = {
-            "GET": self._session.get,
-            "HEAD": self._session.head,
-            "POST": self._session.post,
-            "PUT": self._session.put,
-            "DELETE": self._session.delete,
-        }[request.method]
+        send = getattr(self._session, request.method.lower())
         more = {"data": body} if body is not None else {}
         reply = send(
             request.path,
@@ -169,8 +182,7 @@ class PodmanApi:
 def error_message(response: PodmanReply) -> str:
     """Return Podman's error message as one line."""
     try:
-        body = msgspec.json.decode(response.body)
-        text = str(body["message"])
+        text = str(msgspec.json.decode(response.body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):
         text = response.body.decode("utf-8", "replace") or f"status {response.status}"
     if missing := MISSING_PATH_PATTERN.search(text):
@@ -241,22 +253,19 @@ async def run_in_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwa
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
 
+    def deliver(setter: Callable[..., None], outcome: object) -> None:
+        if not future.done():
+            setter(outcome)
+
+    def post(setter: Callable[..., None], outcome: object) -> None:
+        with suppress(RuntimeError):  # the event loop is closed
+            loop.call_soon_threadsafe(deliver, setter, outcome)
+
     def work() -> None:
         try:
-            result = function(*args, **kwargs)
+            post(future.set_result, function(*args, **kwargs))
         except Exception as error:  # noqa: BLE001 - re-raised in the awaiting task
             post(future.set_exception, error)
-        else:
-            post(future.set_result, result)
-
-    def post(deliver: Callable[..., None], outcome: object) -> None:
-        with suppress(RuntimeError):  # the event loop is closed
-            loop.call_soon_threadsafe(_deliver, future, deliver, outcome)
 
     Thread(target=work, name=function.__name__, daemon=True).start()
     return await future
-
-
-def _deliver(future: asyncio.Future[T], deliver: Callable[..., None], outcome: object) -> None:
-    if not future.done():
-        deliver(outcome)

@@ -43,7 +43,7 @@ from node.containers.masked_paths import ContainerMount
 from node.containers.network import veth
 from node.containers.network.ipv6 import Ipv6Network
 from node.containers.network.veth_manager import VethManager
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply
+from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall, PodmanReply, run_in_thread
 from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 from node.containers.runtime import ProxyPull
@@ -69,7 +69,7 @@ ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
 class _Listed(msgspec.Struct, frozen=True):
-    """What we read of one entry of Podman's list of containers."""
+    """The fields that are used of one entry in Podman's container list."""
 
     id: str = msgspec.field(name="Id")
     names: tuple[str, ...] | None = msgspec.field(name="Names", default=())
@@ -109,7 +109,7 @@ class PodmanRuntime:
 
     async def load(self) -> None:
         """Preload podman-py in a thread; optional, it only speeds up the first call."""
-        await podman_api.run_in_thread(self._api.load)
+        await run_in_thread(self._api.load)
 
     def wake(self) -> None:
         """Start the socket-activated Podman service ahead of its use.
@@ -128,7 +128,7 @@ class PodmanRuntime:
 
     async def observe(self, images: Iterable[str]) -> RuntimeSnapshot:
         """Return Tutti's containers, and which of these image IDs are present."""
-        return await podman_api.run_in_thread(self._observe, tuple(sorted(images)))
+        return await run_in_thread(self._observe, tuple(sorted(images)))
 
     async def perform(self, action: ContainerAction) -> tuple[str, ...]:
         """Perform an action and return Podman's warnings."""
@@ -153,7 +153,7 @@ class PodmanRuntime:
         self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
         """Pull the signed image and return its ID; any other image is removed."""
-        return await podman_api.run_in_thread(self._images.pull, image, platform, proxy)
+        return await run_in_thread(self._images.pull, image, platform, proxy)
 
     async def create(
         self, replica: Replica, replaces: Collection[Container] = ()
@@ -165,7 +165,9 @@ class PodmanRuntime:
         sources = (each.source for each in replica.workload.volumes)
         if self._store is None and any(map(host_access.is_host_path, sources)):
             await self.image_folder()
-        self._make_telemetry_folder(replica)
+        if replica.workload.telemetry:
+            folder = container_spec.telemetry_folder(replica, self._host)
+            await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
         if texts := replica.workload.files:
             name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
@@ -175,9 +177,7 @@ class PodmanRuntime:
         devices = devfs.resolve_for_workload(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
         spec = container_spec.render(replica, self._host, masks, devices, attachment)
-        if replica.workload.secrets:
-            spec = await podman_api.run_in_thread(self._adapt_to_secrets, spec, replica)
-        return await podman_api.run_in_thread(self._create_with_volumes, spec, replica, replaces)
+        return await run_in_thread(self._create_with_volumes, spec, replica, replaces)
 
     async def reload(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
@@ -198,10 +198,7 @@ class PodmanRuntime:
         try:
             await self._call(PodmanCall("POST", f"/containers/{container}/start"))
         except RuntimeFailure as error:
-            caused_failure = self._ipv6_network.caused_failure
-            if await self._has_stale_mask(container) or await podman_api.run_in_thread(
-                caused_failure, container, str(error)
-            ):
+            if await run_in_thread(self._can_never_start, container, str(error)):
                 await self.remove(container)
             raise
 
@@ -214,40 +211,35 @@ class PodmanRuntime:
 
     async def remove(self, container: str) -> None:
         """Remove a container in any state; a service's data in volumes stays."""
-        await podman_api.run_in_thread(self._remove, container)
+        await run_in_thread(self._remove, container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
         """Return the named and image volumes of all deployments, without sizes."""
-        return (
-            await podman_api.run_in_thread(VolumeStore(self._api).inventory)
-        ).deployment_volumes()
+        return (await run_in_thread(VolumeStore(self._api).inventory)).deployment_volumes()
 
     async def process_owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
-        return await podman_api.run_in_thread(self._owner, container)
+        return await run_in_thread(self._owner, container)
 
     async def mount_points(self, container: str) -> frozenset[str]:
         """Return the paths in a container at which something is mounted."""
-        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
-        return frozenset(e["Destination"] for e in answer.json().get("Mounts") or ())
+        details = await run_in_thread(self._api.get, f"/containers/{container}/json")
+        return frozenset(each["Destination"] for each in details.get("Mounts") or ())
 
     async def address(self, container: str) -> str:
         """Return a running container's IP address, "" if it has none."""
-        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
-        details = answer.json()
+        details = await run_in_thread(self._api.get, f"/containers/{container}/json")
         labels = (details.get("Config") or {}).get("Labels") or {}
         if own := labels.get(veth.ADDRESS_LABEL):
             return str(own)
         settings = details.get("NetworkSettings") or {}
-        networks = (settings.get("Networks") or {}).values()
-        sources = [settings, *networks]
+        sources = [settings, *(settings.get("Networks") or {}).values()]
         addresses = [each.get(key) for key in ADDRESS_FIELDS for each in sources]
         return str(next(filter(None, addresses), ""))
 
     async def id_and_pid_file(self, container: str) -> tuple[str, Path]:
         """Return a container's full ID and the path of its PID file."""
-        answer = await self._call(PodmanCall("GET", f"/containers/{container}/json"))
-        details = answer.json()
+        details = await run_in_thread(self._api.get, f"/containers/{container}/json")
         return str(details["Id"]), Path(details["PidFile"])
 
     async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
@@ -271,7 +263,7 @@ class PodmanRuntime:
         query = {"stdout": "true", "stderr": "true", "tail": str(lines)}
         path = f"/containers/{container}/logs"
         answer = await self._call(PodmanCall("GET", path, query, within=LOG_TIMEOUT))
-        return _unframed(answer.body)
+        return _strip_frame_headers(answer.body)
 
     async def writable_layer_bytes(self, container: str) -> int:
         """Return the size of a container's writable layer, in bytes.
@@ -284,13 +276,11 @@ class PodmanRuntime:
 
     async def has_image(self, image_id: str) -> bool:
         """Ask Podman whether an image is present, bypassing the cache."""
-        return await podman_api.run_in_thread(self._images.has_uncached, image_id)
+        return await run_in_thread(self._images.has_uncached, image_id)
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image if all its names are Tutti's; never by force."""
-        return await podman_api.run_in_thread(
-            self._images.discard, image_id, frozenset(repositories)
-        )
+        return await run_in_thread(self._images.discard, image_id, frozenset(repositories))
 
     async def image_folder(self) -> Path:
         """Return the folder images are kept in."""
@@ -312,29 +302,27 @@ class PodmanRuntime:
         self._store = Path(info["store"]["graphRoot"])
         return info
 
-    async def _has_stale_mask(self, container: str) -> bool:
-        """Return whether a host folder that the container masks no longer exists."""
-        request = PodmanCall("GET", f"/containers/{container}/json")
-        answer = await self._call(request, missing_is_fine=True)
-        if answer.status == NOT_FOUND:
-            return False
-        details = answer.json()
+    def _can_never_start(self, container: str, problem: str) -> bool:
+        """Return whether a folder that it masks is gone, or its network is unsupported."""
+        details = self._api.inspect(container)
         binds = [
             ContainerMount(each["Source"], each["Destination"])
             for each in details.get("Mounts") or ()
             if each["Type"] == "bind"
         ]
-        masks = details["HostConfig"].get("Tmpfs") or ()
-        return not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
+        masks = details.get("HostConfig", {}).get("Tmpfs") or ()
+        has_stale_mask = not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
+        return has_stale_mask or self._ipv6_network.caused_failure(container, problem)
 
     async def _call(self, request: PodmanCall, *, missing_is_fine: bool = False) -> PodmanReply:
-        return await podman_api.run_in_thread(
-            self._api.call, request, missing_is_fine=missing_is_fine
-        )
+        return await run_in_thread(self._api.call, request, missing_is_fine=missing_is_fine)
 
     def _observe(self, images: tuple[str, ...]) -> RuntimeSnapshot:
         answer = self._api.call(podman_api.LIST_CONTAINERS)
-        listed = _decode(answer, list[_Listed])
+        try:
+            listed = msgspec.json.decode(answer.body, type=list[_Listed])
+        except msgspec.MsgspecError as error:
+            raise RuntimeFailure(f"cannot read Podman's list: {error}") from error
         self._exits.prune(entry.id for entry in listed)
         self.logs.prune(name for entry in listed for name in entry.names or ())
         self._files.prune(name for entry in listed for name in entry.names or ())
@@ -370,14 +358,14 @@ class PodmanRuntime:
         identity = container_spec.read_labels(entry.labels, self._host.fleet)
         if identity is None:
             return None
-        labels = entry.labels or {}
-        address = labels.get(veth.ADDRESS_LABEL, "")
+        labels, name = entry.labels or {}, (entry.names or ("",))[0]
+        address, ports = labels.get(veth.ADDRESS_LABEL, ""), labels.get(veth.PORTS_LABEL, "")
         last = self._exits.last_exit(
             ListedProcess(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         )
         return Container(
             id=entry.id,
-            name=(entry.names or ("",))[0],
+            name=name,
             slot=identity.slot,
             deployment=identity.deployment,
             workload=identity.workload,
@@ -395,47 +383,40 @@ class PodmanRuntime:
             attempt=container_spec.read_attempt(labels),
             restart_pending=last.restart_pending,
             exit_reason=last.exit_reason,
-            ports=veth.decode_ports(labels.get(veth.PORTS_LABEL, ""))
-            if address
-            else tuple(_ports(entry.ports or ())),
+            ports=veth.decode_ports(ports) if address else tuple(_ports(entry.ports or ())),
             address=address,
             has_device_shell=secret_mounts.SHELL_LABEL in labels,
             host_name=labels.get(veth.NAME_LABEL, ""),
-            files=self._files.loaded_digest((entry.names or ("",))[0]),
+            files=self._files.loaded_digest(name),
         )
-
-    def _make_telemetry_folder(self, replica: Replica) -> None:
-        if replica.workload.telemetry:
-            folder = container_spec.telemetry_folder(replica, self._host)
-            Path(folder).mkdir(parents=True, exist_ok=True)
 
     def _remove(self, container: str) -> None:
         with self._image_volumes.removing(container) as is_disposable:
             # Docker's API calls this "v", which this API ignores.
             volumes = "true" if is_disposable else "false"
             query = {"force": "true", "timeout": "0", "volumes": volumes}
-            request = PodmanCall("DELETE", f"/containers/{container}", query=query)
             try:
-                self._api.call(request, missing_is_fine=True)
+                self._api.delete(f"/containers/{container}", **query)
             except RuntimeFailure:
-                # The first try made Podman notice the dead process; this one removes.
-                self._api.call(request, missing_is_fine=True)
+                # The first try made Podman notice the dead process; this one removes it.
+                self._api.delete(f"/containers/{container}", **query)
 
     def _create_with_volumes(
-        self, spec: Mapping[str, Any], replica: Replica, replaces: Collection[Container]
+        self, spec: dict[str, Any], replica: Replica, replaces: Collection[Container]
     ) -> tuple[str, ...]:
         image_id = image_store.with_prefix(spec["image"])
         try:
             declared = self._images.volume_paths(image_id)
+            if replica.workload.secrets:
+                spec = self._secrets.adapt(spec, replica)
         except RuntimeFailure:
-            self._images.invalidate(image_id)
+            self._images.invalidate(image_id)  # it may be gone, so check again next time
             raise
         with self._image_volumes.creating(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
-        joined = self._ipv6_network.join(spec)
-        request = PodmanCall("POST", "/containers/create", body=joined)
+        request = PodmanCall("POST", "/containers/create", body=self._ipv6_network.join(spec))
         try:
             answer = self._api.call(request)
         except RuntimeFailure:
@@ -450,29 +431,16 @@ class PodmanRuntime:
             self._api.call(PodmanCall("PUT", path, query, container_spec.tmpfs_mode_archive(each)))
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
-    def _adapt_to_secrets(self, spec: dict[str, Any], replica: Replica) -> dict[str, Any]:
-        try:
-            return self._secrets.adapt(spec, replica)
-        except RuntimeFailure:
-            # The image may be gone, so the next observation must check again.
-            self._images.invalidate(image_store.with_prefix(spec["image"]))
-            raise
-
     def _remove_partial(self, name: str) -> bool:
         """Remove a half-created container, and return whether there was one.
 
         After a power cut, Podman does not list it but would refuse its name forever.
         """
         path = f"/containers/{name}"
-        reply = self._api.call(PodmanCall("GET", f"{path}/exists"), missing_is_fine=True)
-        if reply.status != NOT_FOUND:
-            return False
-        request = PodmanCall("DELETE", path, query={"force": "true"})
-        return self._api.call(request, missing_is_fine=True).status != NOT_FOUND
+        return not self._api.exists(path) and self._api.delete(path, force="true")
 
     def _owner(self, container: str) -> UserIds:
-        answer = self._api.call(PodmanCall("GET", f"/containers/{container}/json"))
-        user = str(answer.json()["Config"].get("User") or "")
+        user = str(self._api.get(f"/containers/{container}/json")["Config"].get("User") or "")
         if user_ids.is_numeric(user):
             return user_ids.resolve(user, "", "")
         passwd = self._account_file(container, "/etc/passwd")
@@ -495,13 +463,6 @@ class PodmanRuntime:
             raise RuntimeFailure(problem)
 
 
-def _decode(answer: PodmanReply, shape: type[list[_Listed]]) -> list[_Listed]:
-    try:
-        return msgspec.json.decode(answer.body, type=shape)
-    except msgspec.MsgspecError as error:
-        raise RuntimeFailure(f"cannot read Podman's list: {error}") from error
-
-
 def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
     for entry in entries:
         # One entry may stand for a range of consecutive ports.
@@ -514,13 +475,10 @@ def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:
             )
 
 
-def _unframed(body: bytes) -> bytes:
+def _strip_frame_headers(body: bytes) -> bytes:
     """Strip the stream frame headers from a container log."""
     pieces, at = [], 0
-    while len(body) >= at + FRAME_HEADER_BYTES:
-        end = (
-            at + FRAME_HEADER_BYTES + int.from_bytes(body[at + 4 : at + FRAME_HEADER_BYTES], "big")
-        )
-        pieces.append(body[at + FRAME_HEADER_BYTES : end])
-        at = end
+    while (start := at + FRAME_HEADER_BYTES) <= len(body):
+        at = start + int.from_bytes(body[at + 4 : start], "big")
+        pieces.append(body[start:at])
     return b"".join(pieces)

@@ -37,7 +37,7 @@ class PrivateFolders:
         """Return a refusal if a deployment mounts a private folder, or else None."""
         if not isinstance(document, Deployment) or not _has_paths(document.workloads):
             return None
-        names = self._names()
+        names = self._all_paths()
         return host_access.check_protected_mounts(document, lambda path: _folder_of(path, names))
 
     def masks_for(self, workload: Workload) -> tuple[str, ...]:
@@ -55,10 +55,10 @@ class PrivateFolders:
         # mounts it explicitly, and `edgectl plan` points that out.
         processes = mountinfo.path_aliases(_mountinfo(), host_access.PROC_FOLDER)
         # A missing folder cannot be masked, and exposes nothing.
-        private = filter(os.path.isdir, (*self._names(), *processes))
+        private = filter(os.path.isdir, (*self._all_paths(), *processes))
         return masked_paths.paths_to_mask(volumes, private)
 
-    def _names(self) -> tuple[str, ...]:
+    def _all_paths(self) -> tuple[str, ...]:
         """Return all current paths of the private folders, with symlinks resolved."""
         table = _mountinfo()
         aliases = {

@@ -74,7 +74,7 @@ class Prober:
         policy: Callable[[], EgressPolicy],
     ) -> str:
         if health.command:
-            return await self._command(container, workload, health)
+            return await self._probe_command(container, workload, health)
         address = await self._address(container, workload)
         host, port = egress.probe_endpoint(health)
         if host:
@@ -89,7 +89,7 @@ class Prober:
             return "cannot connect: the replica has no address"
         streams = await _connect(target, health.timeout)
         if health.http:
-            return await _http(health.http, target, streams)
+            return await _probe_http(health.http, target, streams)
         streams[1].close()
         return ""
 
@@ -104,12 +104,12 @@ class Prober:
             self._addresses[container.slot] = dict([*newest, (container.process_key, address)])
         return address
 
-    async def _command(self, container: Container, workload: Workload, health: Health) -> str:
+    async def _probe_command(self, container: Container, workload: Workload, health: Health) -> str:
         # The command may need the same secret variables as the main process.
-        words = secret_mounts.wrap_command(
+        command = secret_mounts.wrap_command(
             workload.secrets.values(), health.command, has_device_shell=container.has_device_shell
         )
-        code = await self._runtime.execute(container.id, words, within=health.timeout)
+        code = await self._runtime.execute(container.id, command, within=health.timeout)
         return "" if code == 0 else f"{health.command[0]} ended with exit code {code}"
 
 
@@ -124,10 +124,11 @@ async def _connect(target: DialTarget, within: float) -> Streams:
     raise failure
 
 
-async def _http(url: str, target: DialTarget, streams: Streams) -> str:
+async def _probe_http(url: str, target: DialTarget, streams: Streams) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    request = f"GET {path} HTTP/1.1\r\nHost: {_host(target.host)}:{target.port}\r\n"
+    host = f"[{target.host}]" if ":" in target.host else target.host
+    request = f"GET {path} HTTP/1.1\r\nHost: {host}:{target.port}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     reader, writer = streams
     try:
@@ -156,10 +157,4 @@ def _check_status(line: bytes) -> str:
     status = line[STATUS_AT]
     if not line.startswith(b"HTTP/1.") or not status.isdigit():
         return "the answer is not HTTP"
-    if b"200" <= status < b"400":
-        return ""
-    return f"answered {status.decode()}"
-
-
-def _host(host: str) -> str:
-    return f"[{host}]" if ":" in host else host
+    return "" if b"200" <= status < b"400" else f"answered {status.decode()}"

@@ -29,11 +29,11 @@ def is_alive(pid: int, container_id: str) -> bool:
     The process's cgroup contains the container ID, which detects a reused PID. If /proc
     hides other users' processes, the PID is trusted.
     """
-    descriptor = _open(pid)
+    descriptor = _open_pidfd(pid)
     if descriptor is None:
         return False
     try:
-        return not _has_ended(descriptor) and _belongs(pid, container_id)
+        return not _has_ended(descriptor) and _is_in_container(pid, container_id)
     finally:
         os.close(descriptor)
 
@@ -84,7 +84,7 @@ class ExitWatcher:
             self._add(pid)
 
     def _add(self, pid: int) -> None:
-        descriptor = _open(pid)
+        descriptor = _open_pidfd(pid)
         if descriptor is None:
             self._on_end()
             return
@@ -101,7 +101,7 @@ class ExitWatcher:
         os.close(descriptor)
 
 
-def _open(pid: int) -> int | None:
+def _open_pidfd(pid: int) -> int | None:
     """Return a pidfd, None when there is no such process."""
     if pid <= 0:
         return None
@@ -116,7 +116,7 @@ def _has_ended(descriptor: int) -> bool:
     return bool(poll.poll(0))
 
 
-def _belongs(pid: int, container_id: str) -> bool:
+def _is_in_container(pid: int, container_id: str) -> bool:
     try:
         return container_id in Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii")
     except OSError:
@@ -139,14 +139,14 @@ class Conmon(Struct, frozen=True, kw_only=True):
 
 def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     """Return this machine's conmons whose container name starts with ``prefix``."""
-    network = _network(proc / "self")
+    network = _network_namespace(proc / "self")
     conmons = []
     for folder in proc.glob("[0-9]*"):
-        monitor = _monitor(folder)
+        monitor = _read_conmon(folder)
         is_ours = monitor is not None and monitor.name.startswith(prefix)
         # The systemd sandbox hides other processes' network namespaces. A sandboxed
         # daemon is never part of a lab with several devices on one machine.
-        if monitor and is_ours and _network(folder) in {network, ""}:
+        if monitor and is_ours and _network_namespace(folder) in {network, ""}:
             conmons.append(monitor)
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
@@ -163,30 +163,30 @@ def find_orphans(running: Iterable[Conmon], containers: Iterable[str]) -> tuple[
 
 def kill_orphan(monitor: Conmon, proc: Path = PROC) -> None:
     """Kill a container's main process and then its conmon."""
-    for child in _children(monitor.pid, proc):
-        _kill(child)
-    _kill(monitor.pid)
+    for pid in (*_children(monitor.pid, proc), monitor.pid):
+        with suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, signal.SIGKILL)
 
 
-def _monitor(folder: Path) -> Conmon | None:
+def _read_conmon(folder: Path) -> Conmon | None:
     try:
         if (folder / "comm").read_text().strip() != CONMON_COMMAND:
             return None
         with (folder / "cmdline").open("rb") as file:
-            words = file.read(COMMAND_LINE_MAX).split(b"\0")
+            arguments = file.read(COMMAND_LINE_MAX).split(b"\0")
     except OSError:
         return None
-    container, name = _after(words, ID_OPTION), _after(words, NAME_OPTION)
+    container, name = _option_value(arguments, ID_OPTION), _option_value(arguments, NAME_OPTION)
     return Conmon(pid=int(folder.name), container=container, name=name)
 
 
-def _after(words: list[bytes], option: bytes) -> str:
-    if option not in words[:-1]:
+def _option_value(arguments: list[bytes], option: bytes) -> str:
+    if option not in arguments[:-1]:
         return ""
-    return words[words.index(option) + 1].decode(errors="replace")
+    return arguments[arguments.index(option) + 1].decode(errors="replace")
 
 
-def _network(folder: Path) -> str:
+def _network_namespace(folder: Path) -> str:
     try:
         return str((folder / "ns/net").readlink())
     except OSError:
@@ -194,13 +194,4 @@ def _network(folder: Path) -> str:
 
 
 def _children(pid: int, proc: Path) -> list[int]:
-    try:
-        text = (proc / str(pid) / "task" / str(pid) / "children").read_text()
-    except OSError:
-        return []
-    return [int(word) for word in text.split()]
-
-
-def _kill(pid: int) -> None:
-    with suppress(ProcessLookupError, PermissionError):
-        os.kill(pid, signal.SIGKILL)
+    return [int(word) for word in files.read_small(f"{proc}/{pid}/task/{pid}/children").split()]

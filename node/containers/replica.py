@@ -106,7 +106,7 @@ class Container(Struct, frozen=True, kw_only=True):
     """Whether the process exists; Podman can report "running" when it does not."""
     exit_code: int = 0
     started_at: int = 0
-    """Seconds since the epoch by the device's clock; only used to tell starts apart."""
+    """Seconds since the epoch by the device's clock; only used to distinguish starts."""
     restart_pending: bool = False
     """Whether Podman's own restart policy is about to start it again."""
     exit_reason: str = ""

@@ -82,8 +82,8 @@ class Runtime(Protocol):
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, never by force; return whether it is gone.
 
-        One that carries a tag, or a name outside of these repositories, stays; one that
-        a container was made from raises `RuntimeFailure`.
+        An image with a tag, or with a name outside these repositories, is kept. Raises
+        `RuntimeFailure` if a container uses the image.
         """
 
     async def image_folder(self) -> Path:

@@ -38,7 +38,7 @@ def secret_folders(targets: Iterable[str]) -> tuple[str, ...]:
     ``/`` stands for the files directly in it. Raises `ConfigError` for a target that is
     relative or not normalized.
     """
-    parents = {_folder(container_path(target)) for target in targets}
+    parents = {_parent_folder(container_path(target)) for target in targets}
     return tuple(sorted(each for each in parents if not _is_inside(each, parents)))
 
 
@@ -56,9 +56,7 @@ def host_file_paths(root: str, container: str, targets: Iterable[str]) -> dict[s
     """Map each secret's target to the path of its file on the host."""
     targets = tuple(targets)
     mounted = secret_folders(targets)
-    return {
-        each: _host_file_path(root, container, container_path(each), mounted) for each in targets
-    }
+    return {each: _host_path(root, container, container_path(each), mounted) for each in targets}
 
 
 def files_in(
@@ -140,15 +138,15 @@ def container_path(target: str) -> str:
     return target
 
 
-def _host_file_path(root: str, container: str, target: str, mounted: tuple[str, ...]) -> str:
+def _host_path(root: str, container: str, target: str, mounted: tuple[str, ...]) -> str:
     above = next((each for each in mounted if target.startswith(f"{each}/")), "")
     return host_folder(root, container, above) + target.removeprefix(above)
 
 
-def _folder(target: str) -> str:
+def _parent_folder(target: str) -> str:
     folder, _, file = target.rpartition("/")
-    words = folder.split("/")[1:]
-    is_plain = all(word not in {"", ".", ".."} for word in (*words, file))
+    parts = folder.split("/")[1:]
+    is_plain = all(word not in {"", ".", ".."} for word in (*parts, file))
     if not (target.startswith("/") and is_plain):
         problem = f"cannot place a secret at {target!r}: name a file in a folder, "
         raise ConfigError(problem + "such as /run/secrets/token")

@@ -74,7 +74,7 @@ class SecretSetup:
     ) -> dict[str, Any]:
         """Start the program through a shell that sets the secret variables."""
         workload = replica.workload
-        image = self._api.call(PodmanCall("GET", f"/images/{spec['image']}/json")).json()
+        image = self._api.get(f"/images/{spec['image']}/json")
         config: Mapping[str, Any] = image.get("Config") or {}
         command = [*workload.entrypoint, *workload.command]
         if not workload.entrypoint:  # an entrypoint also overrides the image's command
@@ -117,8 +117,7 @@ class SecretSetup:
     def _inspect(self, image: str, paths: Collection[str]) -> dict[tuple[str, str], bool]:
         name = f"{container_spec.PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
         url = f"/containers/{name}"
-        remove = PodmanCall("DELETE", url, {"force": "true"})
-        self._api.call(remove, missing_is_fine=True)  # a crash may have left one
+        self._api.delete(url, force="true")  # a crash may have left one
         body = {
             "name": name,
             "image": image,
@@ -135,7 +134,7 @@ class SecretSetup:
                 reply = self._api.call(request, missing_is_fine=True)
                 exists[image, path] = reply.status != NOT_FOUND
         finally:
-            removed = self._api.call(remove, missing_is_fine=True)
-        if removed.status == NOT_FOUND:  # then a 404 above said nothing about the path
+            has_survived = self._api.delete(url, force="true")
+        if not has_survived:  # then a 404 above did not refer to the path
             raise RuntimeFailure(f"cannot inspect its image: {name} was removed")
         return exists

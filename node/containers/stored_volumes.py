@@ -17,8 +17,7 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 
 from edge import names
-from node.containers.container_spec import PREFIX, REVISION_LABEL, SLOT_LABEL
-from node.containers.container_spec import volume_name as podman_name
+from node.containers.container_spec import PREFIX, REVISION_LABEL, SLOT_LABEL, volume_name
 from node.containers.replica import Replica
 
 NAME_LABEL = f"{PREFIX}.volume"
@@ -43,7 +42,7 @@ class StoredVolume(Struct, frozen=True):
     @property
     def data(self) -> str:
         """Return Podman's name of the volume with the data."""
-        return self.adopted or podman_name(self.deployment, self.volume)
+        return self.adopted or volume_name(self.deployment, self.volume)
 
 
 class PodmanVolume(Struct, frozen=True, rename="pascal"):
@@ -80,7 +79,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
     @property
     def record(self) -> str:
         """Return Podman's name of a record; no manifest can name such a volume."""
-        return f"{podman_name(self.deployment, self.name)}.{self.generation}"
+        return f"{volume_name(self.deployment, self.name)}.{self.generation}"
 
     @property
     def labels(self) -> dict[str, str]:
@@ -113,20 +112,15 @@ class VolumeListing:
         """Read the labels; a record whose data was removed by hand is ignored."""
         self.podman = {each.name: each for each in listed}
         labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
-        self.image_volumes: Mapping[str, ImageVolume] = {
-            each.data: each
-            for each in sorted(labelled, key=lambda each: each.generation)
-            if each.data in self.podman
-        }
+        self._labelled = sorted(labelled, key=lambda each: each.generation)
+        self.image_volumes = {e.data: e for e in self._labelled if e.data in self.podman}
         """By Podman's name of the data."""
 
     def deployment_volumes(self) -> tuple[StoredVolume, ...]:
         """Return the volumes of all deployments; other programs' are left out."""
         volumes = [
-            StoredVolume(
-                each.deployment, each.name, each.slot, each.data if each.is_adopted else ""
-            )
-            for each in self.image_volumes.values()
+            StoredVolume(e.deployment, e.name, e.slot, e.data if e.is_adopted else "")
+            for e in self.image_volumes.values()
         ]
         for name in self.podman.keys() - self.image_volumes.keys():
             prefix, _, rest = name.partition("-")
@@ -145,7 +139,7 @@ class VolumeListing:
     def data_name(self, deployment: str, volume: str) -> str:
         """Return Podman's name of the volume that users know by this name."""
         image_volume = self.find(deployment, volume)
-        return image_volume.data if image_volume else podman_name(deployment, volume)
+        return image_volume.data if image_volume else volume_name(deployment, volume)
 
     def of_slot(self, slot: str, path: str = "") -> list[ImageVolume]:
         """Return a slot's image volumes, for one path or all, the current one last."""
@@ -163,20 +157,19 @@ class VolumeListing:
 
     def next_generation(self, slot: str) -> int:
         """Return a generation above all that the slot's volumes and records have."""
-        labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
-        return 1 + max((e.generation for e in labelled if e.slot == slot), default=0)
+        return 1 + max((e.generation for e in self._labelled if e.slot == slot), default=0)
 
     def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
         """Return a volume with an unused name; ``data`` names one to adopt."""
         deployment, generation = names.deployment_of(slot), self.next_generation(slot)
-        while podman_name(deployment, _name(slot, path, generation)) in self.podman:
+        while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
             generation += 1
-        name = _name(slot, path, generation)
+        name = _image_volume_name(slot, path, generation)
         return ImageVolume(
             slot=slot,
             path=path,
             name=name,
-            data=data or podman_name(deployment, name),
+            data=data or volume_name(deployment, name),
             generation=generation,
             revision=revision,
         )
@@ -229,14 +222,14 @@ def belongs_to(volume: str, slot: str) -> bool:
     return volume.rpartition("-")[0].endswith(f"-{_hash(slot)}")
 
 
-def _name(slot: str, path: str, generation: int) -> str:
+def _image_volume_name(slot: str, path: str, generation: int) -> str:
     """Return ``db-1-data-3fa2c1d0-1``; the hash sets it apart from users' names."""
-    replica = _words(names.replica_of(slot))[:REPLICA_MAX]
-    folder = _words(path.rpartition("/")[2])[:FOLDER_MAX]
-    return _words(f"{replica}-{folder}-{_hash(slot)}-{generation}")
+    replica = _slug(names.replica_of(slot))[:REPLICA_MAX]
+    folder = _slug(path.rpartition("/")[2])[:FOLDER_MAX]
+    return _slug(f"{replica}-{folder}-{_hash(slot)}-{generation}")
 
 
-def _words(text: str) -> str:
+def _slug(text: str) -> str:
     return "-".join(re.findall(r"[a-z0-9]+", text.lower()))
 
 

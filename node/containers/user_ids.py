@@ -14,7 +14,7 @@ from edge.model import MIB
 
 UID, GID = 2, 3  # fields of passwd(5); the gid of group(5) is its third as well
 FIELDS_MIN = 4  # what passwd(5) and group(5) lines have at least
-FILE_MAX = 1 * MIB  # bytes of /etc/passwd or /etc/group; directories are not there
+FILE_MAX = 1 * MIB  # bytes of /etc/passwd or /etc/group; large user directories use NSS instead
 ID_MAX = 2**32 - 2  # the kernel's largest; one more means "unchanged" to chown(2)
 
 
@@ -65,8 +65,7 @@ def _find(text: str, word: str) -> list[str] | None:
     valid = [line for line in lines if len(line) >= FIELDS_MIN and line[UID].isdecimal()]
     named = [line for line in valid if line[0] == word]
     numbered = [line for line in valid if line[UID] == word]
-    matches = named or numbered
-    return matches[0] if matches else None
+    return next(iter(named or numbered), None)
 
 
 def _number(word: str, entry: list[str] | None, field: int, user: str) -> int:

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
+from edge.files import read_small
 from edge.model import MIB
 from node.containers import mountinfo, secret_mounts
 from node.containers.user_ids import ROOT, UserIds
@@ -64,14 +65,14 @@ class Vault:
         """
         try:
             self.root.mkdir(parents=True, exist_ok=True)
-            if not self._is_memory() or (_has_swap() and not self._is_unswappable()):
+            if not self._is_memory() or self._may_swap():
                 _mount(self.root)
             self.root.chmod(FOLDER_MODE)
         except OSError as error:
             problem = f"cannot prepare {self.root} for secrets: {error.strerror}"
             raise ConfigError(problem) from error
         self._check()
-        if _has_swap() and not self._is_unswappable():
+        if self._may_swap():
             return (
                 f"secrets in {self.root} may be swapped to disk: turn swap off, or "
                 "mount a tmpfs there with the option noswap (Linux 6.4)"
@@ -130,9 +131,8 @@ class Vault:
     def wipe(self, container: str) -> None:
         """Remove a container's secrets, if it has any."""
         try:
-            shutil.rmtree(self.root / container)
-        except FileNotFoundError:
-            return
+            with suppress(FileNotFoundError):
+                shutil.rmtree(self.root / container)
         except OSError as error:
             raise self._failure("wipe", error) from error
 
@@ -164,19 +164,18 @@ class Vault:
             problem = f"cannot provide secrets to {container}: the device's secrets "
             raise RuntimeFailure(problem + f"would exceed {CAPACITY_BYTES} bytes")
 
-    def _mount(self) -> mountinfo.Mount | None:
+    def _find_mount(self) -> mountinfo.Mount | None:
         text = Path("/proc/self/mountinfo").read_text(encoding="utf-8")
         return mountinfo.find_mount(text, str(self.root.resolve()))
 
     def _is_memory(self) -> bool:
-        mount = self._mount()
+        mount = self._find_mount()
         return mount is not None and mount.kind in MEMORY_FILESYSTEMS
 
-    def _is_unswappable(self) -> bool:
-        mount = self._mount()
-        if mount is None:
-            return False
-        return mount.kind == "ramfs" or "noswap" in mount.options
+    def _may_swap(self) -> bool:
+        mount = self._find_mount()
+        is_pinned = mount is not None and (mount.kind == "ramfs" or "noswap" in mount.options)
+        return _has_swap() and not is_pinned
 
     def _check(self) -> None:
         if not self._is_memory():
@@ -184,8 +183,7 @@ class Vault:
             raise ConfigError(problem + "mount a tmpfs there, or choose a folder on one")
 
     def _failure(self, verb: str, error: OSError) -> RuntimeFailure:
-        problem = f"cannot {verb} secrets in {self.root}: {error.strerror}"
-        return RuntimeFailure(problem)
+        return RuntimeFailure(f"cannot {verb} secrets in {self.root}: {error.strerror}")
 
 
 def create_placeholder(path: Path) -> None:
@@ -195,8 +193,7 @@ def create_placeholder(path: Path) -> None:
         if not path.exists():
             path.touch(FILE_MODE)
     except OSError as error:
-        problem = f"cannot prepare the secret file {path}: {error.strerror}"
-        raise RuntimeFailure(problem) from error
+        raise RuntimeFailure(f"cannot prepare the secret file {path}: {error.strerror}") from error
 
 
 def _digest_in(folder: Path) -> str:
@@ -243,10 +240,7 @@ def _rewrite(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
 
 def _has_swap() -> bool:
     """Return whether this device swaps to anything but compressed memory."""
-    try:
-        lines = Path("/proc/swaps").read_text(encoding="utf-8").splitlines()[1:]
-    except OSError:
-        return False
+    lines = read_small("/proc/swaps").splitlines()[1:]
     return any(line and "/zram" not in line.split()[0] for line in lines)
 
 

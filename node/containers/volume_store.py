@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
-from node.containers.podman_api import HELPER_SUFFIX, NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanCall
 from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing
 
 EMPTY_IMAGE = "localhost/tutti-empty:1"
-"""An image without a file, for containers that only mount a volume."""
+"""An image with no files, for containers that only mount a volume."""
 
 
 class VolumeStore:
@@ -55,7 +55,7 @@ class VolumeStore:
         raised = replace(volume, generation=inventory.next_generation(volume.slot))
         self._create(raised.record, raised)
         for record in inventory.records(volume):
-            self._delete(f"/volumes/{record}")
+            self._api.delete(f"/volumes/{record}")
 
     def remove(self, deployment: str, name: str) -> None:
         """Remove a volume by the name users see; Podman refuses one that is mounted."""
@@ -63,7 +63,7 @@ class VolumeStore:
         volume = inventory.find(deployment, name)
         request = PodmanCall("DELETE", f"/volumes/{inventory.data_name(deployment, name)}")
         if volume and volume.is_adopted:
-            self._delete(f"/containers/{_pin_name(volume)}")
+            self._api.delete(f"/containers/{_pin_name(volume)}")
         try:
             self._api.call(request)
         except RuntimeFailure:
@@ -71,12 +71,11 @@ class VolumeStore:
                 self._pin(volume)
             raise
         for record in inventory.records(volume) if volume else ():
-            self._delete(f"/volumes/{record}")
+            self._api.delete(f"/volumes/{record}")
 
     def import_empty_image(self) -> None:
         """Make sure that `EMPTY_IMAGE` is in Podman's store."""
-        exists = PodmanCall("GET", f"/images/{EMPTY_IMAGE}/exists")
-        if self._api.call(exists, missing_is_fine=True).status == NOT_FOUND:
+        if not self._api.exists(f"/images/{EMPTY_IMAGE}"):
             query, archive = {"reference": EMPTY_IMAGE}, container_spec.END_OF_ARCHIVE
             self._api.call(PodmanCall("POST", "/images/import", query, archive))
 
@@ -101,9 +100,6 @@ class VolumeStore:
         # Podman 4.3 reads "Label"; later versions prefer "Labels".
         body = {"Name": name, "Label": volume.labels, "Labels": volume.labels}
         self._api.call(PodmanCall("POST", "/volumes/create", body=body))
-
-    def _delete(self, path: str) -> None:
-        self._api.call(PodmanCall("DELETE", path), missing_is_fine=True)
 
 
 def has_no_files(folder: str) -> bool:

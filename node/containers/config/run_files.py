@@ -13,6 +13,7 @@ from pathlib import Path
 
 from edge import files
 from edge.errors import StoreError
+from edge.units import MIB
 from node.containers.config.run_mounts import (
     MAX_OUTPUT_BYTES,
     host_paths,
@@ -21,7 +22,7 @@ from node.containers.config.run_mounts import (
 )
 from node.containers.replica import Replica
 
-RESPONSE_FILE, RESPONSE_MAX = "answer", 16 * 1024 * 1024
+RESPONSE_FILE, RESPONSE_MAX = "answer", 16 * MIB
 MIN_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644

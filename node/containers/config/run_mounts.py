@@ -4,11 +4,12 @@ Each step of a run has one folder, which it writes and later steps read. The fol
 survive power cuts and daemon restarts.
 """
 
+from edge.units import MIB
 from node.containers.replica import Replica
 
 OUTPUT_PATH, INPUT_PATH = "/run/edge/out", "/run/edge/in"
 """Paths in the container; inputs have one subfolder per earlier step."""
-MAX_OUTPUT_BYTES = 64 * 1024 * 1024
+MAX_OUTPUT_BYTES = 64 * MIB
 """The most that a step may pass on; larger data belongs in a volume."""
 
 

@@ -14,9 +14,10 @@ from typing import Any
 
 from msgspec import Struct
 
+from edge import files
 from netmesh import addresses, netlink
 from netmesh.addresses import NetworkState
-from node.containers.podman_api import NOT_FOUND, PodmanApi, PodmanCall
+from node.containers.podman_api import PodmanApi, PodmanCall
 
 NETWORK_NAME = "tutti"
 NETWORK = {"name": NETWORK_NAME, "driver": "bridge", "ipv6_enabled": True, "dns_enabled": False}
@@ -46,10 +47,7 @@ class Ipv6Network(Struct, kw_only=True):
         machine = netlink.read_network_state()
         if not is_ipv6_only(machine) or forwarding_drops_addresses(machine, IPV6_SYSCTLS):
             return spec
-        reply = self.api.call(
-            PodmanCall("GET", f"/networks/{NETWORK_NAME}/exists"), missing_is_fine=True
-        )
-        if reply.status == NOT_FOUND:
+        if not self.api.exists(f"/networks/{NETWORK_NAME}"):
             self.api.call(PodmanCall("POST", "/networks/create", body=NETWORK))
         return {**spec, "Networks": {NETWORK_NAME: {}}}
 
@@ -61,11 +59,7 @@ class Ipv6Network(Struct, kw_only=True):
         """
         if "netavark" not in problem or self.is_unsupported:
             return False
-        request = PodmanCall("GET", f"/containers/{container}/json")
-        answer = self.api.call(request, missing_is_fine=True)
-        if answer.status == NOT_FOUND:
-            return False
-        settings = answer.json().get("NetworkSettings") or {}
+        settings = self.api.inspect(container).get("NetworkSettings") or {}
         self.is_unsupported = NETWORK_NAME in (settings.get("Networks") or {})
         return self.is_unsupported
 
@@ -81,7 +75,5 @@ def forwarding_drops_addresses(machine: NetworkState, sysctls: Path) -> bool:
 
 
 def _read(path: Path) -> str:
-    try:
-        return path.read_text().strip()
-    except OSError:  # the interface is gone, or there is no IPv6
-        return ""
+    """Return a sysctl's value; "" if the interface is gone, or there is no IPv6."""
+    return files.read_small(str(path)).strip()

@@ -48,7 +48,7 @@ def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any
     if workload.network != "bridge":
         return network
     if attachment is None:
-        network["portmappings"] = [_port(port) for port in container_ports(workload)]
+        network["portmappings"] = [_port_mapping(port) for port in container_ports(workload)]
         if workload.hosts:
             hosts = sorted(workload.hosts.items())
             network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
@@ -58,15 +58,9 @@ def render(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any
         ADDRESS_LABEL: address,
         PORTS_LABEL: veth.encode_ports(container_ports(workload)),
     }
-    return (
-        network
-        | fields
-        | {
-            "netns": {"nsmode": "none"},  # the hook gives it one
-            "annotations": {ADDRESS_LABEL: address},
-            "use_image_resolve_conf": True,
-        }
-    )
+    fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface
+    fields["annotations"] = {ADDRESS_LABEL: address}
+    return network | fields | {"use_image_resolve_conf": True}
 
 
 def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str, Any]:
@@ -74,11 +68,11 @@ def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str
     return {
         "labels": {NAME_LABEL: attachment.endpoint.host_name},
         "use_image_hosts": True,
-        "mounts": [_file(attachment, name) for name in files],
+        "mounts": [_etc_file_mount(attachment, name) for name in files],
     }
 
 
-def _file(attachment: VethAttachment, name: str) -> dict[str, Any]:
+def _etc_file_mount(attachment: VethAttachment, name: str) -> dict[str, Any]:
     """Return the mount of a file in /etc, which is updated while the container runs."""
     return {
         "Type": "bind",
@@ -88,7 +82,7 @@ def _file(attachment: VethAttachment, name: str) -> dict[str, Any]:
     }
 
 
-def _port(port: Port) -> dict[str, Any]:
+def _port_mapping(port: Port) -> dict[str, Any]:
     return {
         "host_ip": port.address,
         "host_port": port.host,

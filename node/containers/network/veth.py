@@ -65,22 +65,7 @@ class AddressAllocator(Struct):
 
     def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
         """Allocate a new container's address; raise `ConfigError` if none is left."""
-        if replica.workload.network == "host":
-            return self._register(replica, name, host_name, "")
-        used = {host_number(e.address) for e in self.taken.values() if e.name != name}
-        count = LAST_HOST - FIRST_HOST + 1
-        later = range(max(self._last + 1, FIRST_HOST), LAST_HOST + 1)
-        free = (each for each in (*later, *range(FIRST_HOST, LAST_HOST + 1)) if each not in used)
-        number = next(free, 0)
-        if not number:
-            problem = f"cannot give {replica.slot} an address: all {count} container"
-            raise ConfigError(f"{problem} addresses of this device are in use")
-        self._last = number
-        return self._register(replica, name, host_name, f"{SUBNET}{number}")
-
-    def _register(
-        self, replica: Replica, name: str, host_name: str, address: str
-    ) -> ContainerEndpoint:
+        address = "" if replica.workload.network == "host" else self._next_address(replica, name)
         # It may replace a container of the same name, whose removal must not free it.
         self._seen -= {name}
         self.taken[name] = endpoint = ContainerEndpoint(
@@ -93,6 +78,17 @@ class AddressAllocator(Struct):
             ports=container_ports(replica.workload),
         )
         return endpoint
+
+    def _next_address(self, replica: Replica, name: str) -> str:
+        used = {host_number(e.address) for e in self.taken.values() if e.name != name}
+        hosts = range(FIRST_HOST, LAST_HOST + 1)
+        later = range(max(self._last + 1, FIRST_HOST), LAST_HOST + 1)
+        number = next((each for each in (*later, *hosts) if each not in used), 0)
+        if not number:
+            problem = f"cannot give {replica.slot} an address: all {len(hosts)} container"
+            raise ConfigError(f"{problem} addresses of this device are in use")
+        self._last = number
+        return f"{SUBNET}{number}"
 
 
 def host_number(address: str) -> int:

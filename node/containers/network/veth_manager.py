@@ -55,7 +55,7 @@ class VethManager:
         folder = self.folder / name
         try:
             folder.mkdir(mode=0o755, parents=True, exist_ok=True)
-            for file_name in network_spec.ETC_FILES:  # Podman mounts no file that is not there
+            for file_name in network_spec.ETC_FILES:  # Podman mounts only existing files
                 (folder / file_name).touch()
                 (folder / file_name).chmod(0o644)  # for every user in the container
         except OSError as error:
@@ -83,7 +83,7 @@ def interface_exists(endpoint: ContainerEndpoint) -> bool:
 
 
 def _remove(folder: Path) -> None:
-    """Remove the files of a container, and nothing that is not ours."""
+    """Remove a container's network files and, if nothing else is in it, their folder."""
     with suppress(OSError):
         for name in network_spec.ETC_FILES:
             (folder / name).unlink(missing_ok=True)
