@@ -20,17 +20,16 @@ def mark_paused(
     replicas: Iterable[Replica], wall: float, running: AbstractSet[Slot], *, has_clock: bool
 ) -> tuple[Replica, ...]:
     """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
-    return tuple(
-        each
-        if each.workload.hours is None
-        else replace(
-            each,
-            pause_reason=_pause_reason(each.workload.hours, wall)
-            if has_clock
-            else ("" if each.slot in running else "waiting for clock sync"),
-        )
-        for each in replicas
-    )
+
+    def mark(replica: Replica) -> Replica:
+        if replica.workload.hours is None:
+            return replica
+        if has_clock:
+            return replace(replica, pause_reason=_pause_reason(replica.workload.hours, wall))
+        reason = "" if replica.slot in running else "waiting for clock sync"
+        return replace(replica, pause_reason=reason)
+
+    return tuple(map(mark, replicas))
 
 
 def next_change_at(replicas: Iterable[Replica], wall: float) -> float | None:

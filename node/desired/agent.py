@@ -1,8 +1,8 @@
 """The agent: holds the device's desired state and keeps it on disk.
 
-It has no event loop and does not call Podman. `receive` takes a message from the hub,
-`replicas` returns what should run, and `build_report` creates the status report. Every
-change is written to disk before the device acts on it.
+It has no event loop and does not call Podman. `receive` takes a message from the hub, and
+`replicas` returns what should run. Every change is written to disk before the device acts on it.
+`node.desired.receiver` stores the documents, and `node.desired.report` builds the status report.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -12,16 +12,15 @@ from typing import Unpack
 
 from msgspec.structs import replace
 
-from edge import __version__, documents, secret_files
-from edge.documents import Report, schemas
+from edge import documents
 from edge.errors import EdgeError, StoreError
 from edge.events.details import DeviceEventFields
-from edge.model import Facts, Held, Neighbour, ReplicaPlace, ReplicaStatus
+from edge.model import Facts, ReplicaPlace
 from edge.names import Slot
 from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.desired import assigned, desired_replicas, inventory
+from node.desired import assigned, desired_replicas
 from node.desired.decide import DesiredState, DesiredStateInput, SiteDecision, decide
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
@@ -124,23 +123,22 @@ class Agent:
         ledger, me = self.ledger, self.device.identity.device
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return
-        fallbacks = self._rollback_policy()
+        policy = self._rollback_policy()
         inputs = DesiredStateInput(
             places=self.assigned,
             unreadable=self._unreadable(),
             assignment=ledger.assignment,
-            rollback_policy=fallbacks,
+            rollback_policy=policy,
             site=self.site_decision,
         )
         decision = decide(inputs)
         self._record_decision(decision)
         try:
-            self.rollouts.start_baking(decision.places, self.assigned, fallbacks)
+            self.rollouts.start_baking(decision.places, self.assigned, policy)
             self.device.store.write_assigned(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            trials = self.rollouts.bake
-            self._set_assigned(only_rollbacks(decision.places, self.assigned, trials))
+            self._set_assigned(only_rollbacks(decision.places, self.assigned, self.rollouts.bake))
             return
         self.deferred = decision.deferred
         self._set_assigned(decision.places)
@@ -154,14 +152,12 @@ class Agent:
             self.intake.count_refusal(refused)
             self.emit_event("refused", "assignment", refused.problem)
         self._offered = decision.offered
-        self.disruptive_updates, self._awaiting_permit = (
-            decision.disruptive_updates,
-            decision.awaiting_permit,
-        )
+        self.disruptive_updates = decision.disruptive_updates
+        self._awaiting_permit = decision.awaiting_permit
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
-            settled = self.site_decision.ownership.without(decision.given_up)
-            self.site_decision = replace(self.site_decision, ownership=settled)
+            ownership = self.site_decision.ownership.without(decision.given_up)
+            self.site_decision = replace(self.site_decision, ownership=ownership)
 
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
         """Return each slot's rollback revision and its old (blue) replica, if any."""
@@ -217,13 +213,12 @@ class Agent:
 
     def _rollback_policy(self) -> RollbackPolicy:
         """Combine the signed limits, the failover state and the bake time results."""
-        settled, gates = self.site_decision.ownership, self.rollouts.gates()
-        status = replace(self.device_status(), ownership=settled, rollout_gates=gates)
+        ownership, gates = self.site_decision.ownership, self.rollouts.gates()
+        status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
         limits = SignedLimits(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
-        trials, controls = self.rollouts.bake, self.ledger.controls
-        return RollbackPolicy(bake=trials, controls=controls, limits=limits)
+        return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
 
     def revision_of(self, slot: str) -> int:
         """Return the revision assigned to a slot on this device, or 0."""
@@ -234,21 +229,15 @@ class Agent:
         """Return the replicas that this device should run now."""
         if self._desired is None:
             self._desired = self._replicas(self.assigned.values())
-        replicas = desired_replicas.with_job_progress(
-            self._desired, self.site_decision.ended, self.site_decision.notes
-        )
-        return desired_replicas.apply_holds(
-            replicas, self.site_decision.waits, self.site_decision.lapsed
-        )
+        site = self.site_decision
+        replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
+        return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that run next to a newer revision."""
-        replicas = desired_replicas.mark_blue(
-            self._replicas(self._rollback_policy().allowed_blue_slots(self.assigned))
-        )
-        return desired_replicas.apply_holds(
-            replicas, self.site_decision.waits, self.site_decision.lapsed
-        )
+        site, places = self.site_decision, self._rollback_policy().allowed_blue_slots(self.assigned)
+        replicas = desired_replicas.mark_blue(self._replicas(places))
+        return desired_replicas.apply_holds(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
         """Return the replica assigned to a slot, even if it may not start yet."""
@@ -334,12 +323,11 @@ class Agent:
 
     def frozen_slots(self) -> frozenset[str]:
         """Return the slots whose revision is lost; their containers are left alone."""
-        lost = {
+        return frozenset(
             slot
             for slot, place in self.assigned.items()
             if (place.deployment, place.version) not in self.revisions
-        }
-        return frozenset(lost)
+        )
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
         """Return the slots of deployments whose newest document is damaged.
@@ -355,50 +343,6 @@ class Agent:
             if place.deployment not in ledger.deployments
             and f"deployment/{place.deployment}" in missing
         }
-
-    def open_secrets(self, replica: Replica) -> dict[str, bytes]:
-        """Decrypt a replica's secrets, keyed by short name.
-
-        Raises `TrustError` if a secret's content does not match its header.
-        """
-        deployment = replica.deployment
-        return {
-            short: self.device.open_secret(f"{deployment}/{short}")
-            for short in sorted(replica.workload.secrets)
-        }
-
-    def build_report(
-        self,
-        *,
-        counter: tuple[int, int],
-        instance: str,
-        address: str,
-        replicas: Iterable[ReplicaStatus],
-        neighbours: Iterable[Neighbour] = (),
-    ) -> Report:
-        """Build this device's status report; ``counter`` is (boot, seq)."""
-        boot, seq = counter
-        return Report(
-            fleet=self.ledger.fleet,
-            node=self.device.name,
-            device=self.device.identity.device,
-            boot=boot,
-            seq=seq,
-            instance=instance,
-            address=address,
-            facts=self.facts,
-            replicas=tuple(replicas),
-            held=self.stored_documents(),
-            schemas=schemas.encode_capabilities(
-                schemas.newest_schema(), __version__, (secret_files.SECRET_FILES_FEATURE,)
-            ),
-            neighbours=tuple(neighbours),
-            failures=self.rollouts.failures(),
-        )
-
-    def stored_documents(self) -> tuple[Held, ...]:
-        """Return the newest version of every stream that is stored on this device."""
-        return inventory.stored_documents(self.ledger, self.device.store.missing)
 
     def _load_revisions(self) -> None:
         """Load the newest revisions, the running ones and the rollback targets."""

@@ -57,7 +57,7 @@ def apply_assignment(
     retained = {
         slot: place
         for slot, place in valid.items()
-        if slot not in offered and not _has_cause(place, rules)
+        if slot not in offered and not _may_remove(place, rules)
     }
     slots = {*retained, *offered, *status.ownership.ours} - status.ownership.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
@@ -67,9 +67,9 @@ def apply_assignment(
         if not _has_lost_service(place, present, rules)
     }
     refused = tuple(
-        _takes_away(place)
+        _refuse_removal(place)
         for slot, place in retained.items()
-        if slot not in status.ownership.slots and not _is_extra(place, rules)
+        if slot not in status.ownership.slots and not _is_autoscaled(place, rules)
     )
     return ValidatedAssignment(
         places={**retained, **accepted.places},
@@ -86,10 +86,10 @@ def apply_failover(
     Takeovers are checked against the signed limits too. A slot that was here and that
     the assignment removed for a valid cause is not added back.
     """
-    settled = rules.device.ownership
-    places = {slot: each for slot, each in validated.places.items() if slot not in settled.others}
+    ownership = rules.device.ownership
+    places = {slot: each for slot, each in validated.places.items() if slot not in ownership.others}
     refused = list(validated.refused)
-    for slot, term in sorted(settled.ours.items()):
+    for slot, term in sorted(ownership.ours.items()):
         if slot in places:
             places[slot] = msgspec.structs.replace(places[slot], term=term)
         elif slot not in before:
@@ -99,8 +99,8 @@ def apply_failover(
                 places[slot] = place
             else:
                 refused.append(problem)
-    later = {slot: each for slot, each in validated.deferred.items() if slot in places}
-    return ValidatedAssignment(places=places, refused=tuple(refused), deferred=later)
+    deferred = {slot: each for slot, each in validated.deferred.items() if slot in places}
+    return ValidatedAssignment(places=places, refused=tuple(refused), deferred=deferred)
 
 
 def takeover_candidates(slots: Mapping[str, int], rules: SignedLimits) -> tuple[ReplicaPlace, ...]:
@@ -162,16 +162,16 @@ def _check_offer(
 
 
 def _still_valid(current: AssignedSlots, rules: SignedLimits) -> dict[str, ReplicaPlace]:
-    """Return the current slots that no signed document has ended."""
+    """Return the current slots that no tombstone or change of limits has ended."""
     return {
         slot: place
         for slot, place in sorted(current.items())
         if place.deployment in rules.deployments  # no tombstone
-        and _is_within(place, rules)
+        and _is_within_limits(place, rules)
     }
 
 
-def _is_within(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _is_within_limits(place: ReplicaPlace, rules: SignedLimits) -> bool:
     """Return whether a running replica is still within its signed limits.
 
     An older revision stays until the hub assigns the newer one, but only within its own
@@ -180,13 +180,13 @@ def _is_within(place: ReplicaPlace, rules: SignedLimits) -> bool:
     return rules.deployment_for(place) is None or limits.check_limits(place, rules) is None
 
 
-def _has_cause(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _may_remove(place: ReplicaPlace, rules: SignedLimits) -> bool:
     """Return whether the hub may move this replica away."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
     is_drained = rules.device.scheduling == "drained"
-    is_spare = place.slot not in rules.device.planned and _is_extra(place, rules)
-    return is_old or is_drained or is_spare or _is_dropped_by_rollback(place, newest, rules)
+    is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
+    return is_old or is_drained or is_surplus or _is_dropped_by_rollback(place, newest, rules)
 
 
 def _has_lost_service(
@@ -201,7 +201,7 @@ def _has_lost_service(
     return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
-def _is_extra(place: ReplicaPlace, rules: SignedLimits) -> bool:
+def _is_autoscaled(place: ReplicaPlace, rules: SignedLimits) -> bool:
     signed = rules.deployment_for(place)
     workload = limits.workload_of(place, signed) if signed else None
     return workload is not None and slot_kinds.is_autoscaled_slot(workload, place.slot)
@@ -222,9 +222,9 @@ def _is_dropped_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Sign
     return limits.check_eligibility(back, signed, rules.device) is not None
 
 
-def _takes_away(place: ReplicaPlace) -> Refused:
-    sentence = f"cannot remove {place.slot}: no signed change allows the hub to do so"
-    return Refused(reason="takes-away", problem=sentence, kind="assignment")
+def _refuse_removal(place: ReplicaPlace) -> Refused:
+    problem = f"cannot remove {place.slot}: no signed change allows the hub to do so"
+    return Refused(reason="takes-away", problem=problem, kind="assignment")
 
 
 def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceStatus:

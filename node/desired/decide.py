@@ -94,14 +94,14 @@ def decide(inputs: DesiredStateInput) -> DesiredState:
 
 def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     """Return whether the change stops a replica under the site's disruption budget."""
-    trials, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
+    bake, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
     current = inputs.places.get(place.slot)
     change = RevisionChange(
         place=place,
         current=current,
         newest=limits.deployments.get(place.deployment),
-        has_failed=current is not None and trials.has_failed(current.slot, current.version),
+        has_failed=current is not None and bake.has_failed(current.slot, current.version),
         starts_first=desired_replicas.starts_first(place, limits.revisions),
-        is_running_as_blue=place in blue_slots(inputs.places, trials.state),
+        is_running_as_blue=place in blue_slots(inputs.places, bake.state),
     )
     return needs_permit(change)

@@ -39,22 +39,27 @@ def build_replicas(
     for place in sorted(places, key=lambda each: each.slot):
         deployment = revisions.get((place.deployment, place.version))
         workload = workload_of(place, deployment) if deployment else None
-        if deployment is not None and workload is not None:
-            replica = _replica(place, workload, secret_versions)
-            fills_volume = workload.run is not None and (
-                workload.name in volumes.seeding_jobs(deployment.workloads)
-            )
-            result.append(
-                replace(
-                    replica,
-                    fills_volume=fills_volume,
-                    ended=0 if fills_volume else replica.ended,
-                    starts_first=starts_first(place, revisions),
-                    has_baked=baked.get(place.slot) == place.version,
-                    issued_at=deployment.issued_at,
-                    inputs=_steps_before(workload, deployment),
-                )
-            )
+        if deployment is None or workload is None:
+            continue
+        names = secret_names(place.deployment, workload)
+        missing = [name for name in names if name not in secret_versions]
+        seeding = volumes.seeding_jobs(deployment.workloads) if workload.run else ()
+        replica = Replica(
+            slot=Slot(place.slot),
+            deployment=DeploymentName(place.deployment),
+            version=place.version,
+            workload=workload,
+            term=place.term,
+            secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
+            waits_for=f"waiting for secret {', '.join(missing)}" if missing else "",
+            fills_volume=workload.name in seeding,
+            ended=0 if workload.name in seeding else place.ended,
+            starts_first=starts_first(place, revisions),
+            has_baked=baked.get(place.slot) == place.version,
+            issued_at=deployment.issued_at,
+            inputs=_steps_before(workload, deployment),
+        )
+        result.append(replica)
     return tuple(result)
 
 
@@ -70,10 +75,10 @@ def substitute_labels(replicas: Iterable[Replica], status: DeviceStatus) -> tupl
     """Replace label placeholders in the replicas with this device's values."""
     own = {substitution.SITE_LABEL: status.site, substitution.NODE_LABEL: status.name}
     labels = {**dict(status.labels), **own}
-    return tuple(_configured(each, labels) if each.workload.values else each for each in replicas)
+    return tuple(_with_labels(each, labels) if each.workload.values else each for each in replicas)
 
 
-def _configured(replica: Replica, labels: Mapping[str, str]) -> Replica:
+def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     """Substitute labels in one replica; if one is missing, make it wait.
 
     Placement required these labels, so their document must have been damaged since.
@@ -141,24 +146,6 @@ def starts_first(place: ReplicaPlace, revisions: Revisions) -> bool:
     if deployment is None or deployment.rollout is None or workload is None:
         return False
     return not order.clash(workload, deployment.rollout)
-
-
-def _replica(
-    place: ReplicaPlace, workload: Workload, secret_versions: Mapping[str, int]
-) -> Replica:
-    names = secret_names(place.deployment, workload)
-    missing = [name for name in names if name not in secret_versions]
-    waits_for = f"waiting for secret {', '.join(missing)}" if missing else ""
-    return Replica(
-        slot=Slot(place.slot),
-        deployment=DeploymentName(place.deployment),
-        version=place.version,
-        workload=workload,
-        term=place.term,
-        ended=place.ended,
-        secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
-        waits_for=waits_for,
-    )
 
 
 def _digest(versions: Mapping[str, int]) -> str:

@@ -6,6 +6,7 @@ this file is lost.
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -29,11 +30,9 @@ class ImageIdCache:
         """Load the cache; a damaged file counts as empty."""
         self._path = folder / FILE
         self._ids: dict[str, str] = {}
-        try:
+        with suppress(StoreError, msgspec.MsgspecError, UnicodeError):
             content = checksum.read(self._path, at_most=FILE_MAX)
             self._ids = msgspec.json.decode(content or b"{}", type=dict[Digest, Digest])
-        except (StoreError, msgspec.MsgspecError, UnicodeError):
-            return
 
     def add(self, manifest: str, image_id: str) -> None:
         """Cache a manifest's image ID; raise `StoreError` if it cannot be saved.
@@ -50,17 +49,10 @@ class ImageIdCache:
 
     def apply_to(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:
         """Return the replicas with the cached image IDs filled in."""
-        if not self._ids:
-            return tuple(replicas)
-        return tuple(
-            replace(
-                each,
-                workload=msgspec.structs.replace(
-                    each.workload,
-                    image=platforms.with_image_ids(each.workload.image, self._ids),
-                    disk=each.workload.disk
-                    and platforms.with_image_ids(each.workload.disk, self._ids),
-                ),
-            )
-            for each in replicas
-        )
+        return tuple(map(self._with_ids, replicas) if self._ids else replicas)
+
+    def _with_ids(self, replica: Replica) -> Replica:
+        workload = replica.workload
+        image = platforms.with_image_ids(workload.image, self._ids)
+        disk = workload.disk and platforms.with_image_ids(workload.disk, self._ids)
+        return replace(replica, workload=replace(workload, image=image, disk=disk))

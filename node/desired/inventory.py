@@ -64,5 +64,4 @@ def has_member_documents(member: SiteMember, ledger: Ledger) -> bool:
 def _is_known(name: str, version: int, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     """Return whether a deployment, or its later tombstone, is stored."""
     head = ledger.head(f"deployment/{name}")
-    is_stored = head is not None and f"deployment/{name}" not in missing
-    return is_stored and head is not None and head.counter >= (version,)
+    return head is not None and f"deployment/{name}" not in missing and head.counter >= (version,)

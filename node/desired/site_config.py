@@ -34,8 +34,7 @@ class MovableSlot(Struct, frozen=True, kw_only=True):
     @property
     def placement_request(self) -> Ask:
         """Return the placement request for the slot and its co-located workloads."""
-        own, others = self.workload, self.co_located
-        return Ask(deployment=self.deployment, workload=own, beside=others)
+        return Ask(deployment=self.deployment, workload=self.workload, beside=self.co_located)
 
 
 def verified_members(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
@@ -76,7 +75,7 @@ def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlo
             continue
         deployment = ledger.deployments.get(deployment_of(slot))
         for workload in deployment.workloads if deployment else ():
-            if deployment and _moves(workload, slot):
+            if deployment and _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
                 result[Slot(slot)] = MovableSlot(
                     slot=Slot(slot),
@@ -89,18 +88,6 @@ def movable_slots(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableSlo
     return result
 
 
-def planned_owners(plan: Plan | None) -> Mapping[Slot, tuple[str, int]]:
-    """Return each slot's owner and term in the hub's site plan."""
-    slots = plan.slots if plan else ()
-    return {Slot(each.slot): (each.device, each.term) for each in slots}
-
-
-def planned_revisions(plan: Plan | None) -> Mapping[Slot, int]:
-    """Return each slot's revision in the hub's site plan."""
-    slots = plan.slots if plan else ()
-    return {Slot(each.slot): each.version for each in slots}
-
-
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
     """Return the services a job follows; none if one of them runs on every device."""
     services = volumes.followed_services(deployment.workloads, job)
@@ -109,7 +96,7 @@ def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
     return tuple(service.name for service in services)
 
 
-def _moves(workload: Workload, slot: str) -> bool:
+def _can_fail_over(workload: Workload, slot: str) -> bool:
     is_movable = workload.failover != "none" and not slot_kinds.is_per_device(workload)
     return is_movable and slot_kinds.has_slot(workload, slot)
 
@@ -172,8 +159,9 @@ class SiteConfig(Struct, kw_only=True):
         site = ledger.site_of(ledger.me)
         self.roster = build_roster(ledger, plan, site, self.port)
         self.nodes = node_views(ledger, plan)
-        self.planned = planned_owners(plan)
-        self.versions = planned_revisions(plan)
+        slots = plan.slots if plan else ()
+        self.planned = {Slot(each.slot): (each.device, each.term) for each in slots}
+        self.versions = {Slot(each.slot): each.version for each in slots}
         self.has_plan = plan is not None
         named = (each.device for each in plan.members) if plan else ()
         self.listed = frozenset(each for each in named if not ledger.is_revoked(each))
@@ -211,10 +199,8 @@ class SiteConfig(Struct, kw_only=True):
         for slot in slots:
             entry = self._known[slot]
             if entry is not None and entry.co_located:
-                yield from (
-                    each
-                    for each, _ in colocation.colocated_slots(entry.placement_request, entry.slot)
-                )
+                group = colocation.colocated_slots(entry.placement_request, entry.slot)
+                yield from (each for each, _ in group)
 
     def _load(self, slots: Iterable[str]) -> None:
         new = [slot for slot in slots if slot not in self._known]

@@ -36,8 +36,7 @@ class VerifiedBundle(Struct, frozen=True, kw_only=True):
     known: tuple[Known, ...] = ()
     refused: tuple[Refused, ...] = ()
     rollback_targets: tuple[Accepted, ...] = ()
-    """Older revisions needed for rollback; they are stored but not put in the ledger.
-    """
+    """Older revisions needed for rollback; they are stored but not put in the ledger."""
     evidence: tuple[Report, ...] = ()
     """Other devices' signed reports; never stored."""
 
@@ -59,26 +58,24 @@ class DocumentVerifier(Struct, kw_only=True):
         try:
             envelopes = envelope.unbundle(payload)
         except WireError as error:
-            return self._refuse(Refused(reason="malformed", problem=str(error)))
+            malformed = Refused(reason="malformed", problem=str(error))
+            self.count_refusal(malformed)
+            return VerifiedBundle(refused=(malformed,))
         transient = TRANSIENT_KINDS if REPORT_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
         for each in refused:
             self.count_refusal(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
-        verified = tuple(each.document for each in accepted)
+        known = [each for each in verdicts if isinstance(each, Known)]
         older = [each for each in accepted if self._is_rollback_target(each.document)]
         unstored = [each for each in accepted if isinstance(each.document, transient)]
         return VerifiedBundle(
             accepted=tuple(e for e in accepted if e not in (*older, *unstored)),
             rollback_targets=tuple(older),
-            known=tuple(
-                each
-                for each in verdicts
-                if isinstance(each, Known) and not isinstance(each.document, transient)
-            ),
+            known=tuple(each for each in known if not isinstance(each.document, transient)),
             refused=refused,
-            evidence=tuple(each for each in verified if isinstance(each, Report)),
+            evidence=tuple(e.document for e in accepted if isinstance(e.document, Report)),
         )
 
     def count_refusal(self, refused: Refused) -> None:
@@ -158,8 +155,7 @@ class DocumentVerifier(Struct, kw_only=True):
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
-        is_older = newest is not None and newest.version > document.version
-        return newest is not None and is_older and newest.fallback == document.version
+        return newest is not None and newest.version > document.version == newest.fallback
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
         """Return False for this device's own reports and new memberships."""
@@ -169,10 +165,6 @@ class DocumentVerifier(Struct, kw_only=True):
         if isinstance(document, Member) and document.device == self.ledger.me:
             return isinstance(verdict, Known)
         return isinstance(document, kinds.STORED_TYPES)
-
-    def _refuse(self, refused: Refused) -> VerifiedBundle:
-        self.count_refusal(refused)
-        return VerifiedBundle(refused=(refused,))
 
 
 def _scratch_ledger(ledger: Ledger) -> Ledger:
@@ -205,20 +197,17 @@ def _is_one_of(verdict: Verdict, kinds: tuple[type[Document], ...]) -> bool:
     return isinstance(verdict.document, kinds)
 
 
-def _noteworthy(verdicts: Iterable[Verdict]) -> tuple[Refused, ...]:
+def _noteworthy(verdicts: list[Verdict]) -> tuple[Refused, ...]:
     """Return the refusals worth reporting.
 
     The trust topic carries the whole recent chain for devices that are behind. Its
     older links are expected, and are not counted.
     """
-    results = tuple(verdicts)
-    has_newest = any(
-        not isinstance(each, Refused) and isinstance(each.document, documents.Trust)
-        for each in results
-    )
+    documents_seen = (each.document for each in verdicts if not isinstance(each, Refused))
+    has_newest = any(isinstance(each, documents.Trust) for each in documents_seen)
     return tuple(
         each
-        for each in results
+        for each in verdicts
         if isinstance(each, Refused)
         and not (has_newest and (each.kind, each.reason) == ("trust", "rolled-back"))
     )

@@ -17,15 +17,16 @@ from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
+from edge.units import HOUR, MIB
 from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.device import checksum
 
 FILE = "volume-users.json"
-FILE_MAX = 1024 * 1024
+FILE_MAX = MIB
 LIST_TIMEOUT = 5.0
 """Seconds that Podman may delay a report."""
-MAX_AGE = 3600.0
+MAX_AGE = HOUR
 """Seconds after which a volume that was removed by hand is noticed at the latest."""
 
 
@@ -36,7 +37,7 @@ def volume_statuses(
     slots: Iterable[str],
     containers: Collection[Container] = (),
 ) -> tuple[VolumeStatus, ...]:
-    """Return what to report; ``slots`` are the replicas assigned to this device."""
+    """Return the status of each stored volume; ``slots`` are this device's assigned slots."""
     users = {(each.deployment, each.volume): each.slot for each in before}
     assigned = sorted(slots)
     result = []
@@ -86,7 +87,7 @@ class VolumeInventory:
                 self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
 
     def invalidate(self) -> None:
-        """Have the next `read` ask Podman."""
+        """Make the next `read` query Podman."""
         self._listed = None
 
     async def read(

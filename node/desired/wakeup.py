@@ -26,10 +26,10 @@ class Wakeup(Struct):
         """Wake the reconciler to replan from its last observation, as after a probe."""
         self._event.set()
 
-    async def wait(self, timeout: float) -> None:
+    async def wait(self, seconds: float) -> None:
         """Wait to be woken; after that many seconds, request an observation."""
         try:
-            async with asyncio.timeout(max(0.0, timeout)):
+            async with asyncio.timeout(max(0.0, seconds)):
                 await self._event.wait()
         except TimeoutError:
             self.needs_observation = True

@@ -6,7 +6,7 @@ verifies every stored document again on later starts.
 
 import fcntl
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -64,11 +64,7 @@ class Device(Struct, frozen=True, kw_only=True):
     def secret_versions(self) -> dict[str, int]:
         """Return the version of each secret sealed for this device, by full name."""
         me = self.identity.device
-        return {
-            name: recipients[me]
-            for name, recipients in self.ledger.secrets.items()
-            if me in recipients
-        }
+        return {name: sealed[me] for name, sealed in self.ledger.secrets.items() if me in sealed}
 
     def open_secret(self, name: str) -> bytes:
         """Decrypt a secret, given its full name.
@@ -81,6 +77,10 @@ class Device(Struct, frozen=True, kw_only=True):
             problem = f"cannot open secret {name}: its file is not on this disk"
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
+
+    def open_secrets(self, deployment: str, names: Iterable[str]) -> dict[str, bytes]:
+        """Decrypt a deployment's secrets, keyed by short name; raises as `open_secret` does."""
+        return {name: self.open_secret(f"{deployment}/{name}") for name in sorted(names)}
 
     def registry_access(self, image: str, scopes: Collection[str] = ()) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.

@@ -13,6 +13,7 @@ from edge.registry import access
 from edge.registry.access import RegistryAccess
 from node.desired.agent import Agent
 from node.desired.decide import SiteDecision
+from node.desired.report import build_report
 from node.device import device as devices
 from node.device import identity, journal
 from node.device.device import Device
@@ -77,6 +78,14 @@ def assigned(who: Agent, *places: object, seq: int = 1) -> bytes:
     return a.signed(document)
 
 
+def report_of(agent):
+    return build_report(agent, counter=(1, 1), instance="i", address="", replicas=())
+
+
+def open_secrets(agent, replica):
+    return agent.device.open_secrets(replica.deployment, replica.workload.secrets)
+
+
 def test_a_deployment_and_an_assignment_make_a_replica(folder):
     """Both words together say what to run, and it is on disk."""
     who = agent(folder)
@@ -126,7 +135,7 @@ def test_the_report_lists_what_is_held(folder):
     """The hub learns which documents it need not send."""
     who = agent(folder)
     who.receive(envelope.bundle([a.signed(a.deployment())]))
-    report = who.build_report(counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
+    report = build_report(who, counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
     assert "deployment/web" in {each.stream for each in report.held}
     assert (report.boot, report.seq, report.address) == (1, 2, "10.0.0.1")
 
@@ -136,7 +145,7 @@ def test_a_lost_document_is_not_listed(folder):
     agent(folder).receive(envelope.bundle([a.signed(a.deployment())]))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"x")
     who = agent(folder)
-    assert "deployment/web" not in {each.stream for each in who.stored_documents()}
+    assert "deployment/web" not in {each.stream for each in report_of(who).held}
 
 
 def test_secrets_of_this_device_open(folder):
@@ -149,7 +158,7 @@ def test_secrets_of_this_device_open(folder):
     assert who.replicas()[0].waits_for == "waiting for secret sensor/token"
     who.receive(envelope.bundle([sealed_for(who)]))
     (replica,) = who.replicas()
-    assert who.open_secrets(replica) == {"token": b"hunter2"}
+    assert open_secrets(who, replica) == {"token": b"hunter2"}
 
 
 def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
@@ -162,7 +171,7 @@ def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
     who.receive(envelope.bundle([box, a.signed(made), place]))
     who.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
     assert not list((folder / "documents").glob("secret+*"))
-    assert not [each for each in who.stored_documents() if each.stream.startswith("secret/")]
+    assert not [each for each in report_of(who).held if each.stream.startswith("secret/")]
     assert not who.receiver.needs_resend
     again = a.deployment("sensor", 3, workloads=(workload,))
     place = assigned(who, a.place("sensor/reader.1", 3), seq=2)
@@ -170,7 +179,7 @@ def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
     assert who.replicas()[0].waits_for == "waiting for secret sensor/token"
     assert who.retry_after_store_error()
     who.receive(envelope.bundle([box]))
-    assert who.open_secrets(who.replicas()[0]) == {"token": b"hunter2"}
+    assert open_secrets(who, who.replicas()[0]) == {"token": b"hunter2"}
 
 
 def test_a_registrys_login_is_there_for_pulls(folder):
@@ -210,7 +219,7 @@ def test_a_secret_that_vanished_from_disk_is_a_named_refusal(folder):
     made = a.deployment("sensor", workloads=(workload,))
     who.receive(envelope.bundle([a.signed(made), assigned(who, a.place("sensor/reader.1"))]))
     with pytest.raises(TrustError, match="not on this disk"):
-        who.open_secrets(who.replicas()[0])
+        open_secrets(who, who.replicas()[0])
 
 
 def test_a_full_disk_changes_no_belief(folder, monkeypatch):

@@ -10,6 +10,7 @@ from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
 from node.desired.agent import Agent
 from node.desired.decide import SiteDecision
+from node.desired.report import build_report
 from node.rollout import bake_time
 from node.rollout.bake_time import HealthSample
 from node.rollout.limits import SlotOwnership
@@ -57,7 +58,7 @@ def events(who: Agent) -> list[str]:
 
 def report(who: Agent) -> a.Report:
     """Return what the hub is told."""
-    return who.build_report(counter=(1, 1), instance="i", address="", replicas=())
+    return build_report(who, counter=(1, 1), instance="i", address="", replicas=())
 
 
 def test_a_new_version_is_on_trial_before_it_is_switched_to(folder):

@@ -1,0 +1,37 @@
+"""Builds the status report that the device sends to the hub."""
+
+from collections.abc import Iterable
+
+from edge import __version__, secret_files
+from edge.documents import Report, schemas
+from edge.model import Neighbour, ReplicaStatus
+from node.desired import inventory
+from node.desired.agent import Agent
+
+
+def build_report(  # noqa: PLR0913 - each is a field of the report
+    agent: Agent,
+    *,
+    counter: tuple[int, int],
+    instance: str,
+    address: str,
+    replicas: Iterable[ReplicaStatus],
+    neighbours: Iterable[Neighbour] = (),
+) -> Report:
+    """Build a device's status report; ``counter`` is (boot, seq)."""
+    device, features = agent.device, (secret_files.SECRET_FILES_FEATURE,)
+    return Report(
+        fleet=device.ledger.fleet,
+        node=device.name,
+        device=device.identity.device,
+        boot=counter[0],
+        seq=counter[1],
+        instance=instance,
+        address=address,
+        facts=agent.facts,
+        replicas=tuple(replicas),
+        held=inventory.stored_documents(device.ledger, device.store.missing),
+        schemas=schemas.encode_capabilities(schemas.newest_schema(), __version__, features),
+        neighbours=tuple(neighbours),
+        failures=agent.rollouts.failures(),
+    )
