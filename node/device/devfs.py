@@ -80,9 +80,7 @@ def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
     Raises `ConfigError` for a path that cannot be passed to a container.
     """
     root = host_dev_folder()
-    return {
-        entry: resolve_device(device_files.parse_mapping(entry).source, root) for entry in entries
-    }
+    return {e: resolve_device(device_files.parse_mapping(e).source, root) for e in entries}
 
 
 def numbers_changed(label: str) -> bool:

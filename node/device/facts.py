@@ -1,20 +1,23 @@
-"""Collects the device's facts (the ``fact.`` labels) and its free disk and memory.
+"""Collects the device's facts (the ``fact.`` labels), its free space and Podman's problems.
 
-Facts come from /proc, /sys and statvfs; unavailable ones are omitted. They are
-self-reported, so they never decide which device receives a secret.
+Facts come from /proc, /sys and statvfs; unavailable ones are omitted. They are self-reported, so
+they never decide which device receives a secret.
 """
 
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from edge.errors import RuntimeFailure
+from edge.files import read_small
 from edge.model import Facts, Port, Protocol
 from edge.placement import device_files
+from edge.units import KIB
 from node.device import devfs, hardware
 from node.device.disk_space import FreeSpace
 
@@ -33,7 +36,6 @@ ARCHITECTURES = {
 ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 INT32_MAX = 2**31 - 1
-KIB = 1024
 FILESYSTEM_ROOT = Path("/")
 DEVICES_MAX = 256  # the limit of a report; more than that suggests a faulty driver
 LISTEN, UDP_BOUND = "0A", "07"  # states in /proc/net/tcp and udp (net/tcp_states.h)
@@ -51,6 +53,10 @@ LOOPBACK_6 = "00000000000000000000000001000000"  # as /proc/net writes ::1
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
 """Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
+NFTABLES_SINCE = 5
+"""The first major version of Podman whose network backend works without iptables."""
+ProgramLookup = Callable[[str], object]
+"""Returns a true value if the named program is installed."""
 
 
 def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
@@ -143,7 +149,7 @@ def ports_in_use(tables: Path, own_ports: Iterable[Port]) -> tuple[Port, ...]:
     mine = {(port.host, port.protocol) for port in own_ports}
     taken: set[tuple[int, Protocol, str]] = set()
     for name, protocol, state in SOCKET_TABLES:
-        sockets = parse_sockets(_text(tables / name), state)
+        sockets = parse_sockets(read_small(str(tables / name)), state)
         taken |= {(number, protocol, address) for number, address in sockets}
     foreign = (
         (number, protocol, address)
@@ -169,8 +175,31 @@ def _loopback_address(word: str) -> str:
     return ".".join(map(str, packed)) if is_loopback else ""
 
 
-def _text(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8", errors="replace")
-    except OSError:
+def find_podman_problem(
+    info: Mapping[str, Any], architecture: str, is_installed: ProgramLookup
+) -> str:
+    """Return why Podman cannot run containers here, or "" if it can.
+
+    ``info`` is Podman's ``/info`` response; ``architecture`` is the daemon's OCI name.
+    """
+    host = info.get("host") or {}
+    podman_arch = str(host.get("arch") or "")
+    if podman_arch and podman_arch != architecture.partition("/")[0]:
+        problem = f"cannot run containers: Podman is built for {podman_arch}"
+        return f"{problem}, edge-node for {architecture}; install matching builds"
+    version = str((info.get("version") or {}).get("Version") or "")
+    major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
+    is_netavark = host.get("networkBackend") == "netavark"
+    if is_netavark and 0 < major < NFTABLES_SINCE and not is_installed("iptables"):
+        problem = "cannot set up container networking: iptables was not found"
+        return f"{problem}; install the package iptables"
+    return ""
+
+
+def rootless_warning(info: Mapping[str, Any]) -> str:
+    """Return a warning if Podman runs rootless, or "" if it does not."""
+    security = (info.get("host") or {}).get("security") or {}
+    if not security.get("rootless"):
         return ""
+    problem = "Podman runs rootless: its containers have remapped users and cannot"
+    return f"{problem} read secrets; set `podman` to root's socket"

@@ -93,7 +93,7 @@ def devices(root: Path) -> tuple[str, ...]:
         for device in (root / "sys/dev/char").iterdir():
             # Most entries are terminals, which this cheap check rules out.
             if LISTED_PATTERN.fullmatch(DEV + _kernel_name(device)):
-                nodes.add(_node(device))
+                nodes.add(_device_path(device))
     return tuple(sorted(DEV + node for node in nodes if node))
 
 
@@ -104,12 +104,11 @@ def _kernel_name(device: Path) -> str:
         return ""
 
 
-def _node(device: Path) -> str:
+def _device_path(device: Path) -> str:
     """Return a device's path below /dev, which may include a folder."""
     lines = read_text(device / "uevent").splitlines()
-    node = next(
-        (each[len(DEVNAME_PREFIX) :] for each in lines if each.startswith(DEVNAME_PREFIX)), ""
-    )
+    names = (each.removeprefix(DEVNAME_PREFIX) for each in lines if each.startswith(DEVNAME_PREFIX))
+    node = next(names, "")
     return node if LISTED_PATTERN.fullmatch(DEV + node) else ""
 
 

@@ -82,19 +82,12 @@ def create(path: Path, random: RandomBytes) -> Identity:
 def _identity(seeds: _Seeds) -> Identity:
     sign = sealing.SigningKey(sealing.from_text(seeds.sign))
     seal = sealing.OpeningKey(sealing.from_text(seeds.seal))
-    tls = sealing.from_text(seeds.tls)
+    tls, mesh, wireguard = map(sealing.from_text, (seeds.tls, seeds.mesh, seeds.wireguard))
     public = DeviceKeys(
         sign=sign.public,
         seal=seal.public,
-        mesh=sealing.exchange_public(sealing.from_text(seeds.mesh)),
-        wireguard=sealing.exchange_public(sealing.from_text(seeds.wireguard)),
+        mesh=sealing.exchange_public(mesh),
+        wireguard=sealing.exchange_public(wireguard),
         tls=sealing.SigningKey(tls).public,
     )
-    return Identity(
-        sign=sign,
-        seal=seal,
-        public=public,
-        tls=tls,
-        mesh=sealing.from_text(seeds.mesh),
-        wireguard=sealing.from_text(seeds.wireguard),
-    )
+    return Identity(sign=sign, seal=seal, public=public, tls=tls, mesh=mesh, wireguard=wireguard)

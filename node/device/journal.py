@@ -18,11 +18,12 @@ import msgspec
 from edge import files
 from edge.errors import StoreError
 from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails
+from edge.units import MIB
 
 MAX_EVENTS = 1_000
 """Events kept; at about 150 bytes each the file stays under 200 KiB."""
 TEXT_MAX = 1_000
-FILE_MAX = 8 * 1024 * 1024
+FILE_MAX = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
 EVENTS_PER_CHECKPOINT = 50
@@ -107,16 +108,14 @@ class Journal:
     def _append(self, event: Event) -> None:
         self.lines += 1
         if self.lines > 2 * MAX_EVENTS:
-            content = b"".join(_line(each) for each in self.events)
-            files.write(self.path, content)
+            files.write(self.path, b"".join(_line(each) for each in self.events))
             self.lines = len(self.events)
             return
         try:
             with self.path.open("ab") as file:
                 file.write(_line(event))
         except OSError as error:
-            problem = f"cannot write {self.path}: {error.strerror}"
-            raise StoreError(problem) from error
+            raise StoreError(f"cannot write {self.path}: {error.strerror}") from error
 
 
 def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
@@ -141,20 +140,13 @@ def load(path: Path) -> Journal:
         with suppress(OSError), path.open("ab") as file:
             file.write(b"\n")  # or the next line is lost with the torn one
     lines = content.splitlines()
-    events = deque(_events(lines), maxlen=MAX_EVENTS)
+    events = deque[Event](maxlen=MAX_EVENTS)
+    for line in lines:
+        with suppress(msgspec.MsgspecError):
+            events.append(msgspec.json.decode(line, type=Event))
     sent = files.read(path.with_suffix(".sent"), at_most=32) or b""
     number = int(sent) if sent.isdigit() else 0
     return Journal(path=path, events=events, sent=number, lines=len(lines), saved_cursor=number)
-
-
-def _events(lines: list[bytes]) -> list[Event]:
-    events = []
-    for line in lines:
-        try:
-            events.append(msgspec.json.decode(line, type=Event))
-        except msgspec.MsgspecError:
-            continue
-    return events
 
 
 def _line(event: Event) -> bytes:

@@ -69,8 +69,7 @@ def encode_label(resolved: ResolvedDevices) -> str:
         for entry, device in resolved.items()
         if device and not device.is_folder
     }
-    device = (f"{name}={each.major}:{each.minor}" for name, each in plain.items())
-    return " ".join(sorted(device))
+    return " ".join(sorted(f"{name}={each.major}:{each.minor}" for name, each in plain.items()))
 
 
 def names_in_label(label: str) -> tuple[str, ...]:

@@ -29,9 +29,10 @@ from edge import documents, envelope, files, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, kinds
 from edge.errors import Damaged, StoreError, WireError
 from edge.trust import Accepted, Head, Known, Ledger, judge
+from edge.units import MIB
 from node.device import checksum
 
-STATE_MAX = 4 * 1024 * 1024  # bytes of heads.json or share.json; about 10,000 entries
+STATE_MAX = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
 BAKE_STATE_FILE = "trials.json"
 
 
@@ -61,8 +62,7 @@ class StateStore:
         self.missing: set[str] = set()
         """Streams whose counter is known but whose newest document is not."""
         self.new_secrets: set[str] = set()
-        """Secrets received since their deployment's last removal; they are not pruned.
-        """
+        """Secrets received since their deployment's last removal; they are not pruned."""
 
     def load(self, ledger: Ledger) -> None:
         """Verify all stored documents and record them in ``ledger``.
@@ -73,7 +73,9 @@ class StateStore:
         self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
-                raise self._trust_damaged_error()
+                problem = f"cannot use {self.folder}: its trust documents or its anchor"
+                advice = "restore them from a backup, or move the folder aside and enrol again"
+                raise Damaged(f"{problem} are damaged; {advice}")
             self._replay(path, ledger)
         self._restore_counters(ledger)
 
@@ -120,12 +122,7 @@ class StateStore:
 
     def deployment(self, name: str, version: int) -> Deployment | None:
         """Return a stored revision of a deployment, or None."""
-        path = self.documents / f"deployment+{name}.{version}.json"
-        data = files.read(path, at_most=envelope.ENVELOPE_MAX)
-        if data is None:
-            return None
-        sealed = envelope.decode(data)
-        document = documents.parse(sealed.payload_type, sealed.body)
+        document = self.document(f"deployment/{name}.{version}")
         return document if isinstance(document, Deployment) else None
 
     def signers(self, name: str, version: int) -> frozenset[str]:
@@ -172,8 +169,7 @@ class StateStore:
         """Save the replica slots to run; call it before starting or stopping any."""
         wanted = tuple(places)
         if self.read_assigned() != wanted:
-            path = self.folder / "share.json"
-            checksum.write(path, msgspec.json.encode(wanted))
+            checksum.write(self.folder / "share.json", msgspec.json.encode(wanted))
 
     def read_bake_state(self) -> bytes:
         """Return the encoded bake time state, or b"" if it is missing or damaged."""
@@ -210,14 +206,11 @@ class StateStore:
         """
         path = self.folder / "boot"
         content = files.read(path, at_most=32) or b"0"
-        number = int(content) if content.isdigit() else self._boot_after_damage(path)
-        number = max(number, at_least_after) + 1
+        if not content.isdigit():
+            raise StoreError(f"cannot read the boot counter in {path}; write a higher number there")
+        number = max(int(content), at_least_after) + 1
         files.write(path, b"%d" % number)
         return number
-
-    def _boot_after_damage(self, path: Path) -> int:
-        problem = f"cannot read the boot counter in {path}; write a higher number there"
-        raise StoreError(problem)
 
     def _track_new_secret(self, document: Document) -> None:
         """Track the secrets that arrived after their deployment was removed."""
@@ -236,7 +229,7 @@ class StateStore:
             ledger.forget_secret(stream)
 
     def _is_wanted(self, verdict: Accepted | Known) -> bool:
-        return isinstance(verdict, Accepted) or (verdict.document.stream in self.missing)
+        return isinstance(verdict, Accepted) or verdict.document.stream in self.missing
 
     def _in_order(self) -> list[Path]:
         """Return the paths of all documents and copies, in verification order."""
@@ -251,8 +244,7 @@ class StateStore:
     def _replay(self, path: Path, ledger: Ledger) -> None:
         data = _content(path)
         if self._is_accepted(data, ledger):
-            is_vital = _is_vital(path, ledger)
-            if is_vital and _content(self.copies / path.name) != data:
+            if _is_vital(path, ledger) and _content(self.copies / path.name) != data:
                 self._try_to_write(self.copies / path.name, data)
             return
         copy = _content(self.copies / path.name)
@@ -286,11 +278,6 @@ class StateStore:
             aside.mkdir(mode=files.PRIVATE_FOLDER_MODE, exist_ok=True)
             path.replace(aside / path.name)
 
-    def _trust_damaged_error(self) -> Damaged:
-        problem = f"cannot use {self.folder}: its trust documents or its anchor"
-        advice = "restore them from a backup, or move the folder aside and enrol again"
-        return Damaged(f"{problem} are damaged; {advice}")
-
     def _path(self, document: Document) -> Path:
         name = document.stream.replace("/", "+")
         if isinstance(document, Trust | Deployment | Tombstone):
@@ -298,7 +285,10 @@ class StateStore:
         return self.documents / f"{name}.json"
 
     def _write_heads(self, ledger: Ledger) -> None:
-        heads = {stream: _to_disk(head) for stream, head in ledger.heads.items()}
+        heads = {
+            stream: _Head(counter=head.counter, digest=head.digest, scope=head.scope)
+            for stream, head in ledger.heads.items()
+        }
         state = _Heads(floor=ledger.floor, heads=heads)
         content = msgspec.json.encode(state, order="deterministic")
         checksum.write(self.folder / "heads.json", content)
@@ -318,7 +308,9 @@ class StateStore:
         for stream, head in state.heads.items():
             current = ledger.head(stream)
             if current is None or current.counter < head.counter:
-                ledger.heads[stream] = _from_disk(head)
+                ledger.heads[stream] = Head(
+                    counter=head.counter, digest=head.digest, scope=head.scope
+                )
                 self.missing.add(stream)
 
 
@@ -350,14 +342,6 @@ def obsolete_secrets(
         and f"deployment/{name}" not in exempt
         and ledger.has_ended(name)
     )
-
-
-def _to_disk(head: Head) -> _Head:
-    return _Head(counter=head.counter, digest=head.digest, scope=head.scope)
-
-
-def _from_disk(head: _Head) -> Head:
-    return Head(counter=head.counter, digest=head.digest, scope=head.scope)
 
 
 def _kind(path: Path) -> str:
