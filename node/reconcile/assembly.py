@@ -55,8 +55,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
     """Build the reconciler without starting it."""
     agent, runtime, settings = deps.agent, deps.runtime, deps.settings
     vault = Vault(settings.run / "secrets")
-    warning = vault.open()
-    if warning:
+    if warning := vault.open():
         agent.emit_event("weak", "vault", warning)
     puller = ImagePuller(
         runtime=runtime,
@@ -91,7 +90,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
             clock=deps.clock,
             on_excess=deps.wakeup.request_plan,
         ),
-        runs=_runs(deps),
+        runs=_job_scheduler(deps),
         host=deps.host,
         free_space=lambda: deps.free_space,
         clock=deps.clock,
@@ -115,7 +114,7 @@ def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> Image
     return collector
 
 
-def _runs(deps: ReconcilerDependencies) -> JobScheduler:
+def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
     agent, device = deps.agent, deps.agent.device
     runs = JobScheduler(
         folder=deps.settings.state / "runs",

@@ -103,8 +103,8 @@ def observe(
     if container is None:
         return record
     if container.is_running:
-        return _running(record, container, now, unhealthy)
-    return _gone(record, container, now)
+        return _observe_running(record, container, now, unhealthy)
+    return _observe_exited(record, container, now)
 
 
 def grace_until(record: RestartRecord, container: Container) -> float | None:
@@ -140,11 +140,11 @@ def record_failure(
     record: RestartRecord, problem: str, now: float, retry_after: float = 0.0
 ) -> RestartRecord:
     """Return the record after a failed action."""
-    after = _failed(record, problem, now)
-    return replace(after, failed_actions=record.failed_actions + 1, retry_after=retry_after)
+    record = replace(record, failed_actions=record.failed_actions + 1, retry_after=retry_after)
+    return replace(record, failures=record.failures + 1, failed_at=now, problem=problem)
 
 
-def _running(
+def _observe_running(
     record: RestartRecord, container: Container, now: float, unhealthy: str
 ) -> RestartRecord:
     if container.process_key != record.process_key:
@@ -164,37 +164,30 @@ def _running(
         )
     record = replace(record, is_started=False)
     if unhealthy and not record.is_counted:
-        return _counted(record, unhealthy, now)
-    is_marked = bool(record.failures or record.problem)
-    if not unhealthy and is_marked and now - record.since >= BACKOFF_RESET_AFTER:
-        restarts = record.restarts
-        return replace(
-            record, failures=0, problem="", is_counted=False, restarts_before_reset=restarts
-        )
+        return _count_failure(record, unhealthy, now)
+    has_failed = bool(record.failures or record.problem)
+    if not unhealthy and has_failed and now - record.since >= BACKOFF_RESET_AFTER:
+        record = replace(record, restarts_before_reset=record.restarts)
+        return replace(record, failures=0, problem="", is_counted=False)
     return record
 
 
-def _gone(record: RestartRecord, container: Container, now: float) -> RestartRecord:
+def _observe_exited(record: RestartRecord, container: Container, now: float) -> RestartRecord:
     if record.is_counted:
         return record
-    if record.gone_at is None:
-        record = replace(record, gone_at=now)
     gone_at = now if record.gone_at is None else record.gone_at
+    record = replace(record, gone_at=gone_at)
     if now < gone_at + _grace_period(container):
         is_known = bool(record.process_key or record.is_started) and not container.is_lost
         return replace(record, problem=exit_reason(container)) if is_known else record
     if record.is_started:
-        again = 1 if record.process_key else 0
-        record = replace(
-            record,
-            restarts=record.restarts + again,
-            process_key=container.process_key,
-            is_started=False,
-        )
+        restarts = record.restarts + (1 if record.process_key else 0)
+        record = replace(record, restarts=restarts, process_key=container.process_key)
+        record = replace(record, is_started=False)
     elif not record.process_key:
         # Never seen running: the device rebooted, or the daemon just started.
         return replace(record, is_counted=True)
-    return _counted(record, exit_reason(container), now)
+    return _count_failure(record, exit_reason(container), now)
 
 
 def _grace_period(container: Container) -> float:
@@ -203,12 +196,7 @@ def _grace_period(container: Container) -> float:
     return PODMAN_RESTART_GRACE if container.restart_pending else 0.0
 
 
-def _counted(record: RestartRecord, problem: str, now: float) -> RestartRecord:
+def _count_failure(record: RestartRecord, problem: str, now: float) -> RestartRecord:
     was_stable = now - record.since >= BACKOFF_RESET_AFTER
     count = 1 if was_stable else record.failures + 1
-    return replace(_failed(record, problem, now), failures=count, is_counted=True)
-
-
-def _failed(record: RestartRecord, problem: str, now: float) -> RestartRecord:
-    count = record.failures + 1
-    return replace(record, failures=count, failed_at=now, problem=problem)
+    return replace(record, failures=count, failed_at=now, problem=problem, is_counted=True)

@@ -58,7 +58,7 @@ def record_result(state: ProbeState, health: Health, now: float, problem: str) -
             has_passed=True,
             reason="",
         )
-    state = _count(state, health, now)
+    state = _count_failure(state, health, now)
     return replace(_schedule_retry(state, health, now), reason=problem)
 
 
@@ -72,7 +72,7 @@ def unhealthy_reason(state: ProbeState, health: Health) -> str:
     return f"{reason}; {hint}"
 
 
-def _count(state: ProbeState, health: Health, now: float) -> ProbeState:
+def _count_failure(state: ProbeState, health: Health, now: float) -> ProbeState:
     is_healthy = state.verdict == "healthy"
     if not is_healthy and now < state.counted_at + health.every:
         return state

@@ -66,8 +66,7 @@ class HealthChecker(Struct, kw_only=True):
             self.states.pop(key, None)
         self._checks = {key: each for key, each in checks.items() if each is not None}
         for key in sorted(wanted.keys() - self._tasks.keys()):
-            task = group.create_task(self._probe(*wanted[key]))
-            self._tasks[key] = task
+            self._tasks[key] = group.create_task(self._probe(*wanted[key]))
 
     async def _probe(self, container: Container, replica: Replica) -> None:
         """Probe one container process until cancelled."""

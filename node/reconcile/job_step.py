@@ -18,7 +18,7 @@ from node.runs.job_state import JobState
 
 def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
     """Return a job's next step; it has no actions if none are due."""
-    idle = _tidy(inputs) if job.attempt is None else ()
+    idle = _cleanup_actions(inputs) if job.attempt is None else ()
     step = ReplicaStep(
         state=job.state,
         actions=idle,
@@ -27,23 +27,11 @@ def plan_job(inputs: ReplicaInput, job: JobState) -> ReplicaStep:
         wake_at=job.wake_at,
     )
     if job.has_started:
-        return replace(step, actions=_stop(inputs, job))
-    waiting = None if job.state == "done" else _missing_prerequisite(inputs)
+        return replace(step, actions=_stop_actions(inputs, job))
+    waiting = None if job.state == "done" else next_step.prerequisite_step(inputs)
     if waiting is not None:
         return waiting
     return step if job.attempt is None else _start(inputs, step)
-
-
-def _missing_prerequisite(inputs: ReplicaInput) -> ReplicaStep | None:
-    """Return the step that waits for a job's image or secrets, or None."""
-    if not inputs.image_id:
-        architecture = inputs.host.architecture
-        reason = f"cannot run here: the image was not signed for {architecture}"
-        return ReplicaStep(state="failed", reason=reason)
-    needs_image = inputs.reusable is None and not inputs.has_image
-    if reason := inputs.replica.waits_for:
-        return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
-    return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
 
 
 def _start(inputs: ReplicaInput, step: ReplicaStep) -> ReplicaStep:
@@ -73,7 +61,7 @@ def health_sample(status: ReplicaStatus) -> HealthSample:
     )
 
 
-def _stop(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
+def _stop_actions(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
     """Return the action that stops a run over its timeout or storage limit."""
     current, reason = inputs.current, job.stop_reason or inputs.storage_violation
     if current is None or not current.is_running or not reason:
@@ -84,11 +72,9 @@ def _stop(inputs: ReplicaInput, job: JobState) -> tuple[Action, ...]:
     )
 
 
-def _tidy(inputs: ReplicaInput) -> tuple[Action, ...]:
+def _cleanup_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the cleanup for an idle job: only the last run's container stays."""
-    last = max(
-        inputs.others, key=lambda container: (container.started_at, container.name), default=None
-    )
+    last = max(inputs.others, key=lambda each: (each.started_at, each.name), default=None)
     actions: list[Action] = []
     for container in inputs.others:
         if container is not last or container.is_running or container.attempt is None:

@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -51,6 +52,7 @@ Clock = Callable[[], float]
 BeforeStart = Callable[[Slot, str, str], Awaitable[None]]
 """Called with the slot, the container and, for a ``strict`` job, its attempt."""
 BeforeStop = Callable[[str], Awaitable[None]]
+Diagnosis = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
 """Seconds between retries while Podman is unreachable."""
 FAILURE_LOG_TIMEOUT = 3.0
@@ -143,9 +145,9 @@ class Reconciler(Struct, kw_only=True):
         self.storage.watch(storage_limits.container_limits(replicas, containers, self.host))
         # Each container is probed with its own revision's health check.
         self.health_checks.sync_tasks(group, replicas, containers, self.host)
-        renewed = {f"{planner.PULL_KEY_PREFIX}{each}" for each in self.puller.take_retryable()}
-        self._history = {k: v for k, v in self._history.items() if k not in renewed}
-        observed = self._observed(standbys)
+        retryable = {f"{planner.PULL_KEY_PREFIX}{each}" for each in self.puller.take_retryable()}
+        self._history = {k: v for k, v in self._history.items() if k not in retryable}
+        observed = self._planner_input(standbys)
         plan = planner.plan(replicas, observed, self._history, self.host, now)
         self._history = plan.history
         failing = self._evaluate_bake(group, plan, newer, now)
@@ -192,8 +194,7 @@ class Reconciler(Struct, kw_only=True):
         verdict_at = self.agent.rollouts.bake.wake_at()
         if verdict_at is not None and verdict_at > now:  # else its log is being read
             yield verdict_at
-        expires_at = self.agent.rollouts.next_blue_expiry()
-        if expires_at is not None:
+        if (expires_at := self.agent.rollouts.next_blue_expiry()) is not None:
             yield expires_at
         if self.agent.deferred:
             yield now + WINDOW_POLL_INTERVAL
@@ -234,34 +235,40 @@ class Reconciler(Struct, kw_only=True):
         results = self.agent.evaluate_bake(samples, now)
         if results.passed:
             self.wakeup.request_plan()
-        for item in replicas:
-            if item.slot in results.failing and item.slot not in self._diagnosing:
-                self._diagnosing.add(item.slot)
-                group.create_task(self._fail_revision(item, results.failing[item.slot]))
+        for replica in replicas:
+            if replica.slot in results.failing:
+                reason = results.failing[replica.slot]
+                self._diagnose(group, replica, partial(self._fail_revision, reason=reason))
         return results.failing.keys()
 
     def _detect_crash_loops(
         self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica]
     ) -> None:
         """Report crash loops of replicas that have no bake time."""
-        unwatched = {
-            slot: place
-            for slot, place in self.agent.assigned.items()
-            if not self.agent.has_bake_time(place)
-        }
+        unwatched = {s for s, e in self.agent.assigned.items() if not self.agent.has_bake_time(e)}
         samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
         looping = self.agent.rollouts.crash_loops.detect(samples)
         for replica in replicas:
-            if replica.slot in looping and replica.slot not in self._diagnosing:
-                self._diagnosing.add(replica.slot)
-                group.create_task(self._report_crash_loop(replica, looping[replica.slot]))
+            if replica.slot in looping:
+                reason = looping[replica.slot]
+                self._diagnose(group, replica, partial(self._report_crash_loop, reason=reason))
+
+    def _diagnose(self, group: asyncio.TaskGroup, replica: Replica, examine: Diagnosis) -> None:
+        """Examine a failing replica in a new task, unless its slot is being examined already."""
+
+        async def run() -> None:
+            try:
+                await examine(replica)
+            finally:
+                self._diagnosing.discard(replica.slot)
+
+        if replica.slot not in self._diagnosing:
+            self._diagnosing.add(replica.slot)
+            group.create_task(run())
 
     async def _report_crash_loop(self, replica: Replica, reason: str) -> None:
-        try:
-            log = await self._last_lines(replica)
-            self.agent.rollouts.record_crash_loop(replica.slot, replica.version, reason, log)
-        finally:
-            self._diagnosing.discard(replica.slot)
+        log = await self._last_lines(replica)
+        self.agent.rollouts.record_crash_loop(replica.slot, replica.version, reason, log)
         self.wakeup.request_plan()  # its image may need a corruption check too
         self.report_due.set()
 
@@ -269,9 +276,8 @@ class Reconciler(Struct, kw_only=True):
         if status.slot in self.runs.states:
             return job_step.health_sample(status)
         record = plan.history[status.slot]
-        sample = health.health_sample(
-            status, record, self.health_checks.states.get(record.process_key)
-        )
+        probe = self.health_checks.states.get(record.process_key)
+        sample = health.health_sample(status, record, probe)
         # A paused replica is not tested; its bake time resumes with its active hours.
         return replace(sample, is_healthy=False) if status.state == "ready" else sample
 
@@ -280,15 +286,10 @@ class Reconciler(Struct, kw_only=True):
 
         If its image turns out to be corrupt on disk, the revision is not marked failed.
         """
-        try:
-            log = await self._last_lines(replica)
-            if repair.suggests_corruption(f"{reason}\n{log}") and await self._repair_images(
-                replica
-            ):
-                return
-            self.agent.fail_revision(replica.slot, reason, log, replica.version)
-        finally:
-            self._diagnosing.discard(replica.slot)
+        log = await self._last_lines(replica)
+        if repair.suggests_corruption(f"{reason}\n{log}") and await self._repair_images(replica):
+            return
+        self.agent.fail_revision(replica.slot, reason, log, replica.version)
         self.wakeup.request_observation()
         self.report_due.set()
 
@@ -299,19 +300,11 @@ class Reconciler(Struct, kw_only=True):
         for replica in replicas:
             images = container_spec.image_ids(replica, self.host.architecture)
             failures = plan.history[replica.key].failures if replica.key in plan.history else 0
-            is_due = any(self.image_repair.is_due(image, failures, now) for image in images)
-            if is_due and replica.slot not in self._diagnosing:
-                self._diagnosing.add(replica.slot)
-                group.create_task(self._examine(replica))
-
-    async def _examine(self, replica: Replica) -> None:
-        try:
-            await self._repair_images(replica)
-        finally:
-            self._diagnosing.discard(replica.slot)
+            if any(self.image_repair.is_due(image, failures, now) for image in images):
+                self._diagnose(group, replica, self._repair_images)
 
     async def _repair_images(self, replica: Replica) -> bool:
-        """Repair a replica's corrupt image and reset the backoff; return if one was."""
+        """Repair a replica's corrupt image and reset the backoff; return whether it did."""
         wanted = platforms.images_to_pull(replica.workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
@@ -354,7 +347,7 @@ class Reconciler(Struct, kw_only=True):
         self._flight.end_observation(finished)
         self.exit_watcher.watch_only({each.pid for each in snapshot.containers if each.is_running})
 
-    def _observed(self, standbys: tuple[Replica, ...]) -> PlannerInput:
+    def _planner_input(self, standbys: tuple[Replica, ...]) -> PlannerInput:
         return PlannerInput(
             standbys=standbys,
             snapshot=self._snapshot,
@@ -410,7 +403,7 @@ class Reconciler(Struct, kw_only=True):
         """Raise before the old replica stops if the new one's secrets are unusable."""
         for action in chain.actions:
             if isinstance(action, ProvideSecrets):
-                self.agent.open_secrets(action.replica)
+                self._open_secrets(action.replica)
 
     async def _act(self, action: Action) -> tuple[str, ...]:
         """Perform an action, including its preparation."""
@@ -419,7 +412,7 @@ class Reconciler(Struct, kw_only=True):
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
             await self.before_stop(action.container)
         if not isinstance(action, Pull):
-            return await self._do(action)
+            return await perform.perform(action, self.runtime, self.vault, self._open_secrets)
         if platforms.is_unresolved(action.platform):  # the next plan knows it by its ID
             image_id = await self.puller.resolve_image_id(action)
             self.agent.record_image_id(action.platform.manifest, image_id)
@@ -450,9 +443,8 @@ class Reconciler(Struct, kw_only=True):
             self.agent.emit_event("orphan", orphan.name, "killed: Podman lost track of it")
             processes.kill_orphan(orphan)
 
-    async def _do(self, action: Action) -> tuple[str, ...]:
-        opened = self.agent.open_secrets
-        return await perform.perform(action, self.runtime, self.vault, opened)
+    def _open_secrets(self, replica: Replica) -> dict[str, bytes]:
+        return self.agent.device.open_secrets(replica.deployment, replica.workload.secrets)
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:
         before = {status.slot: status.restarts for status in self.statuses}

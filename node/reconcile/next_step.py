@@ -130,42 +130,36 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
 
 def plan_replica(inputs: ReplicaInput) -> ReplicaStep:
     """Return a service replica's next step; it has no actions if none are due."""
-    return _paused(inputs) if inputs.replica.pause_reason else _decide(inputs)
-
-
-def _decide(inputs: ReplicaInput) -> ReplicaStep:
+    if inputs.replica.pause_reason:
+        return _paused(inputs)
     if inputs.current and inputs.current.is_running:
         if inputs.storage_violation:  # at once: the disk may fill up during a backoff
             gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
         return _running(inputs, inputs.current)
+    return prerequisite_step(inputs) or port_conflict_step(inputs) or _not_running(inputs)
+
+
+def prerequisite_step(inputs: ReplicaInput) -> ReplicaStep | None:
+    """Return the step that waits for a replica's image or secrets, or None."""
     if not inputs.image_id:
-        architecture = inputs.host.architecture
-        reason = f"cannot run here: the image was not signed for {architecture}"
+        reason = f"cannot run here: the image was not signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
     needs_image = inputs.reusable is None and not inputs.has_image
-    if inputs.replica.waits_for:
-        reason = inputs.replica.waits_for
+    if reason := inputs.replica.waits_for:
         return ReplicaStep(state="waiting", reason=reason, needs_image=needs_image)
-    if needs_image:
-        return ReplicaStep(state="pulling", needs_image=True)
-    return port_conflict_step(inputs) or _not_running(inputs)
+    return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
 
 
 def _paused(inputs: ReplicaInput) -> ReplicaStep:
     """Return the step for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
-    stops = _stops(containers, inputs.replica.pause_reason)
-    if stops:
-        return ReplicaStep(state="stopping", reason=inputs.replica.pause_reason, actions=stops)
-    needs_image = inputs.reusable is None and not inputs.has_image
-    state: ReplicaState = "pulling" if needs_image else "ready"
-    return ReplicaStep(
-        state=state,
-        is_healthy=not needs_image,
-        reason=inputs.replica.pause_reason,
-        needs_image=needs_image,
-    )
+    reason = inputs.replica.pause_reason
+    if stops := _stops(containers, reason):
+        return ReplicaStep(state="stopping", reason=reason, actions=stops)
+    if inputs.reusable is None and not inputs.has_image:
+        return ReplicaStep(state="pulling", reason=reason, needs_image=True)
+    return ReplicaStep(state="ready", reason=reason, is_healthy=True)
 
 
 def describe_blue(blue: Replica, step: ReplicaStep) -> str:
@@ -179,32 +173,29 @@ def teardown_actions(
     container: Container, reason: str, secret_digests: Mapping[str, str]
 ) -> tuple[Action, ...]:
     """Return the actions that stop and remove a container and wipe its secrets."""
-    stop = _stops([container], reason)
-    return (*stop, *_removals([container], reason, secret_digests))
+    return (*_stops([container], reason), *_removals([container], reason, secret_digests))
 
 
 def _running(inputs: ReplicaInput, current: Container) -> ReplicaStep:
     ready = backoff.retry_at(inputs.record)
     is_ready = inputs.now >= ready
-    is_behind = bool(inputs.record.failed_actions and _reload(inputs))
+    is_behind = bool(inputs.record.failed_actions and _reload_actions(inputs))
     is_healthy = _is_healthy(inputs, current) and not is_behind
     predecessor = None if is_healthy else inputs.predecessor
-    tidy = _tidy(inputs, predecessor)
+    tidy = _cleanup_actions(inputs, predecessor)
     if inputs.verdict == "unhealthy":
         if not is_ready:
             return backoff_step(inputs)
-        restart = (*tidy, *_restart(current, inputs.replica.version))
+        restart = (*tidy, *_restart_actions(current, inputs.replica.version))
         reason = inputs.record.problem or "unhealthy"
         return ReplicaStep(state="starting", reason=reason, actions=restart)
     is_waiting = bool(tidy) and not is_ready
-    problem = "" if is_healthy else inputs.record.problem
+    problem = "" if is_healthy else inputs.record.problem or _describe_predecessor(predecessor)
     return ReplicaStep(
         state="running" if is_healthy else "starting",
         is_healthy=is_healthy,
         actions=tidy if is_ready else (),
-        reason=inputs.record.problem
-        if is_waiting
-        else problem or _describe_predecessor(predecessor),
+        reason=inputs.record.problem if is_waiting else problem,
         wake_at=ready if is_waiting else _wake_at(inputs, current),
     )
 
@@ -224,15 +215,15 @@ def _describe_predecessor(old: Container | None) -> str:
     return f"revision {old.version} serves until this one is healthy" if old else ""
 
 
-def _tidy(inputs: ReplicaInput, predecessor: Container | None) -> tuple[Action, ...]:
+def _cleanup_actions(inputs: ReplicaInput, predecessor: Container | None) -> tuple[Action, ...]:
     """Return the actions that remove old containers and update secrets or files."""
     others = (each for each in inputs.others if each is not predecessor)
     gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
     tidied = (action for actions in gone for action in actions)
-    return (*tidied, *_provide(inputs), *_reload(inputs))
+    return (*tidied, *_secret_actions(inputs), *_reload_actions(inputs))
 
 
-def _reload(inputs: ReplicaInput) -> tuple[Action, ...]:
+def _reload_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the action that updates the container's config files, if they changed."""
     workload, current = inputs.replica.workload, inputs.reusable
     if current is None or not workload.reload:
@@ -244,7 +235,7 @@ def _reload(inputs: ReplicaInput) -> tuple[Action, ...]:
     return (Reload(replica=inputs.replica, **fields),)
 
 
-def _restart(current: Container, version: int) -> tuple[Action, ...]:
+def _restart_actions(current: Container, version: int) -> tuple[Action, ...]:
     slot, container = current.slot, current.id
     # A process that does not answer its probe may not answer its stop signal either.
     kill = Stop(slot=slot, container=container, reason="unhealthy", is_immediate=True)
@@ -283,16 +274,16 @@ def _not_running(inputs: ReplicaInput) -> ReplicaStep:
 def start_actions(inputs: ReplicaInput) -> tuple[Action, ...]:
     """Return the actions that lead from the current state to a running container."""
     reason = _start_reason(inputs)
-    in_the_way = () if inputs.reusable else _conflicting(inputs)
-    staying = (*in_the_way, inputs.predecessor)
+    conflicting = () if inputs.reusable else _conflicting(inputs)
+    staying = (*conflicting, inputs.predecessor)
     rest = [each for each in inputs.others if each not in staying]
-    creation = () if inputs.reusable else _create(inputs, in_the_way, rest, reason)
+    creation = () if inputs.reusable else _create_actions(inputs, conflicting, rest, reason)
     container = inputs.reusable.id if inputs.reusable else inputs.name
     return (
         *creation,
         *_stops(rest, reason),
-        *_provide(inputs, is_new=bool(creation)),
-        *_reload(inputs),
+        *_secret_actions(inputs, is_new=bool(creation)),
+        *_reload_actions(inputs),
         Start(
             slot=inputs.replica.slot,
             container=container,
@@ -312,20 +303,16 @@ def _conflicting(inputs: ReplicaInput) -> tuple[Container, ...]:
     return (*taken, inputs.current) if inputs.current else taken
 
 
-def _create(
+def _create_actions(
     inputs: ReplicaInput,
-    in_the_way: Iterable[Container],
+    conflicting: Iterable[Container],
     replaced: Iterable[Container],
     reason: str,
 ) -> tuple[Action, ...]:
     """Return the actions that remove conflicting containers and create the new one."""
-    gone = [teardown_actions(each, reason, inputs.secret_digests) for each in in_the_way]
-    create = Create(
-        replica=inputs.replica,
-        container=inputs.name,
-        reason=reason,
-        replaces=(*in_the_way, *replaced),
-    )
+    gone = [teardown_actions(each, reason, inputs.secret_digests) for each in conflicting]
+    replaces = (*conflicting, *replaced)
+    create = Create(replica=inputs.replica, container=inputs.name, reason=reason, replaces=replaces)
     return (*(action for actions in gone for action in actions), create)
 
 
@@ -337,7 +324,7 @@ def _start_reason(inputs: ReplicaInput) -> str:
     return "not running" if inputs.current else "assigned"
 
 
-def _provide(inputs: ReplicaInput, *, is_new: bool = False) -> tuple[Action, ...]:
+def _secret_actions(inputs: ReplicaInput, *, is_new: bool = False) -> tuple[Action, ...]:
     wanted = inputs.replica.secrets
     if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
@@ -393,12 +380,8 @@ def port_conflict_step(inputs: ReplicaInput) -> ReplicaStep | None:
     return None
 
 
-def _shared_port(wanted: Iterable[Port], held: Iterable[Port]) -> Port | None:
-    taken = tuple(held)
-    for port in wanted:
-        if any(_collides(port, other) for other in taken):
-            return port
-    return None
+def _shared_port(wanted: Iterable[Port], held: tuple[Port, ...]) -> Port | None:
+    return next((port for port in wanted if any(_collides(port, other) for other in held)), None)
 
 
 def _collides(one: Port, other: Port) -> bool:

@@ -109,7 +109,7 @@ class _Entry(Struct, frozen=True, kw_only=True):
     """The plan for one key: its actions (if any), restart record and status."""
 
     key: str
-    trail: RestartRecord
+    record: RestartRecord
     actions: tuple[Action, ...] = ()
     status: ReplicaStatus | None = None
     wake_at: float | None = None
@@ -138,8 +138,8 @@ def plan(
     ]
     is_idle = not any(each.actions for each in entries) and not observed.busy
     entries += planner.prefetches(pulls, is_idle=is_idle)
-    is_calm = all(step.state not in TRANSITIONAL_STATES for _, step, _ in steps)
-    is_idle = is_idle and is_calm and not any(each.actions for each in entries)
+    is_settled = all(step.state not in TRANSITIONAL_STATES for _, step, _ in steps)
+    is_idle = is_idle and is_settled and not any(each.actions for each in entries)
     entries += planner.standby_containers(is_idle=is_idle)
     return _plan_of(entries, planner.is_busy)
 
@@ -163,58 +163,54 @@ class _Planner:
         for container in observed.snapshot.containers:
             self.slots.setdefault(container.slot, []).append(container)
         newer = {each.slot: each for each in replicas if not each.is_blue}
-        self.elders = {
+        self.blues = {
             each.slot: each
             for each in replicas
-            if each.is_blue and self._is_another(each, newer.get(each.slot))
+            if each.is_blue and self._needs_own_container(each, newer.get(each.slot))
         }
-        self.newer = newer
-        self.beside: dict[Slot, str] = {}
+        self.greens = newer
+        self.blue_notes: dict[Slot, str] = {}
         """Slot → status text about its blue replica."""
-        self.replicas = (*newer.values(), *self.elders.values())
+        self.replicas = (*newer.values(), *self.blues.values())
+        snapshot = observed.snapshot
         stateless = (
-            each
-            for each in observed.standbys
-            if not standby.has_image_volumes(each, observed.snapshot, host)
+            e for e in observed.standbys if not standby.has_image_volumes(e, snapshot, host)
         )
-        self.spares = standby.standby_slots(stateless, newer.keys())
+        self.standbys = standby.standby_slots(stateless, newer.keys())
         self.current = {each.key: self._current(each) for each in self.replicas}
         staying = {each.id for each in self.current.values() if each}
-        everyone = observed.snapshot.containers
-        self.going = frozenset(each.id for each in everyone if each.id not in staying)
+        self.leaving = frozenset(each.id for each in snapshot.containers if each.id not in staying)
 
     def step(self, replica: Replica) -> tuple[ReplicaStep, RestartRecord]:
         """Return a replica's next step and its updated restart record."""
-        current = self.current[replica.key]
+        current, record = self.current[replica.key], self._record_of(replica)
         job = self.observed.jobs.get(replica.slot)
         if job is not None:
-            record = self._record_of(replica)
             inputs = self._replica_input(replica, current, None, record)
             return job_step.plan_job(inputs, job), record
         process_key = current.process_key if current else ""
         verdict = self.observed.verdicts.get(process_key)
         excess = self.observed.storage_violations.get(current.id, "") if current else ""
-        record = self._record_of(replica)
         if replica.pause_reason:  # being stopped for a pause is not a failure
             record = RestartRecord(
                 subject=record.subject, reported=record.reported, reported_at=record.reported_at
             )
         elif not self.is_busy(replica.key):
             if current is not None:
-                record = self._recognised(replica.key, record, current)
+                record = self._with_known_uptime(replica.key, record, current)
             why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
             record = backoff.observe(record, current, self.now, unhealthy=unhealthy)
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
-            self.beside[replica.slot] = next_step.describe_blue(replica, step)
+            self.blue_notes[replica.slot] = next_step.describe_blue(replica, step)
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
         """Return one entry for each missing image, by image ID."""
         wanted: dict[str, list[Replica]] = {}
         for replica in replicas:
-            wanted.setdefault(self._lacking(replica) or "", []).append(replica)
+            wanted.setdefault(self._missing_image(replica) or "", []).append(replica)
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
@@ -232,17 +228,14 @@ class _Planner:
 
     def standby_containers(self, *, is_idle: bool) -> Iterable[_Entry]:
         """Yield an entry for each standby container; an idle device creates one."""
-        for slot, replica in self.spares.items():
-            if self._lacking(replica) is not None or slot in self.slots:
+        for slot, replica in self.standbys.items():
+            if self._missing_image(replica) is not None or slot in self.slots:
                 continue
             key = f"{STANDBY_KEY_PREFIX}{slot}"
-            create = Create(
-                replica=replica,
-                container=container_spec.container_name(replica),
-                reason="standby for failover",
-            )
-            record = self._record(key, self._about(replica))
-            entry = self._with_backoff(_Entry(key=key, trail=record, actions=(create,)))
+            name = container_spec.container_name(replica)
+            create = Create(replica=replica, container=name, reason="standby for failover")
+            record = self._record(key, self._subject(replica))
+            entry = self._with_backoff(_Entry(key=key, record=record, actions=(create,)))
             yield entry if is_idle else replace(entry, actions=())
             is_idle = is_idle and not entry.actions
 
@@ -258,7 +251,7 @@ class _Planner:
         A blue replica has no status of its own; the new replica's status mentions it.
         """
         if step.needs_image:
-            step = self._with_pull_status(step, pulls[self._lacking(replica) or ""])
+            step = self._with_pull_status(step, pulls[self._missing_image(replica) or ""])
         job = self.observed.jobs.get(replica.slot)
         reported = (step.state, step.is_healthy)
         if reported != record.reported:
@@ -274,13 +267,13 @@ class _Planner:
             since=record.reported_at,
             restarts=record.restarts,
             proved=replica.has_baked,
-            reason=step.reason or self.beside.get(replica.slot, ""),
+            reason=step.reason or self.blue_notes.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
         )
         return _Entry(
             key=replica.key,
-            trail=record,
+            record=record,
             actions=step.actions,
             status=None if replica.is_blue else status,
             wake_at=step.wake_at,
@@ -288,39 +281,35 @@ class _Planner:
 
     def unwanted(self) -> Iterable[_Entry]:
         """Yield the removal of the containers of slots that are no longer assigned."""
-        for slot in sorted(self.slots.keys() - self.newer.keys()):
-            leaving = [
-                each
-                for each in self.slots[slot]
-                if not standby.is_standby(each, self.spares, self.host)
-            ]
+        for slot in sorted(self.slots.keys() - self.greens.keys()):
+            containers = self.slots[slot]
+            leaving = [e for e in containers if not standby.is_standby(e, self.standbys, self.host)]
             if leaving:
                 yield self._removal(slot, leaving)
 
     def orphaned_secrets(self) -> Iterable[_Entry]:
         """Yield the wiping of secrets whose container is gone."""
         names = {each.name for each in self.observed.snapshot.containers}
-        coming = (*self.replicas, *self.spares.values())
+        coming = (*self.replicas, *self.standbys.values())
         names |= {container_spec.container_name(each) for each in coming}
         for name in sorted(self.observed.secret_digests.keys() - names):
             wipe = WipeSecrets(container=name, reason="its container is gone")
-            record = self._record(f"{WIPE_KEY_PREFIX}{name}", REMOVAL_SUBJECT)
-            yield self._with_backoff(
-                _Entry(key=f"{WIPE_KEY_PREFIX}{name}", trail=record, actions=(wipe,))
-            )
+            key = f"{WIPE_KEY_PREFIX}{name}"
+            record = self._record(key, REMOVAL_SUBJECT)
+            yield self._with_backoff(_Entry(key=key, record=record, actions=(wipe,)))
 
     def is_busy(self, key: str) -> bool:
         """Return whether a chain is running for this key or for the same slot.
 
         A green or standby container can change roles, and must not be acted on twice.
         """
-        same = {key, _other(key), f"{STANDBY_KEY_PREFIX}{key}"}
+        same = {key, _counterpart_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
-    def _lacking(self, replica: Replica) -> str | None:
+    def _missing_image(self, replica: Replica) -> str | None:
         return standby.next_missing_image(replica, self.observed.snapshot.images, self.host)
 
-    def _is_another(self, blue: Replica, newer: Replica | None) -> bool:
+    def _needs_own_container(self, blue: Replica, newer: Replica | None) -> bool:
         """Return whether a blue replica needs a different container than green."""
         if newer is None:
             return False
@@ -352,9 +341,9 @@ class _Planner:
         verdict: HealthVerdict | None,
         record: RestartRecord,
     ) -> ReplicaInput:
-        snapshot = self.observed.snapshot
+        snapshot, violations = self.observed.snapshot, self.observed.storage_violations
         others = self._others(replica, current)
-        if replica.slot in self.elders:  # blue is serving, so no predecessor has to stay
+        if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
         return ReplicaInput(
@@ -363,12 +352,10 @@ class _Planner:
             current=current,
             others=tuple(sorted(others, key=lambda each: each.name)),
             neighbours=tuple(each for each in neighbours if each.is_running),
-            leaving=self.going,
-            has_image=self._lacking(replica) is None,
+            leaving=self.leaving,
+            has_image=self._missing_image(replica) is None,
             secret_digests=self.observed.secret_digests,
-            storage_violation=self.observed.storage_violations.get(current.id, "")
-            if current
-            else "",
+            storage_violation=violations.get(current.id, "") if current else "",
             verdict=verdict,
             record=record,
             now=self.now,
@@ -377,13 +364,11 @@ class _Planner:
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
         """Return the slot's containers to remove; blue removes only its own."""
         others = [e for e in self.slots.get(replica.slot, []) if e is not current]
-        if replica.is_blue:
-            return [each for each in others if self._belongs_to_blue(each)]
-        return [each for each in others if not self._belongs_to_blue(each)]
+        return [each for each in others if self._belongs_to_blue(each) == replica.is_blue]
 
     def _belongs_to_blue(self, container: Container) -> bool:
         """Return whether it is the blue replica's container, or one it replaces."""
-        blue = self.elders.get(container.slot)
+        blue = self.blues.get(container.slot)
         if blue is None:
             return False
         current = self.current[blue.key]
@@ -391,13 +376,13 @@ class _Planner:
         return (
             container is current
             or container.name == container_spec.container_name(blue)
-            or (current is None and has_its_data and container.id in self.going)
+            or (current is None and has_its_data and container.id in self.leaving)
         )
 
     def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
-        about = ",".join(f"{each.slot}:{each.version}" for each in replicas)
+        subject = ",".join(f"{each.slot}:{each.version}" for each in replicas)
         key = f"{PULL_KEY_PREFIX}{image_id}"
-        record = self._record(key, about)
+        record = self._record(key, subject)
         workload = replicas[0].workload
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
@@ -405,18 +390,18 @@ class _Planner:
         problem = disk_space.pull_blocker(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
-            return _Entry(key=key, trail=record, wake_at=self.now + SPACE_RETRY_INTERVAL)
-        reason = f"{about.replace(',', ', ')} needs it"
+            return _Entry(key=key, record=record, wake_at=self.now + SPACE_RETRY_INTERVAL)
+        reason = f"{subject.replace(',', ', ')} needs it"
         pull = Pull(image=image, platform=platform, reason=reason)
-        return self._with_backoff(_Entry(key=key, trail=record, actions=(pull,)))
+        return self._with_backoff(_Entry(key=key, record=record, actions=(pull,)))
 
     def _with_pull_status(self, step: ReplicaStep, pull: _Entry) -> ReplicaStep:
         if step.state != "pulling":
             return step
         if pull.actions or pull.key in self.observed.busy:
-            progress = self.observed.pull_progress.get(pull.key, pull.trail.problem)
+            progress = self.observed.pull_progress.get(pull.key, pull.record.problem)
             return replace(step, reason=progress)
-        return replace(step, state="backing-off", reason=pull.trail.problem)
+        return replace(step, state="backing-off", reason=pull.record.problem)
 
     def _removal(self, slot: Slot, containers: list[Container]) -> _Entry:
         ordered = sorted(containers, key=lambda each: each.name)
@@ -442,18 +427,20 @@ class _Planner:
         )
         has_run = not all(each.has_never_run for each in containers)
         entry = _Entry(
-            key=slot, trail=record, actions=tuple(actions), status=status if has_run else None
+            key=slot, record=record, actions=tuple(actions), status=status if has_run else None
         )
         return self._with_backoff(entry)
 
     def _with_backoff(self, entry: _Entry) -> _Entry:
         """Return the entry without its actions while it is backing off."""
-        ready = backoff.retry_at(entry.trail)
+        ready = backoff.retry_at(entry.record)
         if self.now >= ready:
             return entry
         return replace(entry, actions=(), wake_at=ready)
 
-    def _recognised(self, key: str, record: RestartRecord, current: Container) -> RestartRecord:
+    def _with_known_uptime(
+        self, key: str, record: RestartRecord, current: Container
+    ) -> RestartRecord:
         """Return a new record that keeps the uptime of an already running container.
 
         It ran under an earlier revision with the same spec, or before the daemon
@@ -470,20 +457,20 @@ class _Planner:
 
     def _record_of(self, replica: Replica) -> RestartRecord:
         """Return a replica's restart record, from under its blue or green key."""
-        about = self._about(replica)
-        known = (self.history.get(each) for each in (replica.key, _other(replica.key)))
-        same = (each for each in known if each is not None and each.subject == about)
-        return next(same, RestartRecord(subject=about))
+        subject = self._subject(replica)
+        known = (self.history.get(each) for each in (replica.key, _counterpart_key(replica.key)))
+        same = (each for each in known if each is not None and each.subject == subject)
+        return next(same, RestartRecord(subject=subject))
 
-    def _about(self, replica: Replica) -> str:
-        about = f"{replica.version}:{container_spec.spec_digest(replica, self.host)}"
+    def _subject(self, replica: Replica) -> str:
+        subject = f"{replica.version}:{container_spec.spec_digest(replica, self.host)}"
         attempt = replica.attempt
-        return f"{about}:{attempt.run}:{attempt.number}" if attempt else about
+        return f"{subject}:{attempt.run}:{attempt.number}" if attempt else subject
 
-    def _record(self, key: str, about: str) -> RestartRecord:
+    def _record(self, key: str, subject: str) -> RestartRecord:
         """Return the record under ``key``, or a new one if its subject differs."""
         record = self.history.get(key, RestartRecord())
-        return record if record.subject == about else RestartRecord(subject=about)
+        return record if record.subject == subject else RestartRecord(subject=subject)
 
 
 def _is_run(container: Container) -> bool:
@@ -491,18 +478,15 @@ def _is_run(container: Container) -> bool:
     return container.attempt is not None and container.started_at > 0
 
 
-def _other(key: str) -> str:
+def _counterpart_key(key: str) -> str:
     """Return the slot's blue key for its green key, and vice versa."""
-    return (
-        key.removesuffix(BLUE_KEY_SUFFIX)
-        if key.endswith(BLUE_KEY_SUFFIX)
-        else f"{key}{BLUE_KEY_SUFFIX}"
-    )
+    green = key.removesuffix(BLUE_KEY_SUFFIX)
+    return f"{key}{BLUE_KEY_SUFFIX}" if key == green else green
 
 
 def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> ReconcilePlan:
     chains = [
-        ActionChain(key=each.key, actions=each.actions, subject=each.trail.subject)
+        ActionChain(key=each.key, actions=each.actions, subject=each.record.subject)
         for each in entries
         if each.actions and not is_busy(each.key)
     ]
@@ -510,6 +494,6 @@ def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> Reconcile
     return ReconcilePlan(
         chains=tuple(chains),
         statuses=tuple(each.status for each in entries if each.status),
-        history={each.key: each.trail for each in entries},
+        history={each.key: each.record for each in entries},
         wake_at=min(wakes, default=None),
     )

@@ -1,4 +1,4 @@
-"""Standby images and containers, prepared for slots that may fail over to here.
+"""Standby images and containers, prepared for slots that may fail over to this device.
 
 A pull takes minutes, and creating a container takes longer than starting it, so both
 are done ahead of a takeover. A standby container has never run. It is removed when this

@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.errors import EdgeError
-from edge.model import MIB
+from edge.units import HOUR, MIB
 from node.containers import container_spec
 from node.containers.container_spec import HostConfig
 from node.containers.replica import Container, Replica
@@ -21,7 +21,7 @@ from node.containers.runtime import Runtime
 
 DISK_POLL_INTERVAL = 10.0
 """Seconds between checks of the free disk space, which are cheap."""
-MEASURE_INTERVAL = 6 * 3600.0
+MEASURE_INTERVAL = 6 * HOUR
 """Seconds between measurements while disk use grows little."""
 COOLDOWN_FACTOR = 100.0
 """Pause after a measurement, in multiples of its duration: at most 1 % of a core."""
