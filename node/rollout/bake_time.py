@@ -35,7 +35,6 @@ from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
 FAILURES_MAX = 2
 STARTS_MAX = 3
-MAX_STATE_BYTES = 4 * 1024 * 1024  # 1,024 failed slots take about 0.6 MiB
 
 
 class BakingRevision(
@@ -186,7 +185,7 @@ class BakeTracker(Struct):
         state = self.state
         self.criteria = criteria
         watched = {
-            slot: self._watch(slot, each.version)
+            slot: self._baking_entry(slot, each.version)
             for slot, each in sorted(criteria.items())
             if each is not NO_BAKE_TIME and self._is_undecided(slot, each)
         }
@@ -200,7 +199,7 @@ class BakeTracker(Struct):
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
             lines=failures.trim_logs(bad, state.lines),
-            before=self._before(watched, previous),
+            before=self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
         self._timers = {
@@ -215,16 +214,16 @@ class BakeTracker(Struct):
         passed: list[str] = []
         failing: dict[str, str] = {}
         for slot, watch in self.state.watched.items():
-            look, criteria = by_slot.get(slot), self.criteria.get(slot)
+            sample, criteria = by_slot.get(slot), self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_slots` has not supplied its criteria yet
-            timer = self._update_timer(slot, watch.version, look, now)
+            timer = self._update_timer(slot, watch.version, sample, now)
             if timer.healthy_since is not None:
                 if now >= timer.healthy_since + criteria.healthy_for:
                     passed.append(slot)
                 continue
             has_failed = self.has_failed(slot, watch.version)
-            reason = "" if has_failed else _failure_reason(look, timer, criteria, now)
+            reason = "" if has_failed else _failure_reason(sample, timer, criteria, now)
             if reason:
                 failing[slot] = reason
         for slot in passed:
@@ -277,12 +276,11 @@ class BakeTracker(Struct):
         """Return the newest failures, trimmed to fit into a report."""
         return failures.for_report(self.state.bad.values())
 
-    def _watch(self, slot: str, version: int) -> BakingRevision:
+    def _baking_entry(self, slot: str, version: int) -> BakingRevision:
         before = self.state.watched.get(slot)
-        is_same = before is not None and before.version == version
-        return before if before and is_same else BakingRevision(version=version)
+        return before if before and before.version == version else BakingRevision(version=version)
 
-    def _before(
+    def _previous_revisions(
         self, watched: Mapping[str, BakingRevision], previous: Mapping[str, int]
     ) -> dict[str, int]:
         """Return each baking slot's previous revision, which a rollback may need."""
@@ -304,10 +302,11 @@ class BakeTracker(Struct):
         self, slot: str, version: int, sample: HealthSample | None, now: float
     ) -> _Timer:
         timer = self._timers.get(slot, _Timer(version=version))
-        is_seen = sample is not None and sample.version == version
-        if sample and is_seen and sample.has_begun and timer.begun_at is None:
+        if sample is not None and sample.version != version:
+            sample = None
+        if sample and sample.has_begun and timer.begun_at is None:
             timer = replace(timer, begun_at=now)
-        if not (sample and is_seen and sample.is_healthy):
+        if not (sample and sample.is_healthy):
             timer = replace(timer, healthy_since=None)
         elif timer.healthy_since is None:
             timer = replace(timer, healthy_since=now)

@@ -31,12 +31,12 @@ class CrashLoopTracker(Struct):
         self.reported = {
             slot: each
             for slot, each in self.reported.items()
-            if slot in by_slot and _is_still(each, by_slot[slot])
+            if slot in by_slot and _is_same_loop(each, by_slot[slot])
         }
         return {
-            slot: look.reason
-            for slot, look in sorted(by_slot.items())
-            if slot not in self.reported and is_looping(look)
+            slot: sample.reason
+            for slot, sample in sorted(by_slot.items())
+            if slot not in self.reported and is_looping(sample)
         }
 
     def add(self, failure: Failure) -> None:
@@ -49,5 +49,5 @@ def is_looping(sample: HealthSample) -> bool:
     return not sample.is_healthy and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
 
 
-def _is_still(failure: Failure, sample: HealthSample) -> bool:
+def _is_same_loop(failure: Failure, sample: HealthSample) -> bool:
     return failure.version == sample.version and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD

@@ -19,7 +19,7 @@ weighted by replicas:
 A device that is alone in its site asks no one.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
@@ -151,13 +151,13 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def step(self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float) -> BudgetDecision:
         """Process received messages, and decide whether a replica may be stopped."""
-        self._queue(inputs, now)
+        self._update_queue(inputs, now)
         messages = self._read(inputs, inbox, now)
         taken = inputs.down + inputs.is_down
         if not inputs.wants_update:
             intent = UpdateIntent(fixed=inputs.fixed, down=taken)
             return BudgetDecision(intent=intent, messages=tuple(messages))
-        reason = self._problem(inputs, now)
+        reason = self._blocker(inputs, now)
         if not reason:
             self._leave_queue()
             intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
@@ -174,7 +174,7 @@ class DisruptionBudget(Struct, kw_only=True):
         """Return whether this state machine can be discarded without loss."""
         return not self.ticket and all(now >= each.until for each in self._promises.values())
 
-    def _queue(self, inputs: BudgetInput, now: float) -> None:
+    def _update_queue(self, inputs: BudgetInput, now: float) -> None:
         """Take a ticket when an update becomes pending, and drop it when none is."""
         if not inputs.wants_update:
             self._leave_queue()
@@ -209,24 +209,23 @@ class DisruptionBudget(Struct, kw_only=True):
             if isinstance(message, BudgetReply):
                 self._record_reply(device, message)
                 continue
-            answer = self._answer(inputs, device, message, now)
+            answer = self._reply_to(inputs, device, message, now)
             if answer is not None:
                 answers.append((device, answer))
         return answers
 
     def _record_reply(self, device: str, answer: BudgetReply) -> None:
         sent_at = self._sent.get(answer.round)
-        is_ours = answer.ticket == self.ticket and sent_at is not None
-        first = self._counts_from.get(device, 0)
         previous = self._answers.get(device)
         is_newer = previous is None or answer.round > previous.round
-        if is_ours and sent_at is not None and answer.round >= first and is_newer:
+        is_valid = answer.ticket == self.ticket and answer.round >= self._counts_from.get(device, 0)
+        if sent_at is not None and is_valid and is_newer:
             self._answers[device] = _Reply(
                 answer.replicas, answer.taken, sent_at + ANSWER_TTL, answer.round
             )
             self._silent.pop(device, None)
 
-    def _answer(
+    def _reply_to(
         self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
     ) -> BudgetReply | None:
         """Promise to stop no more replicas; return None if the peer must wait for us.
@@ -246,7 +245,7 @@ class DisruptionBudget(Struct, kw_only=True):
         self._counts_from[device] = self._round + 1
         return BudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
-    def _problem(self, inputs: BudgetInput, now: float) -> str:
+    def _blocker(self, inputs: BudgetInput, now: float) -> str:
         """Return why no replica may be stopped now, or "" if one may."""
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
@@ -338,7 +337,7 @@ class DisruptionBudget(Struct, kw_only=True):
             return []
         waited = now - self._asking_since
         self._asks_at = now + min(MAX_ASK_INTERVAL, max(MIN_ASK_INTERVAL, waited / 4))
-        asked = [e.device for e in _reached(inputs) if not self._is_fresh(e, now)]
+        asked = [e.device for e in _sorted(inputs) if e.is_reachable and not self._is_fresh(e, now)]
         if not asked:
             return []
         self._round += 1
@@ -386,10 +385,6 @@ def _name(inputs: BudgetInput, device: str) -> str:
 
 def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
     return [each for _, each in sorted(inputs.others.items())]
-
-
-def _reached(inputs: BudgetInput) -> Iterator[BudgetPeer]:
-    return (each for each in _sorted(inputs) if each.is_reachable)
 
 
 def _wait_reason(reasons: list[str]) -> str:

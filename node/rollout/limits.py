@@ -83,27 +83,21 @@ def check_limits(place: ReplicaPlace, limits: SignedLimits) -> Refused | None:
     workload = workload_of(place, signed)
     if workload is None:
         return out_of_limits(place, f"the deployment has no workload {place.workload!r}")
-    problem_with_slot = slot_problem(place, workload, limits.device)
-    if problem_with_slot:
-        return out_of_limits(place, problem_with_slot)
+    if problem := slot_problem(place, workload, limits.device):
+        return out_of_limits(place, problem)
     return check_eligibility(place, signed, limits.device)
 
 
 def workload_of(place: ReplicaPlace, deployment: Deployment) -> Workload | None:
     """Return a slot's workload in a deployment, or None if it has none."""
-    for workload in deployment.workloads:
-        if workload.name == place.workload:
-            return workload
-    return None
+    return next((each for each in deployment.workloads if each.name == place.workload), None)
 
 
 def slot_problem(place: ReplicaPlace, workload: Workload, status: DeviceStatus) -> str:
     """Return why the slot is invalid for this workload and device, or ""."""
     match = SLOT_PATTERN.fullmatch(place.slot)
-    if match is None or (match["deployment"], match["workload"]) != (
-        place.deployment,
-        place.workload,
-    ):
+    owner = (place.deployment, place.workload)
+    if match is None or (match["deployment"], match["workload"]) != owner:
         return "the slot belongs to another workload"
     if not slot_kinds.has_slot(workload, place.slot):
         return f"the operator signed {slot_kinds.describe_replicas(workload)}"

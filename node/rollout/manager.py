@@ -90,11 +90,7 @@ class RolloutManager(Struct, kw_only=True):
     def mark_started(self, slot: str, version: int) -> None:
         """Record that a revision is starting; call it before its container starts."""
         self.bake.mark_started(slot, version)
-        try:
-            self._save()
-        except StoreError as error:
-            # Restarts will not count against the revision, but its failures still do.
-            self.emit_event("failed", "store", str(error))
+        self._try_to_save()  # if not saved, only its failures count, not daemon restarts
 
     def lost_blues(self, places: AssignedSlots, revisions: Revisions) -> frozenset[tuple[str, int]]:
         """Return blue replicas whose document is lost; they are left running."""
@@ -115,11 +111,7 @@ class RolloutManager(Struct, kw_only=True):
             return
         self.bake.state = structs.replace(state, elders=blues)
         self._emit_blue_changes(state.elders, blues)
-        try:
-            self._save()
-        except StoreError as error:
-            # After a restart, the blue replica stays somewhat longer.
-            self.emit_event("failed", "store", str(error))
+        self._try_to_save()  # if not saved, the blue replica stays longer after a restart
 
     def next_blue_expiry(self) -> float | None:
         """Return the CLOCK_BOOTTIME at which the next blue replica expires."""
@@ -136,11 +128,7 @@ class RolloutManager(Struct, kw_only=True):
             version = self.bake.state.proved[slot]
             self.emit_event("proved", slot, f"revision {version} passed its bake time")
         if results.passed:
-            try:
-                self._save()
-            except StoreError as error:
-                # After a restart, the revision bakes once more.
-                self.emit_event("failed", "store", str(error))
+            self._try_to_save()  # if not saved, the revision bakes again after a restart
         return results
 
     def mark_failed(self, slot: str, reason: str, log: str, version: int = 0) -> Failure | None:
@@ -158,34 +146,28 @@ class RolloutManager(Struct, kw_only=True):
 
     def record_crash_loop(self, slot: str, version: int, reason: str, log: str) -> None:
         """Record a crash loop and its log for the next report."""
-        sealed = self.seal_log(slot, log)
         failure = Failure(
             slot=slot,
             deployment=deployment_of(slot),
             version=version,
             at=max(0.0, self.device.clock()),
             reason=reason[: failures.REASON_MAX],
-            sealed_log=sealed,
+            sealed_log=self.seal_log(slot, log),
         )
         self.crash_loops.add(failure)
         self.emit_event("failing", slot, f"revision {version}: {reason}")
 
     def failures(self) -> tuple[Failure, ...]:
         """Return the failed revisions and crash loops for a report."""
-        failed_bakes = self.bake.failures()
-        return failures.for_report((*failed_bakes, *self.crash_loops.reported.values()))
+        return failures.for_report((*self.bake.failures(), *self.crash_loops.reported.values()))
 
     def is_due(self, deferred: AssignedSlots, node: str) -> bool:
         """Return whether the maintenance window of any deferred update is open."""
         at = self._time()
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
-        return any(
-            each is None
-            or each.window is None
-            or revision_rules.is_window_open(each.window, at, node)
-            for each in rollouts
-        )
+        windows = (each.window if each else None for each in rollouts)
+        return any(e is None or revision_rules.is_window_open(e, at, node) for e in windows)
 
     def seal_log(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""
@@ -210,10 +192,8 @@ class RolloutManager(Struct, kw_only=True):
         """Return whether blue's removal timer runs; once started, it never stops."""
         if not blue.version or blue.is_expiring:
             return blue.is_expiring
-        deployment = deployment_of(slot)
-        has_passed = self.bake.has_passed(slot, blue.beside)
-        controls = self._ledger.controls
-        return has_passed and rollback.is_promoted(controls, deployment, blue.beside)
+        is_promoted = rollback.is_promoted(self._ledger.controls, deployment_of(slot), blue.beside)
+        return is_promoted and self.bake.has_passed(slot, blue.beside)
 
     def _keep_for(self, slot: str, blue: BlueReplica) -> float:
         """Return the signed `keep_for`, or infinity if the document is missing."""
@@ -247,10 +227,15 @@ class RolloutManager(Struct, kw_only=True):
             self.device.store.write_bake_state(content)
             self._saved = content
 
+    def _try_to_save(self) -> None:
+        try:
+            self._save()
+        except StoreError as error:
+            self.emit_event("failed", "store", str(error))
+
     def _emit_baking(self, slot: str, criteria: BakeCriteria) -> None:
         warning = "" if criteria.can_roll_back else "; no revision to roll back to"
-        seconds = criteria.healthy_for
-        text = f"revision {criteria.version} must be healthy for {seconds:g} s"
+        text = f"revision {criteria.version} must be healthy for {criteria.healthy_for:g} s"
         self.emit_event("trial", slot, text + warning)
 
     def _emit_blue_changes(
@@ -259,12 +244,10 @@ class RolloutManager(Struct, kw_only=True):
         for slot, blue in after.items():
             old = before[slot]
             if old.version and not blue.version:
-                self.emit_event(
-                    "left", slot, f"revision {old.version} removed: keep_for has elapsed"
-                )
+                text = f"revision {old.version} removed: keep_for has elapsed"
+                self.emit_event("left", slot, text)
             elif blue.is_expiring and not old.is_expiring:
-                prefix = f"revision {blue.version} keeps running for"
-                text = f"{prefix} {self._keep_for(slot, blue):g} s"
+                text = f"revision {blue.version} keeps running for {self._keep_for(slot, blue):g} s"
                 self.emit_event("promoted", slot, f"revision {blue.beside}: {text}")
 
     def _emit_failed(self, failure: Failure) -> None:

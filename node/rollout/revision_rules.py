@@ -18,7 +18,6 @@ target:
 """
 
 from collections.abc import Mapping
-from typing import Literal
 
 from msgspec import Struct, field
 
@@ -50,16 +49,15 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     at: float | None = None
     """Seconds since the epoch; None if the device's clock is not set."""
 
-    def has_order(self, newest: Deployment, action: Literal["abort"]) -> bool:
-        """Return whether the newest signed order for this revision is ``action``."""
-        control = self.controls.get(newest.name)
-        is_about = control is not None and control.target == newest.version
-        return control is not None and is_about and control.action == action
+    def is_aborted(self, newest: Deployment) -> bool:
+        """Return whether the operator's newest signed order aborts this revision."""
+        order = self.controls.get(newest.name)
+        return order is not None and (order.target, order.action) == (newest.version, "abort")
 
     def has_failed(self, newest: Deployment) -> bool:
         """Return whether there is a cause to roll back from a revision."""
         key = (newest.name, newest.version)
-        if key in self.failed_revisions or self.has_order(newest, "abort"):
+        if key in self.failed_revisions or self.is_aborted(newest):
             return True
         rollout = newest.rollout
         rolls_back = rollout is not None and rollout.on_failure == "rollback"
@@ -134,10 +132,9 @@ def _check_update(
     about = f"revision {newest.version}"
     if (newest.name, newest.version) in gates.failed_revisions:
         return RevisionDecision(problem=f"{about} already failed on this device")
-    if gates.has_order(newest, "abort"):
+    if gates.is_aborted(newest):
         return RevisionDecision(problem=f"the operator aborted {about}")
-    problem = _closed_wave(newest, rollout, gates, node)
-    if problem:
+    if problem := _closed_wave(newest, rollout, gates, node):
         return RevisionDecision(problem=problem)
     window = rollout.window
     if current is None or window is None or is_window_open(window, gates.at, node):
@@ -150,8 +147,7 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
     if wave == 0:
         return ""
     control = gates.controls.get(newest.name)
-    is_about = control is not None and control.target == newest.version
-    if control is not None and is_about and control.wave >= wave:
+    if control is not None and control.target == newest.version and control.wave >= wave:
         return ""
     results = gates.proofs.results_for(newest.name, newest.version)
     if evidence.is_enough(newest.name, rollout, wave, results):

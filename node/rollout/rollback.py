@@ -16,9 +16,9 @@ from node.rollout.blue_green import BlueReplica, GreenRevision
 from node.rollout.limits import AssignedSlots, SignedLimits
 
 
-def blue_slots(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ...]:
+def blue_slots(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the slots that have an old (blue) replica, with its revision."""
-    blues = book.elders
+    blues = state.elders
     return tuple(
         structs.replace(each, version=blues[slot].version)
         for slot, each in places.items()
@@ -27,22 +27,22 @@ def blue_slots(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ..
     )
 
 
-def rollback_targets(places: AssignedSlots, book: BakeState) -> tuple[ReplicaPlace, ...]:
+def rollback_targets(places: AssignedSlots, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the slots with their previous revision and with their blue revision."""
     previous = (
-        structs.replace(each, version=book.before[slot])
+        structs.replace(each, version=state.before[slot])
         for slot, each in places.items()
-        if slot in book.before
+        if slot in state.before
     )
-    return (*previous, *blue_slots(places, book))
+    return (*previous, *blue_slots(places, state))
 
 
 def only_rollbacks(
-    places: AssignedSlots, current: AssignedSlots, trials: BakeTracker
+    places: AssignedSlots, current: AssignedSlots, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
     """Return ``current`` with only those changes that leave a failed revision."""
     return {
-        slot: places[slot] if slot in places and trials.has_failed(slot, place.version) else place
+        slot: places[slot] if slot in places and bake.has_failed(slot, place.version) else place
         for slot, place in current.items()
     }
 
@@ -78,9 +78,8 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         signed = self.limits.revisions.get((place.deployment, place.version))
         if signed is None or signed.rollout is None:
             return NO_BAKE_TIME
-        return bake_time.bake_criteria(
-            signed, can_roll_back=self._rollback_target(place) is not None
-        )
+        can_roll_back = self._rollback_target(place) is not None
+        return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
     def allowed_blue_slots(self, places: AssignedSlots) -> tuple[ReplicaPlace, ...]:
         """Return the slots' blue replicas that are within their signed limits."""
@@ -135,10 +134,10 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
         The last is used if the signed target is missing or has failed here too.
         """
-        book = self.bake.state
-        yield from (each.version for each in blue_slots({place.slot: place}, book))
+        state = self.bake.state
+        yield from (each.version for each in blue_slots({place.slot: place}, state))
         yield fallback
-        yield book.before.get(place.slot, 0)
+        yield state.before.get(place.slot, 0)
 
     def _is_allowed(self, place: ReplicaPlace) -> bool:
         """Return whether the revision's document is stored and allows this slot."""

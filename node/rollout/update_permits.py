@@ -39,7 +39,7 @@ from node.rollout.disruption_budget import (
 )
 
 DEFAULT_TIMEOUT = 600.0
-"""Seconds to wait for a device if there is no rollout; a rollout's own default."""
+"""Seconds to wait for a device if there is no rollout; equal to a rollout's default."""
 GRANT_TTL = 10.0
 """Seconds after which an unused grant is released."""
 GRANT_RETRY_DELAY = 60.0
@@ -118,14 +118,16 @@ class UpdatePermits(Struct, kw_only=True):
     def step(self, inputs: PermitInput, inbox: Iterable[PeerMessage], now: float) -> PermitOutcome:
         """Process received messages; return the permits and the messages to send."""
         self._track_grants(inputs, now)
-        by_deployment = _sorted_by_deployment(inbox)
+        by_deployment: dict[str, list[PeerMessage]] = {}
+        for device, message in inbox:
+            by_deployment.setdefault(message.deployment, []).append((device, message))
         decisions = {
             name: self._step_budget(name, inputs, by_deployment.get(name, []), now)
-            for name in self._concerned(inputs, by_deployment)
+            for name in self._active_deployments(inputs, by_deployment)
         }
         waits: dict[Slot, str] = {}
         for name, decision in decisions.items():
-            slot = self._next(name, inputs)
+            slot = self._next_slot(name, inputs)
             if slot is not None and decision.is_granted:
                 self._granted[slot] = _Grant(self._wants[slot], now)
             elif slot is not None:
@@ -134,10 +136,8 @@ class UpdatePermits(Struct, kw_only=True):
             granted={slot: each.version for slot, each in self._granted.items()},
             waits=waits,
             intents={
-                budget_messages.gossip_key(name): budget_messages.encode_intent(
-                    decisions[name].intent
-                )
-                for name in decisions
+                budget_messages.gossip_key(name): budget_messages.encode_intent(decision.intent)
+                for name, decision in decisions.items()
                 if self._is_announced(name, inputs)
             },
             messages=tuple(m for decision in decisions.values() for m in decision.messages),
@@ -181,20 +181,17 @@ class UpdatePermits(Struct, kw_only=True):
         self._not_before[slot] = now + GRANT_RETRY_DELAY
         return None
 
-    def _concerned(
+    def _active_deployments(
         self, inputs: PermitInput, by_deployment: Mapping[str, list[PeerMessage]]
     ) -> list[str]:
         """Return the deployments that need an intent or a decision."""
-        announced = {
-            each.deployment
-            for each in inputs.replicas.values()
-            if self._is_announced(each.deployment, inputs)
-        }
+        local = {each.deployment for each in inputs.replicas.values()}
+        announced = {name for name in local if self._is_announced(name, inputs)}
         return sorted({*announced, *by_deployment, *self._budgets})
 
     def _is_announced(self, name: str, inputs: PermitInput) -> bool:
         """Return whether to gossip an intent for a deployment."""
-        if not _carries(name, inputs):
+        if not _has_replicas(name, inputs):
             return False
         key = budget_messages.gossip_key(name)
         is_asked = any(key in entries for entries in inputs.view.gossip.values())
@@ -204,14 +201,14 @@ class UpdatePermits(Struct, kw_only=True):
     def _step_budget(
         self, name: str, inputs: PermitInput, inbox: list[PeerMessage], now: float
     ) -> BudgetDecision:
-        if name not in inputs.rollouts and not _carries(name, inputs):
+        if name not in inputs.rollouts and not _has_replicas(name, inputs):
             return BudgetDecision(messages=tuple(_empty_replies(inbox)))
         budget = self._budgets.get(name) or DisruptionBudget(
             deployment=name, name=self.name, started_at=self.started_at
         )
         decision = budget.step(self._budget_input(name, inputs, bool(inbox), now), inbox, now)
         self._budgets[name] = budget
-        if budget.is_idle(now) and not _carries(name, inputs):
+        if budget.is_idle(now) and not _has_replicas(name, inputs):
             del self._budgets[name]
         return decision
 
@@ -219,7 +216,7 @@ class UpdatePermits(Struct, kw_only=True):
         self, name: str, inputs: PermitInput, is_asked: bool, now: float
     ) -> BudgetInput:
         own = {s: c for s, c in inputs.replicas.items() if c.deployment == name}
-        slot = self._next(name, inputs)
+        slot = self._next_slot(name, inputs)
         timeout = _timeout(name, inputs)
         since = {each: self._down_since.get(each, NEVER) for each in own}
         down = {each for each in own if each in self._granted or now - since[each] < timeout}
@@ -231,24 +228,23 @@ class UpdatePermits(Struct, kw_only=True):
             fixed=sum(not each.can_move for each in own.values()),
             down=len(down - {slot}),
             is_down=slot in down,
-            others=_others(self.me, name, inputs) if needs_others else {},
+            others=_budget_peers(self.me, name, inputs) if needs_others else {},
             limit=rollout.max_unavailable if rollout else DEFAULT_LIMIT,
             is_one_per_site=rollout is not None and rollout.group_by == "site",
             timeout=timeout,
         )
 
-    def _next(self, name: str, inputs: PermitInput) -> Slot | None:
+    def _next_slot(self, name: str, inputs: PermitInput) -> Slot | None:
         """Return the slot of a deployment to update next."""
         for slot, version in sorted(self._wants.items()):
             replica = inputs.replicas.get(slot)
-            is_its = replica is not None and replica.deployment == name
             is_free = slot not in self._granted and slot not in self._not_before
-            if replica and is_its and is_free and replica.version != version:
+            if replica and replica.deployment == name and is_free and replica.version != version:
                 return slot
         return None
 
 
-def _carries(name: str, inputs: PermitInput) -> bool:
+def _has_replicas(name: str, inputs: PermitInput) -> bool:
     return any(each.deployment == name for each in inputs.replicas.values())
 
 
@@ -257,7 +253,7 @@ def _timeout(name: str, inputs: PermitInput) -> float:
     return rollout.progress_deadline if rollout else DEFAULT_TIMEOUT
 
 
-def _others(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
+def _budget_peers(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
     """Return the other devices of the site, as input for a deployment's budget."""
     key = budget_messages.gossip_key(name)
     holds = Counter(device for slot, device in inputs.owners.items() if deployment_of(slot) == name)
@@ -276,13 +272,6 @@ def _others(me: str, name: str, inputs: PermitInput) -> dict[str, BudgetPeer]:
             movable_replicas=holds[device],
         )
     return peers
-
-
-def _sorted_by_deployment(inbox: Iterable[PeerMessage]) -> dict[str, list[PeerMessage]]:
-    grouped: dict[str, list[PeerMessage]] = {}
-    for device, message in inbox:
-        grouped.setdefault(message.deployment, []).append((device, message))
-    return grouped
 
 
 def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, BudgetMessage]]:
