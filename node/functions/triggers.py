@@ -9,7 +9,7 @@ from http import HTTPStatus
 from msgspec import Struct, field
 
 from edge.errors import StoreError
-from edge.model import Port, Run, Workload
+from edge.model import Port, Run
 from edge.names import Slot
 from edge.placement import ports
 from edge.runs import mqtt_trigger
@@ -67,7 +67,10 @@ class FunctionTriggers(Struct, kw_only=True):
                 await self.changed.wait()
 
     def _config(self, function: Replica) -> TriggerConfig:
-        return *_trigger_settings(function.workload), self._broker_permissions(function)
+        run = function.workload.run
+        if run and run.http:  # keep the listener open across revisions
+            run = Run(http=run.http, http_private=run.http_private)
+        return run, ports.function_ports(function.workload), self._broker_permissions(function)
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
         """Return the permissions that an open subscription may depend on.
@@ -138,13 +141,13 @@ class FunctionTriggers(Struct, kw_only=True):
                 else:
                     return listeners[-1]
 
-        slot, workload, listeners = (function.slot, function.workload, list[HttpTrigger]())
+        slot, workload, listeners = function.slot, function.workload, list[HttpTrigger]()
         try:
             if ports.function_port(workload):
                 listener = await listen(ANY_IPV4, 0, FUNCTION_MARK)
-                own = (function.deployment, workload.name)
+                key = (function.deployment, workload.name)
                 self._listeners[slot] = FunctionPort(
-                    slot=slot, workload_key=own, port=listener.port
+                    slot=slot, workload_key=key, port=listener.port
                 )
                 self._update_routes()
             for each in ports.function_ports(workload):
@@ -184,15 +187,8 @@ class FunctionTriggers(Struct, kw_only=True):
         content = run_files.read_response(folder, function.deployment, name, function.workload.name)
         return HTTPStatus.OK, content
 
-    def _set_problem(self, slot: Slot, trouble: str) -> None:
+    def _set_problem(self, slot: Slot, problem: str) -> None:
         """Show in the function's status why it cannot receive messages."""
-        if self.runs.troubles.get(slot, "") != trouble:
-            self.runs.troubles[slot] = trouble
+        if self.runs.troubles.get(slot, "") != problem:
+            self.runs.troubles[slot] = problem
             self.runs.wake_reconciler()
-
-
-def _trigger_settings(function: Workload) -> tuple[Run | None, tuple[Port, ...]]:
-    run = function.run
-    if run and run.http:  # keep the listener open across revisions
-        run = Run(http=run.http, http_private=run.http_private)
-    return run, ports.function_ports(function)

@@ -86,11 +86,11 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
 def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     _find_trust(device, url)
-    hub = _verified(device, url)
-    voucher = _voucher(device, join)
-    document = _member(device, join, voucher, _replaced(voucher) or name)
-    certificate = hub.submit(document)
-    _keep_certificate(device, certificate)
+    hub = _verified_hub(device, url)
+    voucher = _verify_voucher(device, join)
+    replaced = voucher.document.replaces if isinstance(voucher.document, Voucher) else ""
+    document = _sign_member(device, join, voucher, replaced or name)
+    _save_certificate(device, hub.submit(document))
     _accept(device, voucher)
     _accept(device, judge(document, device.ledger, device.clock()))
     hub_discovery.save_proxy(device.store.folder, url, device.ledger)
@@ -134,8 +134,8 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
 
     Raises `RequestError`, `TrustError` or `Unreachable`.
     """
-    _learn_trust(device, url, learned)
-    hub = _verified(device, url)
+    _refresh_trust(device, url, learned)
+    hub = _verified_hub(device, url)
     member = device.ledger.members[device.identity.device].member
     for _ in range(MAX_SERIAL_SKIPS):
         try:
@@ -145,7 +145,7 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
                 _rejoin(device, hub, member)
                 return
             if error.reason == "revoked":
-                _learn(device, hub.fetch_revocation(), learned)
+                _record_documents(device, hub.fetch_revocation(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
             _next_serial(device.store.folder, skip=SERIAL_SKIP)
@@ -153,14 +153,14 @@ def renew(device: Device, url: str, learned: list[bytes]) -> None:
             return
 
 
-def _learn_trust(device: Device, url: str, learned: list[bytes]) -> None:
+def _refresh_trust(device: Device, url: str, learned: list[bytes]) -> None:
     current = device.ledger.trust.version if device.ledger.trust else 0
     with suppress(RequestError, WireError):  # an impostor fails the next step anyway
         newer = HubApi(url, tls.unverified_context()).fetch_trust(current)
-        _learn(device, newer, learned)
+        _record_documents(device, newer, learned)
 
 
-def _learn(device: Device, fetched: Iterable[bytes], learned: list[bytes]) -> None:
+def _record_documents(device: Device, fetched: Iterable[bytes], learned: list[bytes]) -> None:
     """Record the valid documents in the ledger, in memory only."""
     for data in fetched:
         verdict = judge(data, device.ledger, device.clock())
@@ -178,7 +178,7 @@ def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
     documents = [data for stream in streams for data in store.envelopes(stream)]
     pem = files.read(device.certificate, at_most=tls.CERTIFICATE_MAX)
     proof = sealing.to_text(tls.der(pem)) if pem else ""
-    _keep_certificate(device, hub.submit(*documents, certificate=proof))
+    _save_certificate(device, hub.submit(*documents, certificate=proof))
 
 
 def fetch_trust(device: Device, hub: HubApi) -> None:
@@ -195,12 +195,11 @@ def fetch_trust(device: Device, hub: HubApi) -> None:
         raise TrustError("not-authorised", problem)
 
 
-def _verified(device: Device, url: str) -> HubApi:
+def _verified_hub(device: Device, url: str) -> HubApi:
     trust = device.ledger.trust
     if trust is None or not trust.ca:
-        raise TrustError(
-            "not-authorised", f"cannot trust {url}: the root key has not named a CA yet"
-        )
+        problem = f"cannot trust {url}: the root key has not named a CA yet"
+        raise TrustError("not-authorised", problem)
     context = tls.client_context(trust.ca.encode())
     return HubApi(url, context, device.verify_peer_certificate, _expected_name(url, trust))
 
@@ -215,7 +214,7 @@ def _expected_name(url: str, trust: Trust) -> str:
     return own if own in hosts else next(iter(hosts), own)
 
 
-def _voucher(device: Device, join: JoinFile) -> Accepted | Known:
+def _verify_voucher(device: Device, join: JoinFile) -> Accepted | Known:
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) or not isinstance(verdict.document, Voucher):
         problem = verdict.problem if isinstance(verdict, Refused) else "it has no voucher"
@@ -223,13 +222,7 @@ def _voucher(device: Device, join: JoinFile) -> Accepted | Known:
     return verdict
 
 
-def _replaced(voucher: Accepted | Known) -> str:
-    """Return the name of the device that this one replaces, "" for none."""
-    document = voucher.document
-    return document.replaces if isinstance(document, Voucher) else ""
-
-
-def _member(device: Device, join: JoinFile, voucher: Accepted | Known, name: str) -> bytes:
+def _sign_member(device: Device, join: JoinFile, voucher: Accepted | Known, name: str) -> bytes:
     document = Member(
         fleet=join.fleet,
         device=device.identity.device,
@@ -246,7 +239,7 @@ def _renew_with(device: Device, hub: HubApi, member: Member, serial: int) -> Non
     request = CertificateRequest(
         fleet=member.fleet, subject=member.name, key=device.identity.public.tls, serial=serial
     )
-    _keep_certificate(device, hub.submit(documents.sign(request, device.identity.sign)))
+    _save_certificate(device, hub.submit(documents.sign(request, device.identity.sign)))
 
 
 def _next_serial(folder: Path, *, skip: int = 1) -> int:
@@ -257,7 +250,7 @@ def _next_serial(folder: Path, *, skip: int = 1) -> int:
     return number
 
 
-def _keep_certificate(device: Device, certificate: str) -> None:
+def _save_certificate(device: Device, certificate: str) -> None:
     pem = certificate.encode()
     tls.validity(pem)  # refuses what is not a certificate
     files.write(device.certificate, pem)

@@ -122,9 +122,9 @@ class HubConnection(Struct, kw_only=True):
         """
         own = self._broker.local_address if self._broker is not None else ""
         is_plain = not own or (":" not in own and addresses.is_usable(own))
-        return (
-            own if is_plain else addresses.best_on_same_interface(netlink.read_network_state(), own)
-        )
+        if is_plain:
+            return own
+        return addresses.best_on_same_interface(netlink.read_network_state(), own)
 
     @property
     def is_connected(self) -> bool:
@@ -143,17 +143,22 @@ class HubConnection(Struct, kw_only=True):
         """Maintain the connection until cancelled; containers do not depend on it."""
         self._since = asyncio.get_running_loop().time()
         while True:
-            try:
-                settings = self.settings()
-            except (EdgeError, OSError) as error:
-                self.state = str(error)
-                self.agent.emit_event("failed", "link", str(error))
-                self.refused.set()
-                await self._try_again()
-            else:
+            if settings := self._try_settings():
                 await self._serve(settings)
+            else:
+                await self._wait_for_retry()
 
-    async def _try_again(self) -> None:
+    def _try_settings(self) -> connection.MqttSettings | None:
+        """Return the connection settings, or log why they are unusable and return None."""
+        try:
+            return self.settings()
+        except (EdgeError, OSError) as error:
+            self.state = str(error)
+            self.agent.emit_event("failed", "link", str(error))
+            self.refused.set()
+            return None
+
+    async def _wait_for_retry(self) -> None:
         """Wait for a new certificate, or until the next retry."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTINGS_RETRY_INTERVAL):
@@ -185,7 +190,7 @@ class HubConnection(Struct, kw_only=True):
             client_id=device.name,
             tls=tls.device_context(trust.ca.encode(), certificate, device.identity.tls),
             check_certificate=device.verify_peer_certificate,
-            will=connection.LastWill(topic=self._status, payload=_state("offline")),
+            will=connection.LastWill(topic=self._status_topic, payload=_encode_status("offline")),
             keepalive=self.profile.keepalive,
         )
 
@@ -225,17 +230,11 @@ class HubConnection(Struct, kw_only=True):
             self._renewed.set()
             return
         self._choose_route()
-        try:
-            settings = self.settings()
-        except (EdgeError, OSError) as error:
-            self.state = str(error)
-            self.agent.emit_event("failed", "link", str(error))
-            self.refused.set()
-        else:
+        if settings := self._try_settings():
             await self._broker.reload(settings)
 
     async def send_report(self, report: Report) -> bool:
-        """Sign and publish what the hub can read; return whether the broker has it."""
+        """Sign and publish a report in a schema that the hub reads; return whether it was sent."""
         report = replace(report, passed_on=self._proxy is not None)
         compatible = schemas.downgrade_report(report, self._reads)
         data = documents.sign(compatible, self.agent.device.identity.sign)
@@ -253,7 +252,7 @@ class HubConnection(Struct, kw_only=True):
 
     async def announce_online(self) -> None:
         """Publish the online status, and the events logged while offline."""
-        await self._publish(self._status, _state("online"), retain=True)
+        await self._publish(self._status_topic, _encode_status("online"), retain=True)
         await self.send_events()
 
     async def send_events(self) -> None:
@@ -297,7 +296,7 @@ class HubConnection(Struct, kw_only=True):
         """Publish the offline status, so dashboards need not wait for the last will."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SHUTDOWN_TIMEOUT):
-                await self._publish(self._status, _state("offline"), retain=True)
+                await self._publish(self._status_topic, _encode_status("offline"), retain=True)
 
     def _on_event(self, event: Connected | Disconnected | MqttMessage) -> None:
         match event:
@@ -308,8 +307,7 @@ class HubConnection(Struct, kw_only=True):
                 self._since = asyncio.get_running_loop().time()
                 self.refused.clear()
                 self.reconnected.set()
-                is_proxied = self._proxy is not None
-                self.on_state(is_connected=True, is_passed_on=is_proxied)
+                self.on_state(is_connected=True, is_passed_on=self._proxy is not None)
             case Disconnected():
                 self.state = event.reason
                 self._since = asyncio.get_running_loop().time()
@@ -323,29 +321,30 @@ class HubConnection(Struct, kw_only=True):
                 self._on_message(event)
 
     def _on_message(self, message: MqttMessage) -> None:
+        fleet, name = self._fleet, self._name
         if "/mesh/" in message.topic:
             self.on_mesh(message.payload)
-        elif message.topic == topics.call(self._fleet, self._name):
+        elif message.topic == topics.call(fleet, name):
             self.on_call(message.payload)
-        elif message.topic == topics.soon(self._fleet):
+        elif message.topic == topics.soon(fleet):
             self.on_work()
-        elif message.topic == topics.wanted(self._fleet, self._name):
+        elif message.topic == topics.wanted(fleet, name):
             self._asked = recovery.requested_streams(message.payload)
-            self.hub_boot_number = max(
-                self.hub_boot_number, recovery.hub_boot_number(message.payload)
-            )
+            boot = recovery.hub_boot_number(message.payload)
+            self.hub_boot_number = max(self.hub_boot_number, boot)
             if recovery.has_notice(message.payload):
                 self._take_notice(message.payload)
             self.report_due.set()
-        elif message.topic == topics.reads(self._fleet):
+        elif message.topic == topics.reads(fleet):
             self._take_notice(message.payload)
         else:
             self._expect_notice()
-            if message.topic in self._deploy_topics:
-                self.on_work()
+            if message.topic in {topics.plan(fleet, name), topics.desired(fleet, name)}:
+                self.on_work()  # both topics announce a deploy; either may come first
             self.receive_documents(message.payload)
-            if message.topic == topics.beacon(self._fleet) and not message.retain:
-                self._compare_clocks()
+            beacon = self.agent.ledger.beacon
+            if message.topic == topics.beacon(fleet) and not message.retain and beacon is not None:
+                self.clock_offset = beacon.at - self.agent.device.clock()
 
     def _take_notice(self, payload: bytes) -> None:
         before, self._reads = self._reads, schemas.decode_notice(payload)
@@ -367,11 +366,6 @@ class HubConnection(Struct, kw_only=True):
         if self._reads_parts is None and self.agent.journal.unsent():
             self.report_due.set()
         self._reads_parts, self._notice_due = reads_parts, None
-
-    def _compare_clocks(self) -> None:
-        beacon = self.agent.ledger.beacon
-        if beacon is not None:
-            self.clock_offset = beacon.at - self.agent.device.clock()
 
     def receive_documents(self, bundle: bytes) -> None:
         """Pass a bundle of documents from any source to the agent."""
@@ -397,15 +391,9 @@ class HubConnection(Struct, kw_only=True):
         return NodeName(self.agent.device.name)
 
     @property
-    def _deploy_topics(self) -> tuple[str, str]:
-        """Return the two topics that announce a deploy; either may come first."""
-        fleet, name = self._fleet, self._name
-        return topics.plan(fleet, name), topics.desired(fleet, name)
-
-    @property
-    def _status(self) -> str:
+    def _status_topic(self) -> str:
         return topics.status(self._fleet, self._name)
 
 
-def _state(state: ConnectionState) -> bytes:
+def _encode_status(state: ConnectionState) -> bytes:
     return msgspec.json.encode(NodeStatus(state=state))

@@ -10,6 +10,7 @@ fetches newer trust documents from any hub of the fleet.
 
 import asyncio
 import sys
+from contextlib import suppress
 
 from msgspec import Struct
 
@@ -58,7 +59,9 @@ class CertificateRenewer(Struct, kw_only=True):
         """Wait an hour, or until the broker refuses us or stays unreachable."""
         for _ in range(round(CHECK_INTERVAL / BROKER_LOST_AFTER)):
             was_connected = self.link.is_connected
-            await self._refused_or(BROKER_LOST_AFTER)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(BROKER_LOST_AFTER):
+                    await self.link.refused.wait()
             self._is_lost = not (was_connected or self.link.is_connected)
             if self.link.refused.is_set() or self._is_lost:
                 return
@@ -98,10 +101,3 @@ class CertificateRenewer(Struct, kw_only=True):
             return self.agent.device.certificate.read_bytes()
         except OSError:
             return b""
-
-    async def _refused_or(self, within: float) -> None:
-        try:
-            async with asyncio.timeout(within):
-                await self.link.refused.wait()
-        except TimeoutError:
-            return

@@ -46,7 +46,7 @@ class DocumentSync:
     """The bundle that a neighbour is downloading, cached between its chunks."""
 
     def __post_init__(self) -> None:
-        self._client = SyncClient(rng=self.rng, held=self._held)
+        self._client = SyncClient(rng=self.rng, held=self._stored_versions)
 
     def tick(self, *, has_hub: bool) -> None:
         """Start a sync round if one is due; called every few seconds."""
@@ -67,15 +67,13 @@ class DocumentSync:
                 answer = messages.encode(CompareReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
-                answer = messages.encode(
-                    sync_server.chunk_reply(message, self._bundle_for(device, message))
-                )
-                self.mesh.send_message(device, answer)
+                chunk = sync_server.chunk_reply(message, self._bundle_for(device, message))
+                self.mesh.send_message(device, messages.encode(chunk))
             case _:
                 self._on_reply(self._client.receive(device, message, self.clock()))
         return True
 
-    def _held(self) -> messages.StreamVersions:
+    def _stored_versions(self) -> messages.StreamVersions:
         return sync_server.wanted_streams(self.agent.ledger, self.agent.device.store.missing)
 
     def _bundle_for(self, device: str, request: ChunkRequest) -> bytes:

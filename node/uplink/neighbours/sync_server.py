@@ -6,7 +6,7 @@ assignments are specific to one device and are never shared.
 """
 
 import hashlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
 from edge import documents, envelope, placement
@@ -40,8 +40,9 @@ def wanted_streams(ledger: Ledger, missing: AbstractSet[str]) -> StreamVersions:
     streams |= {each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_KINDS}
     if ledger.plan is not None:
         streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
-        streams |= set(_outdated_members(ledger.plan, ledger))
-    return tuple((each, _above(each, ledger, missing)) for each in sorted(streams))
+        outdated = (e for e in ledger.plan.members if not inventory.has_member_documents(e, ledger))
+        streams |= {f"member/{each.device}" for each in outdated}
+    return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
 
 
 def newer_streams(
@@ -101,14 +102,7 @@ def _planned(plan: Plan) -> frozenset[str]:
     return frozenset(deployment_of(each.slot) for each in plan.slots)
 
 
-def _outdated_members(plan: Plan, ledger: Ledger) -> Iterator[str]:
-    """Yield the streams of neighbours whose documents are missing or outdated."""
-    for each in plan.members:
-        if not inventory.has_member_documents(each, ledger):
-            yield f"member/{each.device}"
-
-
-def _above(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> tuple[int, ...]:
+def _stored_counter(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> tuple[int, ...]:
     head = ledger.head(stream)
     if head is None or stream.startswith("member/"):
         return ()
