@@ -16,11 +16,14 @@ from pathlib import Path
 
 import msgspec
 
-from node.images import crc64, podman_store
+from node.images import podman_store
 
 FILE_ENTRY_TYPE = 1  # in tar-split
 CHUNK = 64 * 1024
 NICENESS = 19  # the lowest CPU priority
+CRC_BITS = 64
+ONES = (1 << CRC_BITS) - 1
+TERMS = (60, 61, 63, 64)  # the shift of each polynomial term, counted from the lowest bit
 
 
 class ImageDamage(msgspec.Struct, frozen=True, kw_only=True):
@@ -92,12 +95,39 @@ def _is_intact(folder: Path, entry: _Entry) -> bool:
         crc = 0
         with path.open("rb") as file:
             while part := file.read(CHUNK):
-                crc = crc64.update(part, crc)
+                crc = crc64(part, crc)
     except PermissionError:
         return True  # the sandboxed daemon may not read every file
     except OSError:
         return False
     return base64.b64encode(crc.to_bytes(8, "big")).decode() == entry.payload
+
+
+def crc64(data: bytes, before: int = 0) -> int:
+    """Return the CRC-64 (ISO 3309) that Podman stores; ``before`` is that of earlier data.
+
+    Python has none, and a byte loop would take minutes per image. Here the data is one big
+    integer, and each step folds half of it into the rest, using
+    ``x**64 = x**4 + x**3 + x + 1``, which stays true when both sides are squared.
+    """
+    value = int.from_bytes(data, "little") ^ before ^ ONES
+    left = 8 * len(data)
+    while left:
+        scale = _scale(left)
+        size = min(left, TERMS[0] * scale)
+        low = value & ((1 << size) - 1)
+        for each in TERMS:
+            value ^= low << (each * scale)
+        value >>= size
+        left -= size
+    return value ^ ONES
+
+
+def _scale(left: int) -> int:
+    """Return the largest power of two by which ``left`` bits can be folded."""
+    widest = (left + CRC_BITS) // (TERMS[0] + TERMS[-1])
+    scale: int = 1 << max(0, widest.bit_length() - 1)
+    return scale
 
 
 def main() -> None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.names import Digest, Short
+from edge.units import MIB
 from node.containers.actions import Pull
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
@@ -31,7 +32,7 @@ IMAGES_MAX = 256
 """Images recorded per device; further ones are pulled but never removed."""
 NAME_MAX = 256  # characters
 NAMES_MAX = 8  # names under which one image was fetched
-FILE_MAX = 1024 * 1024  # bytes; a full one has about 600 KiB
+FILE_MAX = MIB  # bytes; a full one has about 600 KiB
 ImageNames = Annotated[tuple[Short, ...], Meta(max_length=NAMES_MAX)]
 
 
@@ -135,10 +136,12 @@ class ImageCollector(Struct, kw_only=True):
             resolve_id=agent.image_ids.resolve,
         )
         images = retention.replica_image_ids(replicas, self.architecture)
-        short = max((self.sizes.get(each, 0) for each in images), default=0)
-        need = replace(retention.retained_images(usage, self.architecture, used), disk=short)
-        partial.prune(self.pulled.folder, retention.resumable_images(need, used, space))
-        removal = retention.choose_removal(self.pulled.images, need, self._idle, space, now)
+        largest_pull = max((self.sizes.get(each, 0) for each in images), default=0)
+        retained = replace(
+            retention.retained_images(usage, self.architecture, used), disk=largest_pull
+        )
+        partial.prune(self.pulled.folder, retention.resumable_images(retained, used, space))
+        removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)
         self._idle = removal.idle
         return removal
 

@@ -1,7 +1,7 @@
 """Pulls images, through the local registry proxy where possible."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -10,13 +10,17 @@ from msgspec import Struct, field
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
-from node.containers.runtime import PROXY_NAMESPACE, ProxyPull, Runtime
+from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
 from node.device import disk_space
 from node.device.disk_space import DISK_RESERVE, FreeSpace
-from node.images import pull_route, retention, signature_policy
+from node.images import pull_route, retention
 from node.images.registry_proxy import partial
-from node.images.registry_proxy.messages import PullError, ServeImage
+from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImage
 from node.images.registry_proxy.process import RegistryProxyProcess
+
+POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
+"""The first one that exists is used."""
+ACCEPT_ANYTHING = "insecureAcceptAnything"
 
 
 class ImagePuller(Struct, kw_only=True):
@@ -30,7 +34,7 @@ class ImagePuller(Struct, kw_only=True):
     folder: Path
     """The state folder, in which partial downloads are kept."""
     is_confined: Callable[[str], bool] = lambda _: False
-    """Returns `Fetch.is_confined` for an image."""
+    """Returns `ServeImage.is_confined` for an image."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
@@ -61,10 +65,7 @@ class ImagePuller(Struct, kw_only=True):
         if request is None:  # Podman contacts the registry but downloads nothing
             await self.runtime.pull(pull.image, pull.platform)
             return
-        try:
-            answer = await self.proxy.serve(request)
-        finally:
-            await self.proxy.close(request.id)
+        answer = await self._ask_proxy(request)
         if isinstance(answer, PullError):
             raise _error(pull, answer)
 
@@ -79,9 +80,8 @@ class ImagePuller(Struct, kw_only=True):
             await self.runtime.pull(pull.image, pull.platform)
             return
         image = pull.platform.image_id
-        request = msgspec.structs.replace(
-            request, partial=str(partial.download_folder(self.folder, image))
-        )
+        folder = partial.download_folder(self.folder, image)
+        request = msgspec.structs.replace(request, partial=str(folder))
         self._open[image] = request.id
         self._failed.pop(image, None)
         login = self.access(pull.image.reference)
@@ -104,10 +104,7 @@ class ImagePuller(Struct, kw_only=True):
         if request is None:
             return await self.runtime.pull(pull.image, pull.platform)
         login = self.access(pull.image.reference)
-        try:
-            answer = await self.proxy.serve(request)
-        finally:
-            await self.proxy.close(request.id)
+        answer = await self._ask_proxy(request)
         if not isinstance(answer, PullError):
             return answer.image_id
         if login is None and answer.is_locked_out:
@@ -115,13 +112,20 @@ class ImagePuller(Struct, kw_only=True):
         self._failed[pull.platform.image_id] = (pull.image.reference, login)
         raise _error(pull, answer)
 
+    async def _ask_proxy(self, request: ServeImage) -> ProxyReply:
+        """Return the proxy's reply to a request, without pulling the image."""
+        try:
+            return await self.proxy.serve(request)
+        finally:
+            await self.proxy.close(request.id)
+
     async def _proxy_request(self, pull: Pull) -> ServeImage | None:
         """Return the request for the proxy, or None if Podman must pull directly."""
         reference = pull.image.reference
         registry, _, repository = reference.partition("/")
         settings = await self.runtime.registries()
         access = pull_route.proxy_access(reference, settings, self.access(reference))
-        if access is None or not signature_policy.load_policy().accepts_unsigned(reference):
+        if access is None or not load_policy().accepts_unsigned(reference):
             return None
         return ServeImage(
             id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
@@ -147,10 +151,10 @@ class ImagePuller(Struct, kw_only=True):
             via = ProxyPull(answer.source, retention.local_name(pull.image, pull.platform))
             await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
-            trouble = self.proxy.pull_error(request.id)
-            raise (_error(pull, trouble) if trouble else error) from error
+            failure = self.proxy.pull_error(request.id)
+            raise (_error(pull, failure) if failure else error) from error
 
-    async def _pull_directly(self, pull: Pull, trouble: PullError) -> str:
+    async def _pull_directly(self, pull: Pull, failure: PullError) -> str:
         """Let Podman pull directly when we have no login; return the image's ID.
 
         Podman may have local credentials: ``podman login``, ``certs.d``.
@@ -158,18 +162,62 @@ class ImagePuller(Struct, kw_only=True):
         try:
             return await self.runtime.pull(pull.image, pull.platform)
         except RuntimeFailure as error:
-            raise _error(pull, trouble) from error
+            raise _error(pull, failure) from error
 
     def _check_room(self, pull: Pull, needed: int) -> None:
         """Raise before any layer is downloaded if the image would fill the disk."""
         image = pull.platform.image_id
         self.needed.pop(image, None)
-        problem = disk_space.disk_shortage(self.free_space(), pull.image, needed)
-        if problem:
+        if problem := disk_space.disk_shortage(self.free_space(), pull.image, needed):
             self.needed[image] = needed
             raise RuntimeFailure(problem)
 
 
-def _error(pull: Pull, trouble: PullError) -> TemporaryError:
-    problem = f"cannot pull {pull.image.reference}: {trouble.problem}"
-    return TemporaryError(problem, retry_after=trouble.retry_after)
+def _error(pull: Pull, failure: PullError) -> TemporaryError:
+    problem = f"cannot pull {pull.image.reference}: {failure.problem}"
+    return TemporaryError(problem, retry_after=failure.retry_after)
+
+
+class _Rule(msgspec.Struct, frozen=True):
+    type: str = ""
+
+
+Rules = tuple[_Rule, ...]
+
+
+class SignaturePolicy(msgspec.Struct, frozen=True):
+    """Podman's signature requirements for images (containers-policy.json(5)).
+
+    Podman selects rules by the name that an image is pulled under, so a pull through the
+    registry proxy could bypass one. If a rule applies, Podman pulls directly instead.
+    """
+
+    default: Rules = (_Rule(ACCEPT_ANYTHING),)
+    transports: Mapping[str, Mapping[str, Rules]] = {}
+
+    def accepts_unsigned(self, reference: str) -> bool:
+        """Return whether neither the registry nor the proxy requires a signature."""
+        return all(
+            each.type == ACCEPT_ANYTHING
+            for name in (reference, PROXY_HOST)
+            for each in self._rules(name)
+        )
+
+    def _rules(self, reference: str) -> Rules:
+        scopes = self.transports.get("docker", {})
+        fitting = [
+            each for each in scopes if not each or pull_route.matches_prefix(reference, each)
+        ]
+        return scopes[max(fitting, key=len)] if fitting else self.default
+
+
+def load_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePolicy:
+    """Load the device's policy; a damaged file is left for Podman to report."""
+    for file in files:
+        try:
+            return msgspec.json.decode(file.read_bytes(), type=SignaturePolicy)
+        except FileNotFoundError:
+            continue
+        except (OSError, msgspec.MsgspecError, UnicodeError):
+            break
+    return SignaturePolicy()

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge.errors import EdgeError, StoreError
+from edge.units import DAY
 from node.containers.actions import Pull, Remove, Stop
 from node.containers.runtime import Runtime
 from node.device import checksum
@@ -27,7 +28,6 @@ FILE = "mended.json"
 FILE_MAX = 64 * 1024  # bytes; each image has a hundred
 FAILURES_BEFORE_CHECK = 3
 """Consecutive failures before an image is checked; most failures have other causes."""
-DAY = 86400.0
 REGISTRY_RETRY_INTERVAL = 600.0
 """Seconds until the next check if the registry did not respond."""
 SHA256 = "sha256:"
@@ -81,24 +81,21 @@ class ImageRepairer(Struct, kw_only=True):
 
         Checks run one at a time, because images may share a corrupt layer.
         """
-        async with self._lock:
-            return await self._repair(pull, now)
-
-    async def _repair(self, pull: Pull, now: float) -> bool:
         image = pull.platform.image_id
-        self._next_check[image] = now + DAY
-        try:
-            damage = await self._check(image)
-            if not damage.file:
+        async with self._lock:
+            self._next_check[image] = now + DAY
+            try:
+                damage = await self._check(image)
+                if not damage.file:
+                    return False
+                self.emit_event("damaged", image, f"{damage.file} is corrupt on disk")
+                self._check_ours(damage)
+                await self._check_registry(pull, now)
+                self._record_repair(image)
+                await self._remove(damage)
+            except (EdgeError, OSError) as error:
+                self.emit_event("failed", image, str(error))
                 return False
-            self.emit_event("damaged", image, f"{damage.file} is corrupt on disk")
-            self._check_ours(damage)
-            await self._check_registry(pull, now)
-            self._record_repair(image)
-            await self._remove(damage)
-        except (EdgeError, OSError) as error:
-            self.emit_event("failed", image, str(error))
-            return False
         self.emit_event("image", image, "removed because it is corrupt; pulling it again")
         return True
 
@@ -142,7 +139,7 @@ class ImageRepairer(Struct, kw_only=True):
 
     async def _remove(self, damage: ImageDamage) -> None:
         """Remove all images with the corrupt layer, and their containers."""
-        images = {SHA256 + container for container in damage.images}
+        images = {SHA256 + image for image in damage.images}
         why = "its image is damaged"
         for container in (await self.runtime.observe(())).containers:
             if images.isdisjoint((container.image_id, container.disk_id)):

@@ -17,14 +17,15 @@ from msgspec import Struct
 from edge.documents import Deployment
 from edge.model import Image, PlatformImage, ReplicaPlace
 from edge.placement import platforms
+from edge.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
 from node.containers.replica import Replica
 from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
-UNUSED_TTL = 3600.0
+UNUSED_TTL = HOUR
 """Seconds that an unneeded image is kept; a moved slot often returns within that."""
-ROLLBACK_IMAGE_TTL = 24 * 3600.0
+ROLLBACK_IMAGE_TTL = DAY
 """Seconds that a rollback target's image is kept after the bake time has passed."""
 LOW_DISK_TTL = 60.0
 """Replaces both when the disk is nearly full.
@@ -85,14 +86,9 @@ def retained_images(
     deployed = {each.deployment for each in inputs.places}
     newest = [inputs.deployments[name] for name in deployed if name in inputs.deployments]
     revisions = [inputs.revisions.get((each.deployment, each.version)) for each in inputs.places]
-    needed = {
-        *used,
-        *replica_image_ids(inputs.replicas, architecture),
-        *map(
-            inputs.resolve_id,
-            _images((*newest, *(each for each in revisions if each)), architecture),
-        ),
-    }
+    signed = _images((*newest, *filter(None, revisions)), architecture)
+    needed = {*used, *map(inputs.resolve_id, signed)}
+    needed |= replica_image_ids(inputs.replicas, architecture)
     spare: set[str] = set()
     for each in newest:
         rollback = inputs.revisions.get((each.name, each.fallback))
@@ -133,8 +129,7 @@ def choose_removal(
     at, image = due[0]
     if now < at:
         return ImageRemoval(idle=since, wake_at=at)
-    minutes = (now - since[image]) / 60
-    reason = f"not needed for {minutes:.0f} min"
+    reason = f"not needed for {(now - since[image]) / MINUTE:.0f} min"
     if is_full:
         reason += ", and the disk is nearly full"
     return ImageRemoval(image=image, reason=reason, idle=since)

@@ -52,18 +52,14 @@ def unpacked_size(tail: bytes, size: int) -> int:
     implausible, a typical ratio is used.
     """
     stated = int.from_bytes(tail, "little") if len(tail) == FOOTER_BYTES else 0
-    return stated if stated >= MIN_UNPACK_RATIO * size else _common(size)
+    return stated if stated >= MIN_UNPACK_RATIO * size else TYPICAL_UNPACK_RATIO * size
 
 
 def disk_needed(layers: Iterable[ImageLayer], unpacked: Mapping[str, int]) -> int:
     """Return the peak disk use in bytes of downloading and unpacking layers."""
-    return sum(each.size + unpacked.get(each.digest, _common(each.size)) for each in layers)
+    return sum(e.size + unpacked.get(e.digest, TYPICAL_UNPACK_RATIO * e.size) for e in layers)
 
 
 def worst_case_disk(layers: Iterable[ImageLayer]) -> int:
     """Return the peak disk use if all layers are highly compressed."""
     return sum((1 + MAX_UNPACK_RATIO) * each.size for each in layers)
-
-
-def _common(size: int) -> int:
-    return TYPICAL_UNPACK_RATIO * size

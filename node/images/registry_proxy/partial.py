@@ -39,11 +39,11 @@ class PartialDownload:
 
     def covers(self, digest: str, at: int) -> bool:
         """Return whether the byte at offset ``at`` is saved."""
-        return self._begin(digest, at) is not None
+        return self._chunk_start(digest, at) is not None
 
     def read(self, digest: str, at: int) -> bytes:
         """Return the rest of the chunk at offset ``at``, or b"" if there is none."""
-        begin = self._begin(digest, at)
+        begin = self._chunk_start(digest, at)
         if begin is None or self._folder is None:
             return b""
         try:
@@ -75,14 +75,10 @@ class PartialDownload:
                     with suppress(OSError):
                         _path(self._folder, each, begin).unlink()
 
-    def _begin(self, digest: str, at: int) -> int | None:
+    def _chunk_start(self, digest: str, at: int) -> int | None:
         """Return the offset of the chunk that contains a byte, or None."""
-        offsets = (
-            begin
-            for begin, size in self._known.get(digest, {}).items()
-            if begin <= at < begin + size
-        )
-        return next(offsets, None)
+        chunks = self._known.get(digest, {}).items()
+        return next((begin for begin, size in chunks if begin <= at < begin + size), None)
 
     def _write(self, digest: str, begin: int, chunk: bytearray) -> None:
         if self._folder is None or not DIGEST.fullmatch(digest):

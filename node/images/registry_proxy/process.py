@@ -15,7 +15,7 @@ from node.images.registry_proxy.messages import (
 )
 
 COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
-INPUT, OUTPUT = 0, 1
+INPUT = 0  # the file descriptor of standard input
 
 
 class RegistryProxyProcess:
@@ -26,36 +26,38 @@ class RegistryProxyProcess:
         self._on_step = on_step
         self._command = command
         self._starting = asyncio.Lock()
-        self._run: _Subprocess | None = None
+        self._process: _Subprocess | None = None
         self._open: set[str] = set()
 
     async def serve(self, request: ServeImage) -> ProxyReply:
         """Ask the proxy to serve an image until `close`, and return its reply."""
         self._open.add(request.id)
         async with self._starting:
-            if self._run is None or self._run.over.is_set():
-                self._run = await _start(self._on_step, self._command)
-        return await self._run.ask(request)
+            if self._process is None or self._process.exited.is_set():
+                _, self._process = await asyncio.get_running_loop().subprocess_exec(
+                    lambda: _Subprocess(self._on_step), *self._command, stderr=None
+                )
+        return await self._process.ask(request)
 
     def pull_error(self, request_id: str) -> PullError | None:
         """Return the first error that the proxy reported for a request, if any."""
-        return self._run.troubles.get(request_id) if self._run else None
+        return self._process.errors.get(request_id) if self._process else None
 
     def progress(self, request_id: str) -> str:
         """Return a slow pull's progress message, or ""."""
-        return self._run.steps.get(request_id, "") if self._run else ""
+        return self._process.progress.get(request_id, "") if self._process else ""
 
     async def close(self, request_id: str) -> None:
         """Stop serving an image; the process exits after the last one."""
         self._open.discard(request_id)
-        run = self._run
-        if run is None or run.over.is_set():
+        run = self._process
+        if run is None or run.exited.is_set():
             return
         run.forget(request_id)
         if not self._open:
-            self._run = None
+            self._process = None
             run.end()
-            await run.over.wait()
+            await run.exited.wait()
 
 
 class _Subprocess(asyncio.SubprocessProtocol):
@@ -63,9 +65,9 @@ class _Subprocess(asyncio.SubprocessProtocol):
 
     def __init__(self, on_step: Callable[[], None]) -> None:
         self._on_step = on_step
-        self.steps: dict[str, str] = {}
-        self.over = asyncio.Event()
-        self.troubles: dict[str, PullError] = {}
+        self.progress: dict[str, str] = {}
+        self.exited = asyncio.Event()
+        self.errors: dict[str, PullError] = {}
         self._open: set[str] = set()
         self._waiting: dict[str, asyncio.Future[ProxyReply]] = {}
         self._rest = b""
@@ -79,13 +81,13 @@ class _Subprocess(asyncio.SubprocessProtocol):
         for line in lines:
             message = messages.decode_message(line)
             if isinstance(message, PullProgress):
-                self.steps[message.id] = message.words
+                self.progress[message.id] = message.words
                 self._on_step()
             else:
                 self._on_reply(message)
 
     def process_exited(self) -> None:
-        self.over.set()
+        self.exited.set()
         assert self._transport is not None  # noqa: S101 - it was made before
         code = self._transport.get_returncode()
         self._transport.close()
@@ -95,8 +97,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
 
     async def ask(self, request: ServeImage) -> ProxyReply:
         """Send a request and return the proxy's reply."""
-        loop = asyncio.get_running_loop()
-        answer: asyncio.Future[ProxyReply] = loop.create_future()
+        answer: asyncio.Future[ProxyReply] = asyncio.get_running_loop().create_future()
         self._waiting[request.id] = answer
         self._open.add(request.id)
         self._send(request)
@@ -108,8 +109,8 @@ class _Subprocess(asyncio.SubprocessProtocol):
     def forget(self, request_id: str) -> None:
         """Close a request."""
         self._open.discard(request_id)
-        self.troubles.pop(request_id, None)
-        self.steps.pop(request_id, None)
+        self.errors.pop(request_id, None)
+        self.progress.pop(request_id, None)
         self._send(CloseImage(id=request_id))
 
     def _send(self, message: ServeImage | CloseImage) -> None:
@@ -125,13 +126,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
 
     def _on_reply(self, message: ProxyReply) -> None:
         if isinstance(message, PullError):
-            self.troubles.setdefault(message.id, message)
+            self.errors.setdefault(message.id, message)
         waiting = self._waiting.get(message.id)
         if waiting is not None and not waiting.done():
             waiting.set_result(message)
-
-
-async def _start(on_step: Callable[[], None], command: Sequence[str]) -> _Subprocess:
-    loop = asyncio.get_running_loop()
-    _, run = await loop.subprocess_exec(lambda: _Subprocess(on_step), *command, stderr=None)
-    return run

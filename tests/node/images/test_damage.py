@@ -9,8 +9,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from node.images import crc64, damage
+from node.images import damage
 from node.images.damage import ImageDamage
 
 WHOLE = b"#!/bin/sh\n"
@@ -24,7 +26,7 @@ def store(root: Path) -> Path:
     images = [{"id": each, "layer": each} for each in ("base", "up", "alone")]
     (root / "overlay-layers/layers.json").write_bytes(msgspec.json.encode(layers))
     (root / "overlay-images/images.json").write_bytes(msgspec.json.encode(images))
-    payload = base64.b64encode(crc64.update(WHOLE).to_bytes(8, "big")).decode()
+    payload = base64.b64encode(damage.crc64(WHOLE).to_bytes(8, "big")).decode()
     notes = [
         {"type": 2, "payload": "Li8="},
         {"type": 1, "name": "./bin/", "payload": None, "position": 1},
@@ -74,3 +76,28 @@ def test_file_that_only_its_owner_reads(tmp_path: Path) -> None:
     words = (*powerless, sys.executable, "-m", "node.images.damage")
     done = subprocess.run((*words, tmp_path, "up"), capture_output=True, check=True)
     assert msgspec.json.decode(done.stdout, type=ImageDamage) == ImageDamage()
+
+
+def test_sum_is_the_known_one() -> None:
+    """As the catalogue of such sums has it (CRC-64/GO-ISO)."""
+    assert damage.crc64(b"123456789") == 0xB90956C775A41001
+    assert damage.crc64(b"") == 0
+
+
+def slow(data: bytes) -> int:
+    """The definition, bit by bit."""
+    value = 2**64 - 1
+    for byte in data:
+        value ^= byte
+        for _ in range(8):
+            value = (value >> 1) ^ (0xD800000000000000 if value & 1 else 0)
+    return value ^ (2**64 - 1)
+
+
+@given(parts=st.lists(st.binary(max_size=100), max_size=3))
+def test_sum_is_that_of_the_definition_in_whatever_parts(parts: list[bytes]) -> None:
+    """Files are read piece by piece."""
+    found = 0
+    for each in parts:
+        found = damage.crc64(each, found)
+    assert found == slow(b"".join(parts))

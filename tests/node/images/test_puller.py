@@ -12,13 +12,16 @@ from node.containers.actions import Pull
 from node.containers.runtime import ProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
-from node.images.puller import ImagePuller
+from node.images.puller import ImagePuller, load_policy
 from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImage
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 
 PULL = Pull(image=image(), platform=image().platforms[0], reason="needed")
 LOCKED = PullError(id="", problem="log in", is_locked_out=True)
+FEDORA = b"""{"default": [{"type": "insecureAcceptAnything"}], "transports": {
+ "docker": {"registry.example/own": [{"type": "signedBy", "keyPath": "/etc/key"}]},
+ "docker-daemon": {"": [{"type": "insecureAcceptAnything"}]}}}"""
 
 
 class Relay:
@@ -149,3 +152,27 @@ def test_image_that_is_too_large_is_not_begun() -> None:
         asyncio.run(made.pull_image(PULL))
     assert made.needed == {PULL.platform.image_id: 1000 * MIB}
     assert pulls(made) == []
+
+
+def test_rule_for_a_registry_is_podmans_to_keep(tmp_path: Path) -> None:
+    """The others come through the relay."""
+    file = tmp_path / "policy.json"
+    file.write_bytes(FEDORA)
+    found = load_policy([tmp_path / "none.json", file])
+    assert not found.accepts_unsigned("registry.example/own/web")
+    assert found.accepts_unsigned("registry.example/web")
+
+
+def test_device_that_takes_nothing_unsigned(tmp_path: Path) -> None:
+    """Not from 127.0.0.1 either."""
+    file = tmp_path / "policy.json"
+    open_there = '"docker": {"r.example": [{"type": "insecureAcceptAnything"}]}'
+    file.write_text(f'{{"default": [{{"type": "reject"}}], "transports": {{{open_there}}}}}')
+    assert not load_policy([file]).accepts_unsigned("r.example/web")
+
+
+def test_device_without_a_rule(tmp_path: Path) -> None:
+    """Podman says what it misses."""
+    assert load_policy([tmp_path / "none.json"]).accepts_unsigned("r.example/web")
+    (tmp_path / "bad.json").write_bytes(b"{")
+    assert load_policy([tmp_path / "bad.json"]).accepts_unsigned("r.example/web")
