@@ -12,9 +12,10 @@ from msgspec import Struct
 from edge import files
 from edge.errors import StoreError
 from edge.model import MESSAGE_MAX
+from edge.units import MIB
 from node.runs.record import NUMBER_DIGITS
 
-WAITING_MAX, BYTES_MAX = 1_000, 16 * 1024 * 1024
+WAITING_MAX, BYTES_MAX = 1_000, 16 * MIB
 """The limits on queued messages and bytes; beyond them, the sender must wait."""
 FAILED_MAX = 100
 FAILED_FOLDER = "failed"

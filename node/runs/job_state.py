@@ -7,18 +7,18 @@ from edge.model import ReplicaState
 from edge.model.jobs import JobStatus
 from edge.rollout import windows
 from edge.runs import schedule
+from edge.units import DAY, HOUR, MINUTE
 from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 from node.containers.replica import JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobObservation
 
-DAY = 86_400.0
 EXIT_POLL_INTERVAL = 0.25
 """Seconds between observations until Podman reports a process's exit."""
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
-UNITS = ((3600.0, "h"), (60.0, "m"))
+UNITS = ((HOUR, "h"), (MINUTE, "m"))
 STEP_STATUS = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 IdleStatus = tuple[ReplicaState, bool, str]
 """State, whether it is healthy, and the reason to show."""
@@ -81,13 +81,10 @@ def _state(
     if run is None and job.next_message:
         wakes.append(state_machine.next_message_at(record, now))
     if run is None:
-        state, is_healthy, reason = _idle(record, job, now, due_in)
+        state, is_healthy, reason = _idle_status(record, job, now, due_in)
+        wake_at = min(wakes, default=None)
         return JobState(
-            state=state,
-            is_healthy=is_healthy,
-            reason=reason,
-            ended=ended,
-            wake_at=min(wakes, default=None),
+            state=state, is_healthy=is_healthy, reason=reason, ended=ended, wake_at=wake_at
         )
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
@@ -131,32 +128,32 @@ def _due_in(job: JobConfig, now: JobObservation) -> float | None:
     return None if next_at is None else max(0.0, next_at - now.wall)
 
 
-def _idle(
+def _idle_status(
     record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
 ) -> IdleStatus:
     """Return the status of a job that has no open run."""
     if job.run.at and not windows.is_zone(job.run.zone):
         problem = f"time zone {job.run.zone} is not installed on this device"
         return "failed", False, f"{problem}: update its tzdata, or use another zone"
-    last = _last(record, job)
-    if waiting := _waiting(record, job, now):
+    last = _deciding_run(record, job)
+    if waiting := _waiting_status(record, job, now):
         return waiting
-    words = []
+    parts = []
     if job.run.at and due_in is not None:
-        words.append(f"next {_next(job, now.wall + due_in, due_in)}")
+        parts.append(f"next {_format_next_run(job, now.wall + due_in, due_in)}")
     idle: ReplicaState = "done" if job.is_once else "ready"
     if last is None:
-        return idle, True, " · ".join(words)
+        return idle, True, " · ".join(parts)
     if last.state == "done":
-        words.append(f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}")
-        return idle, True, " · ".join(words)
-    words.append(last.reason or last.state)
+        parts.append(f"{'' if job.is_once else 'last '}done in {format_duration(last.took)}")
+        return idle, True, " · ".join(parts)
+    parts.append(last.reason or last.state)
     # An older revision's failure does not count against this one.
-    is_of_this = last.version == job.version or job.is_once
-    return ("failed" if is_of_this else "ready"), not is_of_this, " · ".join(words)
+    is_current = last.version == job.version or job.is_once
+    return ("failed" if is_current else "ready"), not is_current, " · ".join(parts)
 
 
-def _waiting(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStatus | None:
+def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
     if awaited := job.trouble or ("waiting for the voters" if awaits_voters else ""):
@@ -169,12 +166,12 @@ def _waiting(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleStat
         return state, not job.is_once, "waiting for earlier steps"
     if job.step == "passed over":
         return "ready", True, "skipped in this run"
-    if job.is_once and not _last(record, job) and record.ended != job.version:
+    if job.is_once and not _deciding_run(record, job) and record.ended != job.version:
         return "waiting", False, "waiting for its first run"
     return None
 
 
-def _last(record: JobRecord, job: JobConfig) -> JobRun | None:
+def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
     """Return the run that determines the status: the last, or this revision's."""
     if job.is_once and job.step is None:
         name = state_machine.revision_run_name(job.name, job.version)
@@ -182,7 +179,7 @@ def _last(record: JobRecord, job: JobConfig) -> JobRun | None:
     return record.runs[-1] if record.runs else None
 
 
-def _next(job: JobConfig, at: float, due_in: float) -> str:
+def _format_next_run(job: JobConfig, at: float, due_in: float) -> str:
     shown = schedule.format_local_time(at, job.run.zone)
     return shown[-5:] if due_in < DAY else shown
 

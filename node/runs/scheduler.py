@@ -19,7 +19,6 @@ from edge.errors import ConfigError, StoreError, WireError
 from edge.events.details import DeviceEventFields
 from edge.names import Slot, deployment_of
 from edge.runs import dependencies
-from edge.runs.dependencies import Dependency
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
 from node.device import checksum
@@ -109,7 +108,7 @@ class JobScheduler(Struct, kw_only=True):
         jobs = {each.slot: each for each in desired if each.workload.run}
         if not jobs and not self._jobs:
             return desired
-        self._jobs = dict(self._in_order(jobs.values()))
+        self._jobs = dict(self._job_configs(jobs.values()))
         self._needed = frozenset(
             f"{each.deployment}/{name}" for each in desired for name in each.inputs
         )
@@ -138,8 +137,7 @@ class JobScheduler(Struct, kw_only=True):
         if slot in self._jobs:
             if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
                 files.write(Path(f"{self._path(slot)}{BOOT_ID_SUFFIX}"), self.boot.encode())
-            now = replace(self.now(), container=None)
-            self._write(slot, state_machine.mark_started(self._record(slot), version, now))
+            self._write(slot, state_machine.mark_started(self._record(slot), version, self.now()))
 
     def start_note(self, slot: Slot) -> str:
         """Return the note that voters record before a ``strict`` job starts."""
@@ -181,8 +179,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
         """Return a run by name, or None if it is no longer in the history."""
-        matches = (each for each in self._record(slot).runs if each.name == name)
-        return next(matches, None)
+        return next((each for each in self._record(slot).runs if each.name == name), None)
 
     def history(self, slot: Slot) -> JobRecord:
         """Return a job's run history."""
@@ -196,9 +193,8 @@ class JobScheduler(Struct, kw_only=True):
         active = {*deployments, *map(deployment_of, self._jobs)}
         if active == self._swept_for:  # called on every pass, even when idle
             return
-        outputs = (
-            Path(self.outputs_folder).glob("*") if self.outputs_folder else ()
-        )  # "" is not "."
+        # An empty path would be the working directory.
+        outputs = Path(self.outputs_folder).glob("*") if self.outputs_folder else ()
         paths = (*self.folder.glob("*+*"), *self.folder.glob(f"{INBOX_FOLDER}/*+*"), *outputs)
         obsolete = [each for each in paths if each.name.partition("+")[0] not in active]
         for path in obsolete:
@@ -231,18 +227,15 @@ class JobScheduler(Struct, kw_only=True):
         """Return the message of a job's open run, or None."""
         run = self._record(slot).open_run
         message = self.inbox(slot).read(run.letter) if run and run.letter else None
-        if message is None:
-            return None
-        return TriggerMessage(topic=message.topic, payload=message.payload)
+        return TriggerMessage(topic=message.topic, payload=message.payload) if message else None
 
     def inbox(self, slot: Slot) -> FunctionInbox:
         """Return a function's message queue."""
         if slot not in self._inboxes:
             # A message that reused a finished run's number would count as done.
             last = max((each.letter for each in self._record(slot).runs), default=0)
-            self._inboxes[slot] = FunctionInbox(
-                self.folder / INBOX_FOLDER / _file(slot), after=last
-            )
+            folder = self.folder / INBOX_FOLDER / _file(slot)
+            self._inboxes[slot] = FunctionInbox(folder, after=last)
         return self._inboxes[slot]
 
     def _next_message(self, replica: Replica) -> int:
@@ -259,7 +252,7 @@ class JobScheduler(Struct, kw_only=True):
             inbox.finish(number, is_done=is_done)
         return inbox.first
 
-    def _in_order(self, jobs: Iterable[Replica]) -> Iterator[tuple[Slot, JobConfig]]:
+    def _job_configs(self, jobs: Iterable[Replica]) -> Iterator[tuple[Slot, JobConfig]]:
         """Yield each job's slot and config, including its workflow state."""
         by_deployment: dict[str, list[Replica]] = {}
         for each in jobs:
@@ -267,29 +260,39 @@ class JobScheduler(Struct, kw_only=True):
         for replicas in by_deployment.values():
             # With several replicas the first one leads; steps have one per device.
             first = {each.workload.name: each for each in reversed(replicas)}
-            flow = Workflow(
-                needs={e.workload.name: _before(e) for e in replicas if e.inputs},
+            workflow = Workflow(
+                needs={
+                    e.workload.name: dependencies.job_dependencies(e.workload, e.inputs)
+                    for e in replicas
+                    if e.inputs
+                },
                 records={name: self._record(e.slot) for name, e in first.items()},
                 version=replicas[0].version,
             )
             for each in replicas:
                 name = each.workload.name
-                leads = first.get(flow.first_job(name))
+                leader = first.get(workflow.first_job(name))
                 number = self._next_message(each)
                 is_large = bool(number) and self.inbox(each.slot).is_too_large(number)
-                yield (
-                    each.slot,
-                    replace(
-                        _job(each, self.node),
-                        next_message=number,
-                        is_message_too_large=is_large,
-                        trouble=self.troubles.get(each.slot, ""),
-                        first=leads.workload.run if leads else None,
-                        step=flow.state(name) if each.inputs else None,
-                        workflow_run=flow.current_run_id(name),
-                        has_pending_steps=flow.has_pending_steps(name),
-                    ),
+                assert each.workload.run is not None  # noqa: S101 - checked by the caller
+                job = JobConfig(
+                    name=f"{each.deployment}/{name}",
+                    node=self.node,
+                    version=each.version,
+                    run=each.workload.run,
+                    issued_at=each.issued_at,
+                    ended=each.ended,
+                    is_strict=each.is_strict,
+                    note=each.note,
+                    next_message=number,
+                    is_message_too_large=is_large,
+                    trouble=self.troubles.get(each.slot, ""),
+                    first=leader.workload.run if leader else None,
+                    step=workflow.state(name) if each.inputs else None,
+                    workflow_run=workflow.current_run_id(name),
+                    has_pending_steps=workflow.has_pending_steps(name),
                 )
+                yield each.slot, job
 
     def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
         before = self._record(slot)
@@ -356,18 +359,14 @@ class JobScheduler(Struct, kw_only=True):
     def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
         """Return the current time and the container of a job's newest attempt."""
         open_run = self._record(slot).open_run
-        container = max(
-            attempted,
-            key=lambda each: (
-                open_run is not None
-                and each.attempt is not None
-                and each.attempt.run == open_run.name,
-                each.is_running,
-                each.attempt.number if each.attempt else 0,
-                each.started_at,
-            ),
-            default=None,
-        )
+
+        def rank(container: Container) -> tuple[bool, bool, int, int]:
+            attempt = container.attempt
+            is_open = bool(open_run and attempt and attempt.run == open_run.name)
+            number = attempt.number if attempt else 0
+            return is_open, container.is_running, number, container.started_at
+
+        container = max(attempted, key=rank, default=None)
         is_running = container is not None and container.is_running
         if not is_running and self._has_lost_output(slot):
             container = None  # ignore its exit status
@@ -402,10 +401,9 @@ class JobScheduler(Struct, kw_only=True):
         return JobObservation(wall=wall, since_boot=since_boot, has_clock=has_clock)
 
     def _record(self, slot: Slot) -> JobRecord:
-        cached = self._records.get(slot)
-        if cached is None:
-            cached = self._records[slot] = self._read(slot)
-        return cached
+        if slot not in self._records:
+            self._records[slot] = self._read(slot)
+        return self._records[slot]
 
     def _read(self, slot: Slot) -> JobRecord:
         path = self._path(slot)
@@ -426,25 +424,5 @@ class JobScheduler(Struct, kw_only=True):
         return self.folder / _file(slot)
 
 
-def _before(step: Replica) -> tuple[Dependency, ...]:
-    """Return a step's dependencies on earlier jobs."""
-    return dependencies.job_dependencies(step.workload, step.inputs)
-
-
 def _file(slot: Slot) -> str:
     return slot.replace("/", "+")
-
-
-def _job(replica: Replica, node: str) -> JobConfig:
-    run = replica.workload.run
-    assert run is not None  # noqa: S101 - checked by the caller
-    return JobConfig(
-        name=f"{replica.deployment}/{replica.workload.name}",
-        node=node,
-        version=replica.version,
-        run=run,
-        issued_at=replica.issued_at,
-        ended=replica.ended,
-        is_strict=replica.is_strict,
-        note=replica.note,
-    )

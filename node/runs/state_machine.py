@@ -286,10 +286,10 @@ class _StateMachine(Struct, kw_only=True):
             own = revision_run_name(self.job.name, self.job.version)
             is_of_version = run.name == revision_run_name(self.job.name, run.version)
             if self.job.step is None and is_of_version and run.name != own:
-                self._give_up(run)
+                self._abandon(run)
             return
         container = self.now.container
-        if container is None or container.attempt != _begun(run):
+        if container is None or container.attempt != JobAttempt(run=run.name, number=run.attempts):
             self._fail(run, INTERRUPTED)
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
@@ -367,7 +367,8 @@ class _StateMachine(Struct, kw_only=True):
             if self.now.output_bytes > MAX_OUTPUT_BYTES and not run.reason:
                 run = replace(run, reason=OUTPUT_TOO_LARGE)
             if code == 0 and not run.reason:
-                self._finish(run)
+                self._emit_result(run, "done", f"done in {run.took:.0f} s")
+                self._close(replace(run, state="done"))
                 return
             reason = container.exit_reason or f"ended with exit code {code}"
             self._fail(run, run.reason or reason)
@@ -375,10 +376,6 @@ class _StateMachine(Struct, kw_only=True):
             self._fail(run, self.now.problem or "it could not be started")
         else:
             self._fail(run, INTERRUPTED)
-
-    def _finish(self, run: JobRun) -> None:
-        self._emit_result(run, "done", f"done in {run.took:.0f} s")
-        self._close(replace(run, state="done"))
 
     def _fail(self, run: JobRun, why: str) -> None:
         """Record a failed attempt, and schedule a retry if any are left."""
@@ -393,7 +390,7 @@ class _StateMachine(Struct, kw_only=True):
         else:
             self._close(replace(run, state=state, reason=why))
 
-    def _give_up(self, run: JobRun) -> None:
+    def _abandon(self, run: JobRun) -> None:
         """Abandon the pending run of an older revision."""
         if not run.attempts:
             self.record = replace(self.record, runs=self.record.runs[:-1])
@@ -436,7 +433,3 @@ class _StateMachine(Struct, kw_only=True):
 def revision_run_name(job: str, version: int) -> str:
     """Return the name of a revision's single run: ``shop/migrate@r3``."""
     return f"{job}@r{version}"
-
-
-def _begun(run: JobRun) -> JobAttempt:
-    return JobAttempt(run=run.name, number=run.attempts)

@@ -77,9 +77,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
             if past.is_open:
                 return "open"
             return "done" if past.state == "done" else "failed"
-        before = [
-            (self.state(each.workload), each.outcome) for each in self.needs[name]
-        ] if name in self.needs else []  # fmt: skip
+        before = [(self.state(each.workload), each.outcome) for each in self.needs.get(name, ())]
         if not (run and before) or any(state in PENDING_STATES for state, _ in before):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
