@@ -28,9 +28,8 @@ from edge.errors import (
 )
 from edge.joinfile import JoinFile
 from node import settings, status
-from node.device import device as devices
 from node.device import systemd
-from node.device.device import Device
+from node.device.device import Device, has_fleet, lock_state_folder, open_device
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery, spool
 
@@ -88,33 +87,23 @@ def parser() -> argparse.ArgumentParser:
     )
     root.add_argument("--version", action="version", version=__version__)
     commands = root.add_subparsers(required=True, metavar="COMMAND")
-    run = commands.add_parser("run", help="run the daemon, enrolling first if needed")
+    for name, function, text in (
+        ("run", _run, "run the daemon, enrolling first if needed"),
+        ("status", _status, "show this device's replicas, hub connection and neighbours"),
+        ("events", _events, "show this device's event log"),
+        ("renew", _renew, "renew this device's certificate now"),
+        ("leave", _leave, "move replicas to neighbours before a shutdown"),
+        ("guard", _guard, "run the lease guard (started by systemd)"),
+        ("boot-ok", _boot_ok, "wait until this boot is healthy, then mark it as good"),
+    ):
+        commands.add_parser(name, help=text).set_defaults(command=function)
+    run, events, leave = (commands.choices[name] for name in ("run", "events", "leave"))
     run.add_argument("--join", type=Path, help="join file; deleted after enrolment")
-    run.add_argument(
-        "--unattended",
-        action="store_true",
-        help="keep waiting for a join file, a hub or an approval instead of failing",
-    )
-    run.set_defaults(command=_run)
-    status = commands.add_parser(
-        "status", help="show this device's replicas, hub connection and neighbours"
-    )
-    status.set_defaults(command=_status)
-    events = commands.add_parser("events", help="show this device's event log")
+    text = "keep waiting for a join file, a hub or an approval instead of failing"
+    run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
-    events.set_defaults(command=_events)
-    renew = commands.add_parser("renew", help="renew this device's certificate now")
-    renew.set_defaults(command=_renew)
-    leave = commands.add_parser("leave", help="move replicas to neighbours before a shutdown")
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
-    leave.set_defaults(command=_leave)
-    guard = commands.add_parser("guard", help="run the lease guard (started by systemd)")
-    guard.set_defaults(command=_guard)
-    boot_ok = commands.add_parser(
-        "boot-ok", help="wait until this boot is healthy, then mark it as good"
-    )
-    boot_ok.set_defaults(command=_boot_ok)
-    for command in (run, status, events, renew, leave, guard, boot_ok):
+    for command in commands.choices.values():
         _add_common(command)
     _add_install(commands)
     return root
@@ -167,11 +156,10 @@ def _print_error(text: str) -> None:
 
 
 def _run(options: argparse.Namespace, config: Settings) -> int:
-    with devices.lock_state_folder(config.state):
+    with lock_state_folder(config.state):
         # Notify before enrolment, which can take hours, or systemd would time out.
         systemd.notify("READY=1")
-        enter = _open_unattended if options.unattended else _open_enrolled
-        device = enter(options, config)
+        device = (_open_unattended if options.unattended else _open_enrolled)(options, config)
         from node import daemon
 
         return daemon.run(device, config)
@@ -180,9 +168,9 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
 def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
     """Open the device and enrol it if needed; raise errors for the user to read."""
     join = _read_join_file(options.join)
-    if join is None and not devices.has_fleet(config.state):
+    if join is None and not has_fleet(config.state):
         raise _not_joined_error(options.join, config)
-    device = devices.open_device(config, join, os.urandom, time.time)
+    device = open_device(config, join, os.urandom, time.time)
     device.store.remove_temp_files()
     if not device.is_enrolled:
         if join is None:
@@ -205,8 +193,7 @@ def _not_joined_error(path: Path | None, config: Settings) -> ConfigError:
 def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None:
     try:
         if enrol.remove_join_file(path, join, device.ledger):
-            why = "which is no longer needed"
-            print(f"edge-node: removed the join file {path}, {why}", file=sys.stderr)
+            _print_error(f"removed the join file {path}, which is no longer needed")
     except StoreError as error:
         print(f"edge-node: {error}", file=sys.stderr)
 
@@ -214,16 +201,16 @@ def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None
 def _open_unattended(options: argparse.Namespace, config: Settings) -> Device:
     from node.boot.join import JoinDependencies, UnattendedEnrolment
 
-    world = JoinDependencies(
+    dependencies = JoinDependencies(
         read=_read_join_file,
         clock=time.time,
         sleep=time.sleep,
         random=random.random,
         log=_print_error,
     )
-    joining = UnattendedEnrolment(config, options.join, world)
-    device = joining.run()
-    if joining.has_enrolled:
+    enrolment = UnattendedEnrolment(config, options.join, dependencies)
+    device = enrolment.run()
+    if enrolment.has_enrolled:
         _reexec()
     return device
 
@@ -246,7 +233,7 @@ def _read_join_file(path: Path | None) -> JoinFile | None:
 def _reexec() -> NoReturn:
     """Re-execute this command, to free the memory that enrolment used."""
     command = [sys.executable, "-Pm", "node.cli", *sys.argv[1:]]
-    os.execv(sys.executable, command)  # noqa: S606 - ourselves
+    os.execv(sys.executable, command)  # noqa: S606 - this same program
 
 
 def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
@@ -269,28 +256,21 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
 
 def _renew(_: argparse.Namespace, config: Settings) -> int:
     """Renew the certificate, and pass newly fetched documents to the daemon."""
-    device = devices.open_device(config, None, os.urandom, time.time)
+    device = open_device(config, None, os.urandom, time.time)
     if not device.is_enrolled:
         raise ConfigError(f"cannot renew: the device in {config.state} is not enrolled")
     learned: list[bytes] = []
+    known = hub_discovery.configured_urls(config.hub, (), device.ledger)
+    last: EdgeError = Unreachable("cannot renew: no hub is known")
     try:
-        _renew_at_any(device, config, learned)
+        for url in hub_discovery.candidate_urls(device.ledger.fleet, known):
+            try:
+                enrol.renew(device, url, learned)
+                return 0
+            except (Unreachable, TrustError) as error:
+                last = error
     finally:
         spool.write_documents(config.run, learned)
-    return 0
-
-
-def _renew_at_any(device: Device, config: Settings, learned: list[bytes]) -> None:
-    last: EdgeError = Unreachable("cannot renew: no hub is known")
-    for url in hub_discovery.candidate_urls(
-        device.ledger.fleet, hub_discovery.configured_urls(config.hub, (), device.ledger)
-    ):
-        try:
-            enrol.renew(device, url, learned)
-        except (Unreachable, TrustError) as error:
-            last = error
-        else:
-            return
     raise last
 
 
@@ -298,7 +278,7 @@ def _guard(_: argparse.Namespace, config: Settings) -> int:
     from node.lease import guard
 
     command = guard.guard_command(config.run)
-    os.execv(command[0], command)  # noqa: S606 - a shell is a tenth of Python
+    os.execv(command[0], command)  # noqa: S606 - a shell needs a tenth of Python's memory
 
 
 def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
@@ -316,20 +296,19 @@ def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
 def _install(options: argparse.Namespace, config: Settings) -> int:
     from node.boot import install
 
-    return install.install(_setup(options, config))
+    return install.install(_install_options(options, config))
 
 
 def _uninstall(options: argparse.Namespace, config: Settings) -> int:
     from node.boot import install
 
-    return install.uninstall(_setup(options, config), purge=options.purge)
+    return install.uninstall(_install_options(options, config), purge=options.purge)
 
 
-def _setup(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN401 - late
+def _install_options(options: argparse.Namespace, config: Settings) -> Any:  # noqa: ANN401 - imported lazily
     from node.boot.install import InstallOptions
 
-    names = ("name", "hub", "uplink")
-    given = {each: getattr(options, each, None) for each in names}
+    given = {name: getattr(options, name, None) for name in ("name", "hub", "uplink")}
     return InstallOptions(
         settings=config,
         settings_to_save={key: value for key, value in given.items() if value is not None},
@@ -358,10 +337,8 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _status(options: argparse.Namespace, config: Settings) -> int:
-    saved = status.read(config.run)
-    now = status.with_age(saved, time.clock_gettime(time.CLOCK_BOOTTIME))
-    text = json.dumps(now) if options.output == "json" else status.format_status(now)
-    print(text)
+    current = status.with_age(status.read(config.run), time.clock_gettime(time.CLOCK_BOOTTIME))
+    print(json.dumps(current) if options.output == "json" else status.format_status(current))
     return 0
 
 

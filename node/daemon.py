@@ -28,9 +28,10 @@ from node.containers.container_spec import HostConfig
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
+from node.desired.report import build_report
 from node.desired.volume_inventory import VolumeInventory
 from node.desired.wakeup import Wakeup
-from node.device import devfs, facts, journal, nft, podman_checks, systemd
+from node.device import devfs, facts, journal, nft, systemd
 from node.device.device import Device
 from node.device.wallclock import ClockJumpDetector
 from node.failover.service import FailoverService
@@ -92,7 +93,7 @@ class _Daemon:
     def __init__(self, device: Device, settings: Settings) -> None:
         self.device = device
         self.settings = settings
-        self.wakeup, self.report_due, self.unsent = (Wakeup(), asyncio.Event(), asyncio.Event())
+        self.wakeup, self.report_due, self.send_due = Wakeup(), asyncio.Event(), asyncio.Event()
         self.site_changed = asyncio.Event()
         self.counters = _Counters()
         self._has_read_facts = False
@@ -109,16 +110,16 @@ class _Daemon:
         self.image_folder = settings.state
         """Podman's image folder; the state folder until Podman has reported it."""
         self.hotplug = devfs.DeviceWatch(devfs.host_dev_folder())
-        self.host = self._host()
-        self.endpoint = CustomMetricsServer(settings.state / endpoint.FOLDER)
-        own = private_folders.from_settings(settings)
-        self.agent.intake.local_check = own.check_document
-        self.runtime = PodmanRuntime(settings.podman, self.host, own)
+        self.host = self._build_host_config()
+        self.custom_metrics = CustomMetricsServer(settings.state / endpoint.FOLDER)
+        private = private_folders.from_settings(settings)
+        self.agent.intake.local_check = private.check_document
+        self.runtime = PodmanRuntime(settings.podman, self.host, private)
         self.volumes = VolumeInventory(
             settings.state, self.runtime.volumes, self._forget_jobs_that_filled
         )
-        self.traffic = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
-        self.neighbourhood = FailoverService(
+        self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
+        self.failover = FailoverService(
             agent=self.agent,
             runtime=self.runtime,
             settings=settings,
@@ -127,30 +128,30 @@ class _Daemon:
             status_due=self.site_changed,
             accept_documents=self._receive_documents,
         )
-        self.calls = self._calls()
-        self.link = HubConnection(
+        self.calls = self._build_call_server()
+        self.hub = HubConnection(
             agent=self.agent,
             profile=settings.uplink_profile,
             wakeup=self.wakeup,
             report_due=self.report_due,
-            rng=Random(),  # noqa: S311 - spreads load, guards nothing
-            on_mesh=self.neighbourhood.mesh.receive_by_broker,
+            rng=Random(),  # noqa: S311 - for jitter, not for security
+            on_mesh=self.failover.mesh.receive_by_broker,
             on_call=self.calls.receive,
             on_work=self.runtime.wake,
-            on_state=self.neighbourhood.set_uplink_state,
-            proxies=self.neighbourhood.proxy_addresses,
+            on_state=self.failover.set_uplink_state,
+            proxies=self.failover.proxy_addresses,
         )
         self.reconciler = self._build_reconciler()
         self.functions = FunctionTriggers(
             agent=self.agent,
             runs=self.reconciler.runs,
-            traffic=self.traffic,
+            traffic=self.network,
             changed=self.wakeup.functions,
         )
-        self.telemetry = self._telemetry()
-        self.renewal = CertificateRenewer(agent=self.agent, link=self.link, settings=settings)
+        self.telemetry = self._build_telemetry()
+        self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
 
-    def _host(self) -> HostConfig:
+    def _build_host_config(self) -> HostConfig:
         state, run = self.settings.state, self.settings.run
         return HostConfig(
             ulimits=processes.hard_ulimits(),
@@ -167,7 +168,7 @@ class _Daemon:
         )
 
     def _receive_documents(self, bundle: bytes) -> None:
-        self.link.receive_documents(bundle)  # the connection is created after its callers
+        self.hub.receive_documents(bundle)  # the connection is created after its callers
 
     async def serve(self) -> None:
         """Run all tasks until a signal ends them."""
@@ -175,11 +176,11 @@ class _Daemon:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stopped.set)
-        self.neighbourhood.open()
-        self.traffic.set_overlay(self._surroundings())
-        loop.add_signal_handler(signal.SIGUSR1, self.neighbourhood.leave)
+        self.failover.open()
+        self.network.set_overlay(self._build_overlay())
+        loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
         await self.runtime.load()  # so that the first deploy does not wait for imports
-        await self.traffic.open(self.settings.hooks)
+        await self.network.open(self.settings.hooks)
         await self._check_firewall()
         if "pids" in self.host.unlimited:
             self.agent.emit_event(
@@ -191,20 +192,20 @@ class _Daemon:
             tasks = [
                 group.create_task(each)
                 for each in (
-                    self.link.run(),
-                    self.calls.run(self.link),
+                    self.hub.run(),
+                    self.calls.run(self.hub),
                     self.reconciler.run(),
                     self.reconciler.storage.run(),
                     self.reconciler.runs.outputs.run(self.wakeup.request_plan),
-                    self.neighbourhood.run(self.link),
-                    self.traffic.run(),
+                    self.failover.run(self.hub),
+                    self.network.run(),
                     self.functions.run(),
                     self._check_podman(),
                     self._watch_firewall(),
                     self._write_status_loop(),
-                    self._report(),
+                    self._report_loop(),
                     self.telemetry.run(),
-                    self.endpoint.run(),
+                    self.custom_metrics.run(),
                     self.renewal.run(),
                     self._housekeeping(),
                     systemd.ping_watchdog(),
@@ -212,10 +213,10 @@ class _Daemon:
                 )
             ]
             await stopped.wait()
-            await self.link.announce_offline()
+            await self.hub.announce_offline()
             for task in tasks:
                 task.cancel()
-        self.neighbourhood.close()
+        self.failover.close()
         with suppress(StoreError):  # at worst, the hub gets some events twice
             self.agent.journal.save_sent()
 
@@ -224,9 +225,9 @@ class _Daemon:
 
         It runs once, and again if the hub knows a higher value than a restored disk.
         """
-        if self.counters.boot <= self.link.hub_boot_number:
+        if self.counters.boot <= self.hub.hub_boot_number:
             try:
-                self.counters.boot = self.device.store.next_boot_number(self.link.hub_boot_number)
+                self.counters.boot = self.device.store.next_boot_number(self.hub.hub_boot_number)
             except StoreError as error:
                 self.agent.emit_event("failed", "store", str(error))
         return self.counters.boot > 0
@@ -242,28 +243,27 @@ class _Daemon:
             try:
                 info = await self.runtime.info()
             except EdgeError as error:
-                trouble = str(error)
+                problem = str(error)
             else:
-                trouble = podman_checks.find_problem(info, self.host.architecture, shutil.which)
+                problem = facts.find_podman_problem(info, self.host.architecture, shutil.which)
                 self._set_image_folder(Path(info["store"]["graphRoot"]))
-                if not warning and (warning := podman_checks.rootless_warning(info)):
+                if not warning and (warning := facts.rootless_warning(info)):
                     self.agent.emit_event("weak", "podman", warning)
-            if trouble != self.agent.facts.trouble:
-                self.agent.facts = structs.replace(self.agent.facts, trouble=trouble)
+            if problem != self.agent.facts.trouble:
+                self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
                 self.wakeup.site.set()  # neighbours need to know if it can take over
                 self.report_due.set()
-            if trouble:
+            if problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
             else:
                 await self.reconciler.observation_failed.wait()
 
     async def _watch_firewall(self) -> None:
         """Periodically check for a firewall that blocks the containers' traffic."""
-        while self.runtime.veths.is_ready:
-            is_blocked = self.runtime.veths.is_blocked
-            await asyncio.sleep(
-                FIREWALL_RECHECK_INTERVAL if is_blocked else FIREWALL_CHECK_INTERVAL
-            )
+        veths = self.runtime.veths
+        while veths.is_ready:
+            interval = FIREWALL_RECHECK_INTERVAL if veths.is_blocked else FIREWALL_CHECK_INTERVAL
+            await asyncio.sleep(interval)
             await self._check_firewall()
 
     async def _check_firewall(self) -> None:
@@ -284,46 +284,53 @@ class _Daemon:
     async def _write_status_loop(self) -> None:
         """Keep the status file up to date, independently of the hub connection."""
         while True:
-            await _wait_for_either(
-                self.report_due, self.site_changed, self.settings.uplink_profile.report_every
-            )
+            await self._wait_for_report(self.report_due, self.site_changed)
             await asyncio.sleep(REPORT_DEBOUNCE)
             is_for_hub = self.report_due.is_set() or not self.site_changed.is_set()
             self.report_due.clear()
             self.site_changed.clear()
             self._write_status()
             if is_for_hub:
-                self.unsent.set()
+                self.send_due.set()
 
-    async def _report(self) -> None:
+    async def _report_loop(self) -> None:
         """Send a report to the hub after every change, and periodically."""
         while True:
-            await _wait_for_either(
-                self.unsent, self.link.reconnected, self.settings.uplink_profile.report_every
-            )
-            self.unsent.clear()
-            if self.link.reconnected.is_set():
-                self.link.reconnected.clear()
-                await self.link.announce_online()
-            if self.link.is_connected and not await self._send_report():
+            await self._wait_for_report(self.send_due, self.hub.reconnected)
+            self.send_due.clear()
+            if self.hub.reconnected.is_set():
+                self.hub.reconnected.clear()
+                await self.hub.announce_online()
+            if self.hub.is_connected and not await self._send_report():
                 await asyncio.sleep(REPORT_RETRY_INTERVAL)
-                self.unsent.set()
-            await self.link.send_requested_documents()
-            await self.link.send_events()
+                self.send_due.set()
+            await self.hub.send_requested_documents()
+            await self.hub.send_events()
+
+    async def _wait_for_report(self, *events: asyncio.Event) -> None:
+        """Return when one of the events is set, or when a periodic report is due."""
+        waiting = [asyncio.ensure_future(event.wait()) for event in events]
+        interval = self.settings.uplink_profile.report_every
+        try:
+            await asyncio.wait(waiting, timeout=interval, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in waiting:
+                task.cancel()
 
     async def _send_report(self) -> bool:
         if not self._count_start():
             return False
         stored = await self._read_volumes()
         self._refresh_facts()
-        report = self.agent.build_report(
+        report = build_report(
+            self.agent,
             counter=(self.counters.boot, self.counters.next()),
             instance=self.counters.instance,
-            address=self.link.address,
+            address=self.hub.address,
             replicas=self._statuses(),
-            neighbours=self.neighbourhood.failover_loop.neighbours(),
+            neighbours=self.failover.failover_loop.neighbours(),
         )
-        return await self.link.send_report(structs.replace(report, volumes=stored))
+        return await self.hub.send_report(structs.replace(report, volumes=stored))
 
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
         observed = self.agent.observed
@@ -376,27 +383,27 @@ class _Daemon:
         return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
-        self.endpoint.open()  # before the container connects to it
-        await self.neighbourhood.admit(slot, container, note)
-        await self.traffic.admit(slot, container)
+        self.custom_metrics.open()  # before the container connects to it
+        await self.failover.admit(slot, container, note)
+        await self.network.admit(slot, container)
 
-    def _telemetry(self) -> MetricsReporter:
-        self.endpoint.sweep(self.agent.ledger.deployments)
-        self.endpoint.open()  # running containers are waiting for it
-        meter = MetricsCollector(
+    def _build_telemetry(self) -> MetricsReporter:
+        self.custom_metrics.sweep(self.agent.ledger.deployments)
+        self.custom_metrics.open()  # running containers are waiting for it
+        collector = MetricsCollector(
             cores=self.agent.facts.cpus,
             disk=lambda: self.image_folder,
             here=lambda: self.agent.observed,
             probes=self.reconciler.health_checks.prober.latencies,
-            clock_offset=lambda: self.link.clock_offset,
-            published=self.endpoint.take,
+            clock_offset=lambda: self.hub.clock_offset,
+            published=self.custom_metrics.take,
         )
         return MetricsReporter(
             pace=self.settings.uplink_profile,
             folder=self.settings.state,
-            measure=meter.read,
-            send=self.link.send_telemetry,
-            is_connected=lambda: self.link.is_connected,
+            measure=collector.read,
+            send=self.hub.send_telemetry,
+            is_connected=lambda: self.hub.is_connected,
             clock=boot_time,
             wall=self.device.clock,
         )
@@ -412,14 +419,14 @@ class _Daemon:
             self._check_hotplug()
             self.runtime.logs.rotate()
             self.agent.check_clock()
-            self.neighbourhood.exchange.tick(has_hub=self.link.is_connected)
+            self.failover.exchange.tick(has_hub=self.hub.is_connected)
             if learned := spool.take_documents(self.settings.run):
-                self.link.receive_documents(learned)
+                self.hub.receive_documents(learned)
             needs_resend = self.agent.retry_after_store_error()
             if needs_resend:
                 self.wakeup.request_observation()
-            if needs_resend or self.link.needs_reconnect:
-                await self.link.reconnect()
+            if needs_resend or self.hub.needs_reconnect:
+                await self.hub.reconnect()
 
     def _check_hotplug(self) -> None:
         """Report hotplugged devices, and wake the containers that wait for them."""
@@ -427,49 +434,48 @@ class _Daemon:
             self.report_due.set()
             self.wakeup.request_observation()
 
-    def _surroundings(self) -> Overlay:
+    def _build_overlay(self) -> Overlay:
         """Return the component that handles traffic to and from other devices."""
         return Overlay(
             agent=self.agent,
-            mesh=self.neighbourhood.mesh,
+            mesh=self.failover.mesh,
             port=self.settings.mesh_port,
-            slot_owner=self.neighbourhood.slot_owner,
+            slot_owner=self.failover.slot_owner,
             wake=self.wakeup.traffic.set,
         )
 
-    def _calls(self) -> RemoteCallServer:
+    def _build_call_server(self) -> RemoteCallServer:
         return RemoteCallServer(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
             podman=self.settings.podman,
             status=self._status,
-            traffic=self.traffic,
+            traffic=self.network,
             runs=lambda: self.reconciler.runs,
             on_volumes_changed=self._report_volumes,
             clock=boot_time,
         )
 
     def _build_reconciler(self) -> Reconciler:
-        return assembly.build_reconciler(
-            assembly.ReconcilerDependencies(
-                settings=self.settings,
-                agent=self.agent,
-                runtime=self.runtime,
-                host=self.host,
-                image_folder=lambda: self.image_folder,
-                clock=boot_time,
-                wakeup=self.wakeup,
-                report_due=self.report_due,
-                before_start=self._before_start,
-                record_job_note=self.neighbourhood.record_note,
-                before_stop=self.traffic.drain,
-            )
+        dependencies = assembly.ReconcilerDependencies(
+            settings=self.settings,
+            agent=self.agent,
+            runtime=self.runtime,
+            host=self.host,
+            image_folder=lambda: self.image_folder,
+            clock=boot_time,
+            wakeup=self.wakeup,
+            report_due=self.report_due,
+            before_start=self._before_start,
+            record_job_note=self.failover.record_note,
+            before_stop=self.network.drain,
         )
+        return assembly.build_reconciler(dependencies)
 
     def _status(self) -> dict[str, Any]:
-        current = status.build_status(self.agent, self.link.state, self._statuses())
-        current |= {"pid": os.getpid(), "site_view": self.neighbourhood.status()}
+        current = status.build_status(self.agent, self.hub.state, self._statuses())
+        current |= {"pid": os.getpid(), "site_view": self.failover.status()}
         own = self.agent.facts
         current |= {"trouble": own.trouble, "firewall": own.firewall}
         return current | {"written_at": boot_time()}
@@ -477,15 +483,3 @@ class _Daemon:
     def _write_status(self) -> None:
         with suppress(OSError):  # the run folder is full; secrets matter more
             status.write(self.settings.run, self._status())
-
-
-async def _wait_for_either(one: asyncio.Event, other: asyncio.Event | None, within: float) -> None:
-    """Return when one of the events is set, or after ``within`` seconds."""
-    waiting = [asyncio.ensure_future(one.wait())]
-    if other is not None:
-        waiting.append(asyncio.ensure_future(other.wait()))
-    try:
-        await asyncio.wait(waiting, timeout=within, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for each in waiting:
-            each.cancel()

@@ -106,17 +106,17 @@ class Settings:
     @property
     def uplink_profile(self) -> UplinkProfile:
         """Return the uplink profile, with this device's overrides applied."""
-        pace = UPLINK_PROFILES[self.uplink]
+        profile = UPLINK_PROFILES[self.uplink]
         if every := self.telemetry_every:
-            pace = replace(
-                pace,
+            profile = replace(
+                profile,
                 telemetry_every=every,
-                sample_every=min(every, pace.sample_every),
+                sample_every=min(every, profile.sample_every),
                 telemetry_budget=math.inf,
             )
         if self.telemetry_budget:
-            pace = replace(pace, telemetry_budget=self.telemetry_budget)
-        return pace
+            profile = replace(profile, telemetry_budget=self.telemetry_budget)
+        return profile
 
 
 def load(
@@ -131,38 +131,35 @@ def load(
     return Settings(**(written | READER.read_overrides(environment, flags)))
 
 
-def _value(key: str, value: object, source: str) -> object:
+def _parse_setting(key: str, value: object, source: str) -> object:
     if key in {"state", "run", "hooks"}:
         return Path(str(value))
     if key in {"telemetry_every", "resync_every"}:
-        return _positive(key, value, source, "seconds")
+        return _parse_amount(key, value, source, "seconds")
     if key == "telemetry_budget":
-        return _positive(key, value, source, "bytes")
+        return _parse_amount(key, value, source, "bytes")
     if key == "mesh_port":
-        return _port(key, value, source)
-    if key == "uplink" and value not in UPLINK_PROFILES:
-        known = " or ".join(UPLINK_PROFILES)
-        raise ConfigError(f"cannot use uplink {value!r} in {source}: use {known}")
-    if key == "guard" and value not in get_args(GuardMode):
-        known = " or ".join(get_args(GuardMode))
-        raise ConfigError(f"cannot use guard {value!r} in {source}: use {known}")
+        return _parse_port(key, value, source)
+    choices = {"uplink": tuple(UPLINK_PROFILES), "guard": get_args(GuardMode)}.get(key)
+    if choices and value not in choices:
+        raise ConfigError(f"cannot use {key} {value!r} in {source}: use {' or '.join(choices)}")
     if not isinstance(value, str):
         raise invalid_setting(key, value, source, "expected a string")
     return value
 
 
-def _port(key: str, value: object, source: str) -> int:
+def _parse_port(key: str, value: object, source: str) -> int:
     text = str(value)
     if not text.isascii() or not text.isdigit() or not 0 < int(text[:6]) <= PORT_MAX:
         raise invalid_setting(key, value, source, f"give 1 to {PORT_MAX}")
     return int(text)
 
 
-def _positive(key: str, value: object, source: str, unit: str) -> float:
+def _parse_amount(key: str, value: object, source: str, unit: str) -> float:
     amount = parse_number(value)
     if amount < 0.0:
         raise invalid_setting(key, value, source, f"give {unit}")
     return amount
 
 
-READER = SettingsReader(PREFIX, tuple(each.name for each in fields(Settings)), _value)
+READER = SettingsReader(PREFIX, tuple(each.name for each in fields(Settings)), _parse_setting)

@@ -14,18 +14,19 @@ from edge import files, text_utils
 from edge.errors import ConfigError
 from edge.model import ReplicaStatus
 from edge.services import firewalls
+from edge.units import MIB
 from node.desired.agent import Agent
 from node.device import journal
 
 STATUS_FILE = "status.json"
-FILE_MAX = 4 * 1024 * 1024
+FILE_MAX = 4 * MIB
 EVENTS_FILE = "events.jsonl"
 
 
 def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> dict[str, Any]:
     """Return the daemon's status; ``hub`` describes the hub connection."""
     device, ledger = agent.device_status(), agent.ledger
-    trust = ledger.trust
+    trust, bake = ledger.trust, agent.rollouts.bake
     return {
         "name": device.name,
         "device": agent.device.identity.device,
@@ -38,24 +39,13 @@ def build_status(agent: Agent, hub: str, replicas: Iterable[ReplicaStatus]) -> d
         "trust": trust.version if trust else 0,
         "generation": trust.generation if trust else 0,
         "replicas": [msgspec.to_builtins(each) for each in replicas],
-        "trials": _baking_revisions(agent),
-        "bad": _failed_revisions(agent),
+        "trials": [
+            {"slot": slot, "version": each.version, "healthy_for": bake.criteria[slot].healthy_for}
+            for slot, each in sorted(bake.state.watched.items())
+        ],
+        "bad": [{**msgspec.to_builtins(e), "log": bake.last_lines(e)} for e in bake.failures()],
         "refusals": dict(agent.intake.refusals),
     }
-
-
-def _failed_revisions(agent: Agent) -> list[dict[str, Any]]:
-    """Return the revisions that failed during bake time, with their last log lines."""
-    bake = agent.rollouts.bake
-    return [{**msgspec.to_builtins(each), "log": bake.last_lines(each)} for each in bake.failures()]
-
-
-def _baking_revisions(agent: Agent) -> list[dict[str, Any]]:
-    bake = agent.rollouts.bake
-    return [
-        {"slot": slot, "version": watch.version, "healthy_for": bake.criteria[slot].healthy_for}
-        for slot, watch in sorted(bake.state.watched.items())
-    ]
 
 
 def write(run: Path, status: dict[str, Any]) -> None:
@@ -97,10 +87,10 @@ def daemon_pid(run: Path) -> int:
 
 def _is_running(pid: int) -> bool:
     try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes()
+        command_line = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
         return False
-    return b"edge-node" in words or b"node.cli" in words
+    return b"edge-node" in command_line or b"node.cli" in command_line
 
 
 def events(state: Path) -> list[dict[str, Any]]:
@@ -111,11 +101,12 @@ def events(state: Path) -> list[dict[str, Any]]:
 
 def format_status(status: dict[str, Any]) -> str:
     """Format the status as text, with control codes removed."""
+    labels = ", ".join(f"{key}={value}" for key, value in sorted(status["labels"].items()))
     lines = [
-        f"daemon  {_daemon(status)}",
+        f"daemon  {_describe_daemon(status)}",
         f"node    {status['name']} ({status['device']}), fleet {status['fleet']}",
         f"hub     {status['hub']}",
-        f"site    {status['site']}  labels {_labels(status['labels'])}",
+        f"site    {status['site']}  labels {labels or '-'}",
         f"docs    trust {status['trust']}, generation {status['generation']}",
     ]
     if status.get("trouble"):
@@ -131,21 +122,20 @@ def format_status(status: dict[str, Any]) -> str:
             f"replica {replica['slot']} revision {replica['version']}: "
             f"{replica['state']}, {health}{reason}"
         )
-    lines += _rollouts(status)
-    lines += _site(status.get("site_view", {}))
+    lines += _rollout_lines(status)
+    lines += _site_lines(status.get("site_view", {}))
     refusals = sorted(status["refusals"].items())
     lines += [f"refused {count} × {name}" for name, count in refusals]
     return "\n".join(map(text_utils.replace_unprintable, lines))
 
 
-def _daemon(status: dict[str, Any]) -> str:
+def _describe_daemon(status: dict[str, Any]) -> str:
     """Describe whether the daemon is running, and how old its status is."""
     age = status.get("age")
     when = "at an unknown time" if age is None else f"{_format_age(age)} ago"
     if status.get("running"):
         return f"running, status updated {when}"
-    stopped = f"not running, status updated {when}"
-    return f"{stopped}; start it: systemctl start edge-node"
+    return f"not running, status updated {when}; start it: systemctl start edge-node"
 
 
 def _format_age(seconds: float) -> str:
@@ -156,31 +146,31 @@ def _format_age(seconds: float) -> str:
     return f"{seconds:.0f} s"
 
 
-def _rollouts(status: dict[str, Any]) -> list[str]:
+def _rollout_lines(status: dict[str, Any]) -> list[str]:
     """Return lines for the revisions that are baking or have failed."""
     lines = [
-        f"baking  {each['slot']} revision {each['version']}: "
-        f"must stay healthy for {each['healthy_for']:g} s"
-        for each in status.get("trials", ())
+        f"baking  {revision['slot']} revision {revision['version']}: "
+        f"must stay healthy for {revision['healthy_for']:g} s"
+        for revision in status.get("trials", ())
     ]
-    for each in status.get("bad", ()):
-        about = f"{each['slot']} revision {each['version']}"
-        lines.append(f"failed  {about}: {each.get('reason', '')}")
-        log = each.get("log", "").splitlines()
+    for revision in status.get("bad", ()):
+        subject = f"{revision['slot']} revision {revision['version']}"
+        lines.append(f"failed  {subject}: {revision.get('reason', '')}")
+        log = revision.get("log", "").splitlines()
         lines += [f"        | {line}" for line in log]
     return lines
 
 
-def _site(site: dict[str, Any]) -> list[str]:
+def _site_lines(site: dict[str, Any]) -> list[str]:
     """Return lines for the neighbours and for the owners of movable slots."""
     lines = ["leaving moving replicas to neighbours"] if site.get("leaving") else []
     for peer in site.get("peers", ()):
         path = f" ({peer['path']})" if peer["path"] not in {"", "direct"} else ""
         hub = "" if peer["has_hub"] else ", cut from hub"
         state = peer["state"] + (hub if peer["state"] == "alive" else "")
-        heard = "" if peer["heard"] is None else f", last seen {peer['heard']:g} s ago"
+        last_seen = "" if peer["heard"] is None else f", last seen {peer['heard']:g} s ago"
         reason = f": {peer['reason']}" if peer["reason"] else ""
-        lines.append(f"peer    {peer['name']} {state}{path}{heard}{reason}")
+        lines.append(f"peer    {peer['name']} {state}{path}{last_seen}{reason}")
     for slot in site.get("slots", ()):
         lease = slot["lease_left"]
         left = "" if lease is None else f", lease for {lease:g} s"
@@ -190,7 +180,3 @@ def _site(site: dict[str, Any]) -> list[str]:
         lines.append(f"owner   {slot['slot']} {holder}, term {slot['term']}{left}{reason}")
     switches = site.get("switches", {}).items()
     return lines + [f"update  {name}: {why}" for name, why in sorted(switches)]
-
-
-def _labels(labels: dict[str, str]) -> str:
-    return ", ".join(f"{key}={value}" for key, value in sorted(labels.items())) or "-"
