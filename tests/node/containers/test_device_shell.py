@@ -1,4 +1,4 @@
-"""The copy of the device's shell runs without anything else."""
+"""The self-contained copy of the device's shell."""
 
 import subprocess
 
@@ -23,15 +23,14 @@ MERGED_USR = """\
 
 
 @pytest.mark.parametrize("trace", [RASPBERRY_PI, ARM64, MERGED_USR])
-def test_the_loader_is_told_apart_from_the_libraries(trace):
+def test_distinguishes_the_loader_from_libraries(trace):
     """Its name differs with the architecture, and preloaded libraries look like it."""
     sources = device_shell.parse_ldd_output(trace)
     assert sources.keys() == {"libc.so.6", "ld.so"}
     assert "/ld-linux" in sources["ld.so"]
 
 
-def test_an_interrupted_copy_is_made_again_and_runs_in_an_empty_root(tmp_path):
-    """A power cut may have left some of its files."""
+def test_interrupted_copy_is_redone_and_runs_in_an_empty_root(tmp_path):
     (tmp_path / "shell").mkdir()
     (tmp_path / "shell/libc.so.6").write_bytes(b"half")
     device_shell.install(tmp_path / "shell")

@@ -1,39 +1,36 @@
-"""How an end is put into words."""
+"""Descriptions of container exits."""
 
 from node.containers import exit_status
 
 INIT = {"Path": "/run/podman-init", "Args": ["--", "/no/such", "-v"]}
 LIMITED = {"Path": "/app", "HostConfig": {"Memory": 32 * 1024 * 1024}}
-# As it stands in a log: the init writes in pieces, each with a head of eight bytes.
+# Raw log output, in which each frame has an eight-byte header.
 FAILED = "\x02\0\0\0\0\0\0\x44failed to exec pid1: No such file or directoryERROR (cat"
 
 
-def test_an_exit_code_is_the_reason():
-    """Nothing is guessed where nothing is known."""
+def test_describes_a_plain_exit_code():
     assert exit_status.describe_exit({}, 3) == "ended with exit code 3"
 
 
-def test_a_missing_program_is_named():
-    """The init ends with 1, as so many programs do."""
+def test_names_a_missing_program():
+    """The init exits with 1, as many programs do."""
     assert exit_status.describe_exit(INIT, 1, FAILED) == (
         "ended with exit code 1: cannot start /no/such: No such file or directory"
     )
 
 
-def test_a_program_that_ends_with_1_is_there():
-    """Its log says something else."""
+def test_exit_code_1_alone_is_not_a_missing_program():
     assert exit_status.describe_exit(INIT, 1, "cannot open it") == "ended with exit code 1"
 
 
-def test_out_of_memory_is_named_with_the_limit():
-    """137 says nothing to most people."""
-    shown = {**LIMITED, "State": {"OOMKilled": True}}
-    words = "ended with exit code 137: out of memory, its limit is 32 MiB"
-    assert exit_status.describe_exit(shown, 137) == words
+def test_out_of_memory_includes_the_limit():
+    inspected = {**LIMITED, "State": {"OOMKilled": True}}
+    expected = "ended with exit code 137: out of memory, its limit is 32 MiB"
+    assert exit_status.describe_exit(inspected, 137) == expected
 
 
-def test_a_kill_that_nobody_explains_is_most_likely_out_of_memory():
-    """Under cgroup v1 Podman does not hear of it."""
-    words = "ended with exit code 137: killed, most likely out of memory"
-    assert exit_status.describe_exit({}, 137) == words
-    assert exit_status.describe_exit(LIMITED, 137) == f"{words}, its limit is 32 MiB"
+def test_unexplained_sigkill_suggests_out_of_memory():
+    """Podman does not detect it under cgroup v1."""
+    expected = "ended with exit code 137: killed, most likely out of memory"
+    assert exit_status.describe_exit({}, 137) == expected
+    assert exit_status.describe_exit(LIMITED, 137) == f"{expected}, its limit is 32 MiB"

@@ -1,4 +1,4 @@
-"""Which file system a path is on."""
+"""Parsing of /proc/self/mountinfo."""
 
 from node.containers import mountinfo
 
@@ -11,35 +11,30 @@ not a line
 """
 
 
-def test_the_deepest_mount_wins():
-    """With its options, which say whether it can be swapped."""
-    found = mountinfo.find_mount(MOUNTINFO, "/run/tutti/secrets/x")
-    assert found == mountinfo.Mount("/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap"))
+def test_finds_the_deepest_mount():
+    result = mountinfo.find_mount(MOUNTINFO, "/run/tutti/secrets/x")
+    assert result == mountinfo.Mount("/run/tutti/secrets", "tmpfs", ("rw", "size=8192k", "noswap"))
 
 
-def test_a_later_mount_covers_an_earlier_one_at_the_same_place():
-    """As the kernel shows it."""
-    found = mountinfo.find_mount(MOUNTINFO, "/run/x")
-    assert found is not None
-    assert found.kind == "ramfs"
+def test_later_mount_hides_an_earlier_one():
+    result = mountinfo.find_mount(MOUNTINFO, "/run/x")
+    assert result is not None
+    assert result.kind == "ramfs"
 
 
-def test_a_name_that_only_begins_alike_is_not_below():
-    """/runner is not on /run."""
-    found = mountinfo.find_mount(MOUNTINFO, "/runner")
-    assert found is not None
-    assert found.point == "/"
+def test_name_prefix_is_not_a_parent_folder():
+    result = mountinfo.find_mount(MOUNTINFO, "/runner")
+    assert result is not None
+    assert result.point == "/"
 
 
-def test_spaces_in_mount_points_are_understood():
-    """The kernel writes them in octal."""
-    found = mountinfo.find_mount(MOUNTINFO, "/mnt/a b/c")
-    assert found is not None
-    assert found.point == "/mnt/a b"
+def test_decodes_octal_escapes_in_mount_points():
+    result = mountinfo.find_mount(MOUNTINFO, "/mnt/a b/c")
+    assert result is not None
+    assert result.point == "/mnt/a b"
 
 
-def test_no_mounts_are_no_answer():
-    """A text that is not mountinfo says nothing."""
+def test_empty_mountinfo_has_no_mount():
     assert mountinfo.find_mount("", "/run") is None
 
 
@@ -50,7 +45,7 @@ TWICE = """22 1 8:1 / / rw - ext4 /dev/sda1 rw
 """
 
 
-def test_a_folder_has_a_name_for_each_mount_that_shows_it():
+def test_folder_has_an_alias_for_each_mount_of_its_disk():
     """Small devices keep /var/lib on a partition for data."""
     images = "/var/lib/containers/storage"
     assert mountinfo.path_aliases(TWICE, images) == (images, "/data/containers/storage")

@@ -1,4 +1,4 @@
-"""Probes against real sockets on the loopback."""
+"""Health probes against real loopback sockets."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,8 +16,8 @@ CONTAINER = a_container(a_replica())
 
 
 @asynccontextmanager
-async def server(answer: bytes, seen: list[bytes] | None = None) -> AsyncIterator[int]:
-    """Yield the port of a server that reads a request and says ``answer``."""
+async def server(answer: bytes, requests: list[bytes] | None = None) -> AsyncIterator[int]:
+    """Yield the port of a server that reads a request and sends ``answer``."""
     serving: set = set()
 
     async def serve(reader, writer) -> None:
@@ -25,8 +25,8 @@ async def server(answer: bytes, seen: list[bytes] | None = None) -> AsyncIterato
         request = await reader.readline()
         while request and not request.endswith(b"\r\n\r\n"):
             request += await reader.readline()
-        if seen is not None:
-            seen.append(request)
+        if requests is not None:
+            requests.append(request)
         writer.write(answer)
         if not answer:
             await reader.read()
@@ -41,8 +41,7 @@ async def server(answer: bytes, seen: list[bytes] | None = None) -> AsyncIterato
     await asyncio.gather(*serving)
 
 
-async def ask(health: Health, runtime: FakeRuntime | None = None, **workload) -> str:
-    """Return what one probe says."""
+async def probe_once(health: Health, runtime: FakeRuntime | None = None, **workload) -> str:
     prober = Prober(runtime or FakeRuntime())
     return await prober.probe(CONTAINER, a_workload(health=health, **workload))
 
@@ -60,72 +59,64 @@ async def ask(health: Health, runtime: FakeRuntime | None = None, **workload) ->
         (b"x" * 100_000, "the answer is not HTTP"),
     ],
 )
-async def test_http_is_judged_by_its_status_line(answer, problem):
-    """Success and redirects are well; whatever else comes is read up to a limit."""
+async def test_http_probe_checks_the_status_line(answer, problem):
     async with server(answer) as port:
-        assert await ask(Health(http=f"http://:{port}/healthz")) == problem
+        assert await probe_once(Health(http=f"http://:{port}/healthz")) == problem
 
 
-async def test_the_request_asks_for_the_signed_path():
-    """With the query, and a host for servers that look at it."""
-    seen: list[bytes] = []
-    async with server(b"HTTP/1.1 200 OK\r\n\r\n", seen) as port:
+async def test_http_probe_sends_path_query_and_host():
+    requests: list[bytes] = []
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", requests) as port:
         workload = a_workload(health=Health(http=f"http://127.0.0.1:{port}/a?b=c"))
         policy = EgressPolicy(has_host_access=True)
         await Prober(FakeRuntime()).probe(CONTAINER, workload, lambda: policy)
-    assert seen[0].startswith(b"GET /a?b=c HTTP/1.1\r\nHost: 127.0.0.1:")
+    assert requests[0].startswith(b"GET /a?b=c HTTP/1.1\r\nHost: 127.0.0.1:")
 
 
-async def test_a_server_that_does_not_answer_is_given_up():
-    """After the signed time."""
+async def test_http_probe_times_out():
     async with server(b"") as port:
         health = Health(http=f"http://:{port}/", timeout=0.1)
-        assert await ask(health) == "no answer within 0.1 s"
+        assert await probe_once(health) == "no answer within 0.1 s"
 
 
-async def test_tcp_needs_only_a_connection():
-    """Whatever the server says."""
+async def test_tcp_probe_needs_only_a_connection():
     async with server(b"x") as port:
-        assert await ask(Health(tcp=f":{port}")) == ""
+        assert await probe_once(Health(tcp=f":{port}")) == ""
 
 
-async def test_a_closed_port_is_a_problem():
-    """The sentence has it as the manifest does, and says which kind."""
+async def test_closed_port_fails_the_probe():
     async with server(b"x") as port:
         pass
     refused = f"cannot connect to :{port}: Connection refused"
-    assert await ask(Health(tcp=f":{port}")) == refused
-    assert await ask(Health(http=f"http://:{port}/x")) == refused
+    assert await probe_once(Health(tcp=f":{port}")) == refused
+    assert await probe_once(Health(http=f"http://:{port}/x")) == refused
 
 
-async def test_a_command_is_judged_by_its_exit_code():
-    """Zero is well."""
+async def test_command_probe_checks_the_exit_code():
     health = Health(command=("check", "it"))
     runtime = FakeRuntime()
-    said = []
+    problems = []
     for runtime.exit_code in (0, 3, -1):
-        said.append(await ask(health, runtime))
+        problems.append(await probe_once(health, runtime))
     failed = "check ended with exit code 3"
-    assert said == ["", failed, "cannot run the health command"]
+    assert problems == ["", failed, "cannot run the health command"]
 
 
-async def test_a_replica_without_an_address_is_a_problem():
-    """It has no network, or is gone."""
+async def test_probe_fails_without_an_address():
     runtime = FakeRuntime()
     runtime.ip = ""
-    assert "no address" in await ask(Health(tcp=":80"), runtime)
+    assert "no address" in await probe_once(Health(tcp=":80"), runtime)
 
 
-async def test_a_replica_on_the_hosts_network_is_on_the_loopback():
-    """Nobody has to be asked."""
+async def test_host_network_is_probed_on_loopback():
     runtime = FakeRuntime()
     async with server(b"x") as port:
-        assert await ask(Health(tcp=f":{port}"), runtime, network="host") == ""
+        assert await probe_once(Health(tcp=f":{port}"), runtime, network="host") == ""
     assert runtime.asked == []
 
 
-async def test_an_address_is_asked_for_once_in_a_life():
-    """Podman's service need not start for every probe."""
+async def test_address_is_looked_up_once_per_process():
+    """Otherwise every probe would start Podman's service."""
     runtime = FakeRuntime()
     prober = Prober(runtime)
     async with server(b"x") as port:
@@ -136,28 +127,27 @@ async def test_an_address_is_asked_for_once_in_a_life():
     assert len(runtime.asked) == 2
 
 
-async def test_nothing_signed_means_nothing_asked():
-    """Then running is all that counts."""
+async def test_no_health_check_passes():
     assert await Prober(FakeRuntime()).probe(CONTAINER, a_workload()) == ""
 
 
 @pytest.mark.parametrize(
     "host", ["127.0.0.1", "localhost", "127.1", "2130706433", "[::ffff:7f00:1]"]
 )
-async def test_a_probe_without_host_access_does_not_reach_the_device(host):
+async def test_probe_without_host_access_cannot_reach_the_device(host):
     """The resolved address counts, however the manifest spells it."""
-    seen: list[bytes] = []
-    async with server(b"HTTP/1.1 200 OK\r\n\r\n", seen) as port:
-        assert await ask(Health(http=f"http://{host}:{port}/do"))
-        assert await ask(Health(tcp=f"{host}:{port}"))
-    assert seen == []
+    requests: list[bytes] = []
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", requests) as port:
+        assert await probe_once(Health(http=f"http://{host}:{port}/do"))
+        assert await probe_once(Health(tcp=f"{host}:{port}"))
+    assert requests == []
 
 
-async def test_a_probe_of_its_own_published_port_needs_no_host_access():
+async def test_probe_of_its_own_published_port_needs_no_host_access():
     """It goes to the container, and not to the program that has the host port."""
     async with (
         server(b"HTTP/1.1 500\r\n\r\n") as host_port,
         server(b"HTTP/1.1 200 OK\r\n\r\n") as container_port,
     ):
         ports = (Port(host=host_port, container=container_port),)
-        assert await ask(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""
+        assert await probe_once(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""

@@ -1,4 +1,4 @@
-"""Ends of processes are seen at once, and a reused number is not believed."""
+"""Process liveness, exit notifications and orphaned containers."""
 
 import asyncio
 import os
@@ -11,26 +11,23 @@ SLEEP = ("sleep", "60")
 
 
 def own_group(pid: int) -> str:
-    """Return a word of the process's control group, where a container's ID would be."""
+    """Return a part of the process's cgroup, to stand in for a container ID."""
     with open(f"/proc/{pid}/cgroup", encoding="ascii") as file:  # noqa: PTH123
         return file.read().splitlines()[0]
 
 
-def test_a_process_of_that_container_is_alive():
-    """By its number and its control group."""
+def test_process_in_the_containers_cgroup_is_alive():
     child = subprocess.Popen(SLEEP)
     assert processes.is_alive(child.pid, own_group(child.pid))
     child.kill()
     child.wait()
 
 
-def test_a_number_that_another_process_got_is_not_believed():
-    """The kernel gives numbers out again."""
+def test_reused_pid_is_not_alive():
     assert not processes.is_alive(os.getpid(), "f" * 64)
 
 
-def test_an_ended_process_is_not_alive_even_if_nobody_reaped_it():
-    """A zombie still has its number."""
+def test_zombie_is_not_alive():
     child = subprocess.Popen(SLEEP)
     group = own_group(child.pid)
     child.kill()
@@ -39,13 +36,11 @@ def test_an_ended_process_is_not_alive_even_if_nobody_reaped_it():
     child.wait()
 
 
-def test_no_process_is_not_alive():
-    """Podman shows 0 for a container that does not run."""
+def test_pid_zero_is_not_alive():
     assert not processes.is_alive(0, "")
 
 
-async def test_an_end_is_told_once():
-    """At once, without polling."""
+async def test_watcher_reports_an_exit():
     ended = asyncio.Event()
     watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
@@ -57,8 +52,7 @@ async def test_an_end_is_told_once():
     watch.watch_only([])
 
 
-async def test_one_that_has_ended_already_counts_as_ending_now():
-    """Between the look and the watch it may have gone."""
+async def test_watcher_reports_a_process_that_already_exited():
     child = subprocess.Popen(("true",))
     child.wait()
     ended = asyncio.Event()
@@ -66,8 +60,7 @@ async def test_one_that_has_ended_already_counts_as_ending_now():
     assert ended.is_set()
 
 
-async def test_one_that_is_no_longer_watched_is_not_told():
-    """Nor is its file kept open."""
+async def test_unwatched_process_is_not_reported_and_its_pidfd_is_closed():
     ended = asyncio.Event()
     watch = ExitWatcher(ended.set)
     child = subprocess.Popen(SLEEP)
@@ -84,47 +77,43 @@ async def test_one_that_is_no_longer_watched_is_not_told():
 OURS = "tutti-"
 
 
-def process(proc, pid: int, comm: str, words: list[str], network: str) -> None:
-    """Draw one process."""
+def add_process(proc, pid: int, comm: str, command: list[str], network: str) -> None:
     folder = proc / str(pid)
     (folder / "ns").mkdir(parents=True)
     (folder / "comm").write_text(f"{comm}\n")
-    (folder / "cmdline").write_bytes("\0".join(words).encode() + b"\0")
+    (folder / "cmdline").write_bytes("\0".join(command).encode() + b"\0")
     (folder / "ns" / "net").symlink_to(network)
 
 
-def drawn(tmp_path):
-    """Draw a machine with our conmon, a stranger's, and another machine's."""
+def fake_proc(tmp_path):
+    """Create a /proc with Tutti's conmon, a foreign one, and one in another namespace."""
     (tmp_path / "self" / "ns").mkdir(parents=True)
     (tmp_path / "self" / "ns" / "net").symlink_to("net:[1]")
     ours = ["conmon", "-c", "aaa", "-n", "tutti-web_web.1_r1"]
-    process(tmp_path, 10, "conmon", ours, "net:[1]")
-    process(tmp_path, 11, "conmon", ["conmon", "-c", "b", "-n", "db"], "net:[1]")
-    process(tmp_path, 12, "conmon", ours, "net:[2]")
-    process(tmp_path, 13, "python", ["python", "-c", "aaa"], "net:[1]")
+    add_process(tmp_path, 10, "conmon", ours, "net:[1]")
+    add_process(tmp_path, 11, "conmon", ["conmon", "-c", "b", "-n", "db"], "net:[1]")
+    add_process(tmp_path, 12, "conmon", ours, "net:[2]")
+    add_process(tmp_path, 13, "python", ["python", "-c", "aaa"], "net:[1]")
     return tmp_path
 
 
-def test_only_our_own_monitors_are_seen(tmp_path):
-    """A stranger's container and another machine's are not ours."""
-    found = processes.find_conmons(OURS, drawn(tmp_path))
-    assert found == (Conmon(pid=10, container="aaa", name="tutti-web_web.1_r1"),)
+def test_finds_only_our_conmons_in_this_network_namespace(tmp_path):
+    result = processes.find_conmons(OURS, fake_proc(tmp_path))
+    assert result == (Conmon(pid=10, container="aaa", name="tutti-web_web.1_r1"),)
 
 
-def test_a_network_the_kernel_hides_is_our_own(tmp_path):
-    """A sandboxed daemon cannot read it, and runs on a machine of its own."""
-    proc = drawn(tmp_path)
+def test_unreadable_network_namespace_counts_as_ours(tmp_path):
+    """A sandboxed daemon cannot read it, and never shares its machine with other devices."""
+    proc = fake_proc(tmp_path)
     (proc / "10" / "ns" / "net").unlink()
     assert [each.pid for each in processes.find_conmons(OURS, proc)] == [10]
 
 
-def test_a_monitor_of_a_known_container_is_no_orphan():
-    """What Podman lists, Podman can end."""
+def test_conmon_of_a_listed_container_is_not_an_orphan():
     monitor = Conmon(pid=10, container="aaa", name="tutti-x")
     assert processes.find_orphans([monitor], ["aaa"]) == ()
     assert processes.find_orphans([monitor], ["bbb"]) == (monitor,)
 
 
-def test_this_machine_can_be_looked_at():
-    """The real /proc is read without a failure."""
+def test_reads_the_real_proc():
     assert isinstance(processes.find_conmons("tutti-no-such"), tuple)

@@ -1,4 +1,4 @@
-"""Which folders are mounted for secrets, and where their files lie."""
+"""The folders that are mounted for secrets, and their host paths."""
 
 import pytest
 from hypothesis import given
@@ -14,25 +14,23 @@ WORDS = st.lists(
     min_size=2,
     max_size=4,
 )
-TARGETS = st.lists(WORDS.map(lambda words: "/" + "/".join(words)), max_size=5)
+TARGETS = st.lists(WORDS.map(lambda command: "/" + "/".join(command)), max_size=5)
 
 
-def test_secrets_of_one_folder_share_a_mount():
-    """The usual /run/secrets."""
+def test_secrets_in_one_folder_share_a_mount():
     targets = ["/run/secrets/a", "/run/secrets/b"]
     assert secret_mounts.secret_folders(targets) == ("/run/secrets",)
 
 
-def test_a_folder_inside_a_mounted_one_is_part_of_it():
-    """A read-only mount has no place to mount into."""
+def test_nested_folder_is_part_of_the_outer_mount():
+    """A read-only mount cannot contain a new mount point."""
     targets = ["/run/secrets/a", "/run/secrets/db/b", "/etc/keys/c"]
     assert secret_mounts.secret_folders(targets) == ("/etc/keys", "/run/secrets")
 
 
-def test_a_file_lies_where_its_mount_shows_it():
-    """Below its container's own folder."""
-    places = secret_mounts.host_file_paths("/v", "c1", ["/run/secrets/db/b", "/run/secrets/a"])
-    assert places == {
+def test_host_paths_mirror_the_mounted_folder():
+    paths = secret_mounts.host_file_paths("/v", "c1", ["/run/secrets/db/b", "/run/secrets/a"])
+    assert paths == {
         "/run/secrets/db/b": "/v/c1/run_secrets/db/b",
         "/run/secrets/a": "/v/c1/run_secrets/a",
     }
@@ -41,48 +39,43 @@ def test_a_file_lies_where_its_mount_shows_it():
 @pytest.mark.parametrize(
     "target", ["token", "", "/", "/run/../token", "/run//token", "/run/secrets/", "/a/."]
 )
-def test_a_target_that_is_no_file_in_a_folder_is_refused(target):
-    """With an example of one that is."""
+def test_rejects_a_target_that_is_not_an_absolute_file_path(target):
     with pytest.raises(ConfigError, match="/run/secrets/token"):
         secret_mounts.secret_folders([target])
 
 
 @given(TARGETS)
-def test_every_file_lies_below_exactly_one_mounted_folder(targets):
-    """So that the container sees each, once."""
+def test_every_file_is_below_exactly_one_mounted_folder(targets):
     mounted = secret_mounts.secret_folders(targets)
     for target in targets:
         assert sum(target.startswith(f"{folder}/") for folder in mounted) == 1
 
 
 @given(TARGETS, TARGETS)
-def test_no_two_folders_share_a_place(one, other):
-    """One container's mounts do not leak into each other."""
+def test_no_two_folders_share_a_host_path(one, other):
     mounted = {*secret_mounts.secret_folders(one), *secret_mounts.secret_folders(other)}
-    places = {secret_mounts.host_folder("/v", "c", folder) for folder in mounted}
-    assert len(places) == len(mounted)
+    paths = {secret_mounts.host_folder("/v", "c", folder) for folder in mounted}
+    assert len(paths) == len(mounted)
 
 
-def test_a_variable_is_a_file_that_a_shell_reads():
-    """The words of the program stay as they are."""
+def test_secret_variable_is_exported_from_a_file_by_a_shell():
     targets = ["$B", "/run/secrets/a", "$A"]
     assert secret_mounts.secret_folders(targets) == ("/run/secrets", "/run/tutti-secrets")
-    places = secret_mounts.host_file_paths("/v", "c", ["$A"])
-    assert places == {"$A": "/v/c/run_tutti-secrets/A"}
+    paths = secret_mounts.host_file_paths("/v", "c", ["$A"])
+    assert paths == {"$A": "/v/c/run_tutti-secrets/A"}
     shell, _, script, _, *program = secret_mounts.wrap_command(targets, ["run", "a b"])
     assert (shell, program) == ("/bin/sh", ["run", "a b"])
     assert script.endswith('&& export B && exec "$@"')
 
 
-def test_without_a_variable_no_shell_is_needed():
-    """Most images of one program have none."""
+def test_command_without_variables_is_not_wrapped():
     assert secret_mounts.wrap_command(["/run/secrets/a"], ("run",)) == ["run"]
 
 
-def test_a_file_in_the_root_folder_has_a_place_of_its_own():
+def test_secret_in_the_root_folder_has_its_own_host_folder():
     """It must not be taken for the vault's own files, or for another folder."""
-    places = secret_mounts.host_file_paths("/v", "c", ["/_digest", "/app/x"])
-    assert places == {"/_digest": "/v/c/_root/_digest", "/app/x": "/v/c/app/x"}
+    paths = secret_mounts.host_file_paths("/v", "c", ["/_digest", "/app/x"])
+    assert paths == {"/_digest": "/v/c/_root/_digest", "/app/x": "/v/c/app/x"}
 
 
 @pytest.mark.parametrize(
@@ -96,7 +89,7 @@ def test_a_file_in_the_root_folder_has_a_place_of_its_own():
         ({"readable-a": "/new/a"}, {"/new"}),
     ],
 )
-def test_a_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
+def test_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
     """The image has /app, /tls has a plain file, and /data is a volume."""
     volumes = (Volume(source="data", target="/data"),)
     workload = builders.workload("web", secrets=secrets, volumes=volumes)
@@ -112,6 +105,7 @@ def test_a_folder_is_mounted_only_where_it_hides_nothing(secrets, expected):
         (["discovery.type", "LD_PRELOAD"], True, False),
     ],
 )
-def test_the_images_shell_is_used_where_it_is_enough(environment, has_shell, expected):
-    """Containers that work with their own shell do not get another one."""
+def test_device_shell_is_used_only_if_the_images_shell_is_insufficient(
+    environment, has_shell, expected
+):
     assert secret_mounts.needs_device_shell(environment, has_shell=has_shell) is expected

@@ -1,4 +1,4 @@
-"""Volumes as Podman lists them, and which one a new container gets."""
+"""Podman's volume list, and which image volume a new container gets."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -32,7 +32,6 @@ def volume(revision: int, generation: int = 0) -> ImageVolume:
 
 
 def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SiblingContainer:
-    """Return a running container of the same slot."""
     volumes = frozenset({mounted.data})
     return SiblingContainer(
         version=version, volumes=volumes, is_running=True, is_replaced=is_replaced
@@ -45,7 +44,7 @@ def chosen(version, volumes, *siblings, **changes):
     return stored_volumes.choose_image_volume(replica, volumes, siblings)
 
 
-def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
+def test_lists_only_named_image_and_adopted_volumes():
     """Records and the volumes of other programs are not data of a deployment."""
     own = volume(1)
     adopted = replace(volume(2), data=ANONYMOUS)
@@ -64,20 +63,20 @@ def test_named_image_and_adopted_volumes_are_listed_and_nothing_else():
     )
 
 
-def test_a_record_whose_data_was_removed_is_not_a_volume():
+def test_record_without_its_data_is_not_a_volume():
     """`podman volume rm` must not leave an entry that claims to hold data."""
     adopted = replace(volume(1), data=ANONYMOUS)
     assert VolumeListing([PodmanVolume(adopted.record, adopted.labels)]).deployment_volumes() == ()
 
 
-def test_a_new_volume_does_not_take_the_name_of_an_existing_one():
+def test_new_volume_avoids_existing_names():
     """A manifest may use any name."""
     taken = VolumeListing([]).new(SLOT, "/data", 1).data
     assert VolumeListing([PodmanVolume(taken)]).new(SLOT, "/data", 1).data != taken
 
 
 @given(st.from_regex(names.NAME_PATTERN, fullmatch=True), st.sampled_from(".@~"), st.text())
-def test_every_image_volume_has_a_name_that_commands_accept(workload, mark, path):
+def test_image_volume_names_are_valid_in_commands(workload, mark, path):
     """`edgectl cp` and `volumes remove` take DEPLOYMENT/VOLUME@NODE."""
     slot = f"web/{workload}{mark}1"
     name = VolumeListing([]).new(slot, f"/{path}", 1).name
@@ -86,38 +85,37 @@ def test_every_image_volume_has_a_name_that_commands_accept(workload, mark, path
     assert not stored_volumes.belongs_to(name, f"{slot}0")
 
 
-def test_a_replacement_gets_the_volume_of_the_container_it_replaces():
+def test_replacement_gets_the_volume_of_the_replaced_container():
     """Not the newer one that a failed rollout left."""
     used, failed = volume(1), volume(2)
     assert chosen(3, [used, failed], sibling(1, used, is_replaced=True)) == used
 
 
-def test_without_a_container_the_highest_generation_is_taken():
+def test_highest_generation_is_used_without_a_container():
     """After scaling to 0, or a delete."""
     used = volume(1, generation=3)
     assert chosen(5, [used, volume(2)]) == used
 
 
-def test_a_second_copy_gets_neither_the_used_volume_nor_a_stale_one():
+def test_second_container_gets_neither_the_used_nor_a_stale_volume():
     """Two databases would corrupt one folder; stale rows would pass for current."""
     stale, used = volume(1), volume(2)
     assert chosen(3, [stale, used], sibling(2, used, is_replaced=False)) is None
 
 
-def test_a_repaired_second_copy_gets_its_own_volume_again():
+def test_recreated_second_container_gets_its_own_volume_again():
     """Its container is gone, and the older copy still serves."""
     old, own = volume(1), volume(2)
     assert chosen(2, [old, own], sibling(1, old, is_replaced=False)) == own
 
 
-def test_a_repaired_blue_copy_gets_its_own_volume_again():
-    """It runs beside a newer one."""
+def test_recreated_blue_container_gets_its_own_volume_again():
     own, green = volume(1), volume(2)
-    beside = sibling(2, green, is_replaced=False)
-    assert chosen(1, [own, green], beside, is_blue=True) == own
+    running_green = sibling(2, green, is_replaced=False)
+    assert chosen(1, [own, green], running_green, is_blue=True) == own
 
 
-def test_a_rollback_returns_to_the_volume_of_that_revision():
+def test_rollback_returns_to_the_volume_of_that_revision():
     """The failed revision started on a fresh one."""
     old, failed = volume(1), volume(2)
     assert chosen(1, [old, failed], sibling(2, failed, is_replaced=True)) == old

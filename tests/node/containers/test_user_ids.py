@@ -1,4 +1,4 @@
-"""Who a container runs as, by its own files."""
+"""Resolution of a container's user and group."""
 
 import io
 import tarfile
@@ -29,38 +29,34 @@ GROUP = "root:x:0:\nmedia:x:44:web\nbroken\n"
         ("1:2", UserIds(1, 2)),
     ],
 )
-def test_users_are_found_as_podman_finds_them(user, expected):
-    """Names in the image's own files, numbers without."""
+def test_resolves_users_as_podman_does(user, expected):
     assert user_ids.resolve(user, PASSWD, GROUP) == expected
 
 
 @pytest.mark.parametrize("user", ["nobody", "web:nogroup", "4294967295", "1:4294967295"])
-def test_an_unknown_user_is_refused(user):
-    """A secret must not become somebody else's."""
+def test_rejects_an_unknown_user(user):
+    """A secret must not be given to the wrong user."""
     with pytest.raises(ConfigError, match="cannot give secrets"):
         user_ids.resolve(user, PASSWD, GROUP)
 
 
 @pytest.mark.parametrize("user", ["", "0", "1:2"])
-def test_a_plain_user_needs_no_files(user):
-    """Their result is the same without."""
+def test_numeric_user_needs_no_account_files(user):
     assert user_ids.is_numeric(user)
     assert user_ids.resolve(user, "", "") == user_ids.resolve(user, PASSWD, GROUP)
 
 
 @given(st.text(max_size=20), st.text(max_size=200), st.text(max_size=200))
-def test_no_file_of_an_image_breaks_it(user, passwd, group):
-    """Whoever made the image wrote them."""
+def test_arbitrary_account_files_give_valid_ids_or_an_error(user, passwd, group):
     try:
-        found = user_ids.resolve(user, passwd, group)
+        result = user_ids.resolve(user, passwd, group)
     except ConfigError:
         return
-    assert 0 <= found.uid <= user_ids.ID_MAX
-    assert 0 <= found.gid <= user_ids.ID_MAX
+    assert 0 <= result.uid <= user_ids.ID_MAX
+    assert 0 <= result.gid <= user_ids.ID_MAX
 
 
-def test_the_one_file_of_an_archive_is_read():
-    """As Podman sends a file of a container."""
+def test_extracts_the_file_from_an_archive():
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         member = tarfile.TarInfo("passwd")
@@ -69,7 +65,6 @@ def test_the_one_file_of_an_archive_is_read():
     assert user_ids.extract_single_file(archive.getvalue()) == PASSWD
 
 
-def test_what_is_no_archive_is_a_failure_of_the_moment():
-    """The next look may get it whole."""
+def test_invalid_archive_is_a_temporary_failure():
     with pytest.raises(RuntimeFailure, match="cannot read a file"):
         user_ids.extract_single_file(b"half of something")

@@ -1,4 +1,4 @@
-"""Opened secrets on a real tmpfs: who may read them, and that nothing is left."""
+"""Decrypted secrets on a real tmpfs: permissions, limits and removal."""
 
 import os
 import stat
@@ -22,14 +22,13 @@ OWNER = SecretAccess(UserIds(os.getuid(), os.getgid()))
 
 @pytest.fixture
 def on_disk() -> Iterator[Path]:
-    """A folder that is not in memory, wherever pytest keeps its own."""
+    """Yield a folder that is not on a tmpfs, wherever pytest's own folders are."""
     with TemporaryDirectory(prefix="tutti-vault-", dir=DISK) as folder:
         yield Path(folder)
 
 
 @pytest.fixture
 def vault() -> Iterator[Vault]:
-    """An open vault in memory."""
     with TemporaryDirectory(prefix="tutti-vault-", dir=MEMORY) as folder:
         vault = Vault(Path(folder) / "secrets")
         vault.open()
@@ -37,13 +36,12 @@ def vault() -> Iterator[Vault]:
 
 
 def files_of(vault: Vault) -> dict[str, bytes]:
-    """Return every file below the root, by its path from there."""
-    found = (path for path in vault.root.rglob("*") if path.is_file())
-    return {str(path.relative_to(vault.root)): path.read_bytes() for path in found}
+    paths = (path for path in vault.root.rglob("*") if path.is_file())
+    return {str(path.relative_to(vault.root)): path.read_bytes() for path in paths}
 
 
-def test_a_folder_on_a_disk_is_refused(on_disk):
-    """Secrets never reach one; mounting needs a privilege this test may lack."""
+def test_refuses_a_folder_on_disk(on_disk):
+    """Mounting a tmpfs needs a privilege that this test may lack."""
     vault = Vault(on_disk / "secrets")
     if os.getuid() == 0:
         vault.open()
@@ -53,8 +51,7 @@ def test_a_folder_on_a_disk_is_refused(on_disk):
         vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
 
 
-def test_a_secret_is_readable_by_its_owner_only(vault):
-    """Mode 0400, in folders that can be passed."""
+def test_secret_is_readable_only_by_its_owner(vault):
     vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     status = (vault.root / "c/run_secrets/token").stat()
     assert stat.S_IMODE(status.st_mode) == 0o400
@@ -62,8 +59,8 @@ def test_a_secret_is_readable_by_its_owner_only(vault):
     assert stat.S_IMODE((vault.root / "c").stat().st_mode) == 0o711
 
 
-def test_a_strict_umask_does_not_lock_containers_out(vault):
-    """The unit sets 0077; folders must stay passable."""
+def test_folders_stay_traversable_under_a_strict_umask(vault):
+    """The systemd unit sets 0077."""
     before = os.umask(0o077)
     try:
         vault.prepare("c", ["/run/secrets/db/x", "/run/secrets/y"])
@@ -74,21 +71,20 @@ def test_a_strict_umask_does_not_lock_containers_out(vault):
     assert stat.S_IMODE(folder.stat().st_mode) == 0o755
 
 
-def test_prepared_folders_hold_nothing_yet(vault):
-    """The container is made before its user is known."""
+def test_prepared_folders_are_empty(vault):
+    """The container is created before its user is known."""
     vault.prepare("c", [TOKEN])
     assert vault.digests() == {"c": ""}
     assert files_of(vault) == {}
 
 
-def test_what_is_provided_is_told_by_its_digest(vault):
-    """Also to the next start of the daemon."""
+def test_digest_survives_a_daemon_restart(vault):
     vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     assert Vault(vault.root).digests() == {"c": "p"}
 
 
-def test_a_new_value_replaces_the_old_and_drops_what_is_gone(vault):
-    """The folder stays the same one: it is mounted."""
+def test_update_replaces_values_and_removes_old_files(vault):
+    """The folder keeps its inode, because it is mounted."""
     vault.write_secrets("c", {TOKEN: b"x", "/run/secrets/old": b"o"}, OWNER, "p")
     before = (vault.root / "c/run_secrets").stat().st_ino
     vault.write_secrets("c", {TOKEN: b"y"}, OWNER, "q")
@@ -96,16 +92,14 @@ def test_a_new_value_replaces_the_old_and_drops_what_is_gone(vault):
     assert (vault.root / "c/run_secrets").stat().st_ino == before
 
 
-def test_half_a_write_of_an_earlier_run_is_no_obstacle(vault):
-    """The daemon may be killed anywhere."""
+def test_leftover_temporary_file_does_not_block_a_write(vault):
     vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     (vault.root / "c/run_secrets/.token.new").write_bytes(b"hal")
     vault.write_secrets("c", {TOKEN: b"y"}, OWNER, "q")
     assert files_of(vault) == {"c/run_secrets/token": b"y", "c/_digest": b"q"}
 
 
-def test_a_broken_fill_is_not_told_as_provided(vault):
-    """The digest goes first and comes last."""
+def test_failed_write_leaves_no_digest(vault):
     vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     with pytest.raises(RuntimeFailure):
         vault.write_secrets("c", {TOKEN: b"y" * (CAPACITY_BYTES + 1)}, OWNER, "q")
@@ -115,24 +109,21 @@ def test_a_broken_fill_is_not_told_as_provided(vault):
     assert vault.digests() == {"c": ""}
 
 
-def test_all_secrets_together_have_a_limit(vault):
-    """One workload's must not push the others out."""
+def test_total_size_of_secrets_is_limited(vault):
     vault.write_secrets("a", {TOKEN: b"x" * (CAPACITY_BYTES - 10)}, OWNER, "p")
     with pytest.raises(RuntimeFailure, match="would exceed"):
         vault.write_secrets("b", {TOKEN: b"x" * 20}, OWNER, "p")
     assert vault.digests().keys() == {"a"} | {"b"} & vault.digests().keys()
 
 
-def test_a_wipe_leaves_nothing(vault):
-    """And is fine where nothing is."""
+def test_wipe_removes_everything_and_is_idempotent(vault):
     vault.write_secrets("c", {TOKEN: b"x"}, OWNER, "p")
     vault.wipe("c")
     vault.wipe("c")
     assert list(vault.root.iterdir()) == []
 
 
-def test_two_folders_of_one_container_are_two_places(vault):
-    """Each is mounted by itself."""
+def test_similar_folder_names_do_not_collide(vault):
     vault.write_secrets("c", {"/a/b/x": b"1", "/a_b/x": b"2"}, OWNER, "p")
     assert {
         name: content for name, content in files_of(vault).items() if "_digest" not in name
@@ -143,14 +134,14 @@ ROTATE = """
 import os, sys
 from pathlib import Path
 from node.containers.user_ids import UserIds
-from node.containers.vault import Access, Vault
+from node.containers.vault import SecretAccess, Vault
 os.umask(0o077)
-access = Access(UserIds(1234, 2345), mounted=frozenset({"/app/.env"}))
-Vault(Path(sys.argv[1])).fill("c", {"/app/.env": sys.argv[2].encode()}, access, "p")
+access = SecretAccess(UserIds(1234, 2345), mounted=frozenset({"/app/.env"}))
+Vault(Path(sys.argv[1])).write_secrets("c", {"/app/.env": sys.argv[2].encode()}, access, "p")
 """
 
 
-def test_a_file_mounted_alone_is_rewritten_with_the_units_capabilities(vault):
+def test_file_mounted_alone_is_rewritten_with_the_units_capabilities(vault):
     """The mount holds the inode, and root may not write to another user's file."""
     limited = ["setpriv", "--bounding-set=-all,+chown,+dac_read_search"]
     path, inodes = vault.root / "c/app/.env", set()
@@ -164,7 +155,7 @@ def test_a_file_mounted_alone_is_rewritten_with_the_units_capabilities(vault):
     assert len(inodes) == 1
 
 
-def test_other_users_of_the_device_cannot_reach_a_readable_secret(vault):
+def test_other_host_users_cannot_reach_a_world_readable_secret(vault):
     """Its mode lets everybody read it, so a folder above must keep them out."""
     access = OWNER._replace(readable=frozenset({TOKEN}))
     vault.write_secrets("c", {TOKEN: b"x"}, access, "p")

@@ -1,4 +1,4 @@
-"""Files of manifests on a device."""
+"""Config files from manifests, on the device's disk."""
 
 from node.containers.config import config_mounts
 from node.containers.config.config_files import ConfigFiles
@@ -6,51 +6,45 @@ from node.containers.config.config_files import ConfigFiles
 TEXTS = {"/etc/b": "2", "/etc/a": "1"}
 
 
-def test_each_file_has_a_place_of_its_own():
-    """Whatever it is called in the container."""
-    found = config_mounts.host_paths("/state/files", "web_r1", TEXTS)
-    assert found == {"/etc/a": "/state/files/web_r1/0", "/etc/b": "/state/files/web_r1/1"}
+def test_each_file_gets_its_own_host_path():
+    result = config_mounts.host_paths("/state/files", "web_r1", TEXTS)
+    assert result == {"/etc/a": "/state/files/web_r1/0", "/etc/b": "/state/files/web_r1/1"}
 
 
-def test_files_go_with_their_container(tmp_path):
-    """Those of one that is just being made stay, though nobody has seen it yet."""
-    kept = ConfigFiles(str(tmp_path))
-    kept.write("tutti-old", TEXTS)
-    kept.prune(["tutti-old"])
-    kept.write("tutti-new", TEXTS)
-    kept.prune(["tutti-old"])
+def test_prune_removes_the_files_of_deleted_containers(tmp_path):
+    """A container that is being created keeps its files, although it is not listed yet."""
+    config = ConfigFiles(str(tmp_path))
+    config.write("tutti-old", TEXTS)
+    config.prune(["tutti-old"])
+    config.write("tutti-new", TEXTS)
+    config.prune(["tutti-old"])
     assert (tmp_path / "tutti-new" / "0").read_text() == "1"
-    kept.prune(["tutti-new"])
+    config.prune(["tutti-new"])
     assert [each.name for each in tmp_path.iterdir()] == ["tutti-new"]
     later = ConfigFiles(str(tmp_path))
     later.prune([])
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_file_that_is_there_gets_other_contents(tmp_path):
-    """The same file: a container does not see one that takes its place.
-
-    Until its program was told, nobody takes the texts for known: not after a power cut
-    either.
-    """
-    kept = ConfigFiles(str(tmp_path))
-    kept.write("web", TEXTS)
-    place = tmp_path / "web" / "0"
-    before = place.stat().st_ino
-    assert kept.loaded_digest("web") == config_mounts.digest(TEXTS)
+def test_rewrite_keeps_the_inode_and_clears_the_loaded_digest(tmp_path):
+    """A bind mount does not follow a rename. The digest stays empty until the reload."""
+    config = ConfigFiles(str(tmp_path))
+    config.write("web", TEXTS)
+    path = tmp_path / "web" / "0"
+    before = path.stat().st_ino
+    assert config.loaded_digest("web") == config_mounts.digest(TEXTS)
     other = {**TEXTS, "/etc/a": ""}
-    kept.rewrite("web", other)
-    assert (place.read_text(), place.stat().st_ino) == ("", before)
-    for each in (kept, ConfigFiles(str(tmp_path))):
+    config.rewrite("web", other)
+    assert (path.read_text(), path.stat().st_ino) == ("", before)
+    for each in (config, ConfigFiles(str(tmp_path))):
         assert each.loaded_digest("web") == ""
-    kept.mark_loaded("web", other)
-    for each in (kept, ConfigFiles(str(tmp_path))):
+    config.mark_loaded("web", other)
+    for each in (config, ConfigFiles(str(tmp_path))):
         assert each.loaded_digest("web") == config_mounts.digest(other)
-    assert kept.loaded_digest("none") == config_mounts.digest({}) == ""
+    assert config.loaded_digest("none") == config_mounts.digest({}) == ""
 
 
-def test_nothing_else_is_removed(tmp_path, monkeypatch):
-    """Neither what somebody put beside them, nor anything where there is no folder."""
+def test_prune_leaves_unrelated_folders_alone(tmp_path, monkeypatch):
     (tmp_path / "own").mkdir()
     (tmp_path / "tutti-gone").mkdir()
     monkeypatch.chdir(tmp_path)

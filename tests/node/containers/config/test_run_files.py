@@ -1,4 +1,4 @@
-"""What steps of a workflow hand on, on the disk."""
+"""The output folders of workflow steps."""
 
 import os
 import subprocess
@@ -12,22 +12,20 @@ from tests.support.replicas import a_replica
 STEP = replace(a_replica(), attempt=JobAttempt(run="web/web@r1", number=1), inputs=("collect",))
 
 
-def test_an_attempt_begins_with_an_empty_output(tmp_path):
-    """What comes in stays as it is; any user may write."""
+def test_new_attempt_clears_the_output_and_keeps_the_inputs(tmp_path):
     root = str(tmp_path)
     run_files.prepare(root, STEP)
-    places = run_mounts.host_paths(root, STEP)
-    for place, _ in places.values():
-        (tmp_path / place / "file").write_text("x")
+    paths = run_mounts.host_paths(root, STEP)
+    for path, _ in paths.values():
+        (tmp_path / path / "file").write_text("x")
     run_files.prepare(root, STEP)
-    (out, _), (came, _) = places.values()
+    (out, _), (inputs, _) = paths.values()
     assert not (tmp_path / out / "file").exists()
-    assert (tmp_path / came / "file").exists()
+    assert (tmp_path / inputs / "file").exists()
     assert (tmp_path / out).stat().st_mode & 0o7777 == run_files.OUTPUT_MODE
 
 
-def test_what_is_handed_on_is_counted_to_its_limit(tmp_path):
-    """In all folders of it; nobody follows a link out of them."""
+def test_folder_size_counts_nested_entries_without_following_links(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "file").write_bytes(b"12345")
     (tmp_path / "a" / "link").symlink_to("/usr")
@@ -39,8 +37,7 @@ def test_what_is_handed_on_is_counted_to_its_limit(tmp_path):
     assert run_files.folder_size(str(tmp_path)) > run_mounts.MAX_OUTPUT_BYTES
 
 
-def test_only_the_last_runs_keep_theirs(tmp_path):
-    """Of this deployment."""
+def test_prune_keeps_only_the_listed_runs_of_the_deployment(tmp_path):
     for name in ("web/r1", "web/r2", "other/r1"):
         (tmp_path / name).mkdir(parents=True)
     run_files.prune(str(tmp_path), "web", ["web/web@r2"])
@@ -51,8 +48,8 @@ def test_only_the_last_runs_keep_theirs(tmp_path):
     ]
 
 
-def test_no_folder_is_too_deep_to_be_counted_and_removed(tmp_path):
-    """Deeper than a path may be long, and than Python's stack."""
+def test_deeply_nested_folders_are_measured_and_removed(tmp_path):
+    """Deeper than the path length limit and Python's recursion limit."""
     out = tmp_path / "out"
     out.mkdir()
     here = os.open(out, os.O_RDONLY)
@@ -69,8 +66,7 @@ def test_no_folder_is_too_deep_to_be_counted_and_removed(tmp_path):
         subprocess.run(["rm", "-rf", str(out)], check=True)
 
 
-def test_only_a_file_is_an_answer(tmp_path):
-    """No folder, and no link."""
+def test_response_must_be_a_regular_file(tmp_path):
     (tmp_path / "web/m1/web/answer").mkdir(parents=True)
     (tmp_path / "web/m2/web").mkdir(parents=True)
     (tmp_path / "web/m2/web/answer").symlink_to(__file__)

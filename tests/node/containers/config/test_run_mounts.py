@@ -1,4 +1,4 @@
-"""What steps of a workflow hand on."""
+"""The input and output mounts of workflow steps."""
 
 from msgspec.structs import replace
 
@@ -10,11 +10,10 @@ RUN = "web/web@2026-12-18T02:00Z"
 STEP = replace(a_replica(), attempt=JobAttempt(run=RUN, number=1), inputs=("collect",))
 
 
-def test_a_step_reads_what_others_of_its_run_made(tmp_path):
-    """And writes for those that follow; what runs for ever has neither."""
-    found = run_mounts.host_paths(str(tmp_path), STEP)
+def test_step_mounts_its_output_and_its_inputs_and_a_service_mounts_neither(tmp_path):
+    result = run_mounts.host_paths(str(tmp_path), STEP)
     folder = f"{tmp_path}/web/2026-12-18T02-00Z"
-    assert found == {
+    assert result == {
         "/run/edge/out": (f"{folder}/web", True),
         "/run/edge/in/collect": (f"{folder}/collect", False),
     }

@@ -1,4 +1,4 @@
-"""Which devices have a network of their own for containers, and which must not."""
+"""When a device uses the IPv6 Podman network."""
 
 import socket
 from pathlib import Path
@@ -11,8 +11,7 @@ from node.containers.network import ipv6
 ((LOOPBACK, NAME), *_) = socket.if_nameindex()
 
 
-def machine(*own: str) -> NetworkState:
-    """One with these addresses, on an interface that is here."""
+def network_state(*own: str) -> NetworkState:
     return NetworkState(
         interfaces=(Interface(index=LOOPBACK),),
         addresses=tuple(InterfaceAddress(address=each, interface=LOOPBACK) for each in own),
@@ -29,25 +28,23 @@ def machine(*own: str) -> NetworkState:
         ((), False),
     ],
 )
-def test_only_without_ipv4(own, is_needed):
-    """Which a machine may have given to itself, for want of a server."""
-    assert ipv6.is_ipv6_only(machine(*own)) == is_needed
+def test_device_is_ipv6_only_without_a_routable_ipv4_address(own, is_needed):
+    assert ipv6.is_ipv6_only(network_state(*own)) == is_needed
 
 
 @pytest.mark.parametrize(
-    ("accept_ra", "forwarding", "would_forget"),
+    ("accept_ra", "forwarding", "drops"),
     [("1", "0", True), ("1", "1", False), ("2", "0", False), ("0", "0", False)],
 )
-def test_no_container_costs_the_device_its_own_address(
-    tmp_path: Path, accept_ra, forwarding, would_forget
+def test_detects_that_forwarding_would_drop_autoconfigured_addresses(
+    tmp_path: Path, accept_ra, forwarding, drops
 ):
-    """A kernel that forwards no longer listens to the router, unless told to."""
+    """With forwarding on, the kernel ignores router advertisements unless accept_ra is 2."""
     for folder, name, value in ((NAME, "accept_ra", accept_ra), ("all", "forwarding", forwarding)):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / name).write_text(f"{value}\n")
-    assert ipv6.forwarding_drops_addresses(machine("fd00::5"), tmp_path) == would_forget
+    assert ipv6.forwarding_drops_addresses(network_state("fd00::5"), tmp_path) == drops
 
 
-def test_a_machine_without_ipv6_has_no_such_settings(tmp_path):
-    """It is asked all the same, at its first container."""
-    assert not ipv6.forwarding_drops_addresses(machine("fd00::5"), tmp_path)
+def test_missing_ipv6_sysctls_are_tolerated(tmp_path):
+    assert not ipv6.forwarding_drops_addresses(network_state("fd00::5"), tmp_path)

@@ -1,4 +1,4 @@
-"""Addresses of containers: each has one, and none comes back at once."""
+"""Address allocation for containers."""
 
 import pytest
 from hypothesis import given
@@ -23,50 +23,47 @@ PORTS = st.lists(
 
 @given(st.lists(st.tuples(st.integers(0, 9), st.booleans()), max_size=60))
 def test_no_two_containers_share_an_address(steps):
-    """Whatever comes and goes, and whoever was made and not seen yet."""
-    places, there = AddressAllocator(), {}
+    allocator, existing = AddressAllocator(), {}
     for number, stays in steps:
         name = f"c{number}"
-        if stays and name not in there:
-            there[name] = places.allocate(a_replica(), name, "web")
+        if stays and name not in existing:
+            existing[name] = allocator.allocate(a_replica(), name, "web")
         elif not stays:
-            there.pop(name, None)
-            places.sync(there.values())
-        addresses = {each.address for each in there.values()}
-        assert len(addresses) == len(there)
+            existing.pop(name, None)
+            allocator.sync(existing.values())
+        addresses = {each.address for each in existing.values()}
+        assert len(addresses) == len(existing)
 
 
-def test_an_address_rests_before_it_is_given_again():
-    """Who still talks to the old container does not reach the new one."""
-    places = AddressAllocator()
-    old = places.allocate(a_replica(), "old", "web")
-    places.sync([old])
-    assert places.sync([]) == {"old"}
-    assert places.allocate(a_replica(), "new", "web").address != old.address
+def test_freed_address_is_not_reused_immediately():
+    """A client of the old container must not reach the new one."""
+    allocator = AddressAllocator()
+    old = allocator.allocate(a_replica(), "old", "web")
+    allocator.sync([old])
+    assert allocator.sync([]) == {"old"}
+    assert allocator.allocate(a_replica(), "new", "web").address != old.address
 
 
-def test_a_full_device_says_so():
-    """And takes none that is in use."""
-    places = AddressAllocator()
+def test_fails_when_all_addresses_are_in_use():
+    allocator = AddressAllocator()
     count = veth.LAST_HOST - veth.FIRST_HOST + 1
     for number in range(count):
-        places.allocate(a_replica(), f"c{number}", "web")
+        allocator.allocate(a_replica(), f"c{number}", "web")
     with pytest.raises(ConfigError, match=f"web/web.1 an address: all {count} "):
-        places.allocate(a_replica(), "one more", "web")
+        allocator.allocate(a_replica(), "one more", "web")
 
 
 @given(PORTS)
-def test_a_label_tells_the_ports(ports):
-    """Podman has no other place for them on a network that it does not know."""
+def test_ports_label_round_trips(ports):
     assert veth.decode_ports(veth.encode_ports(ports)) == ports
 
 
-def test_a_replacement_of_the_same_name_keeps_its_address_and_files():
+def test_replacement_with_the_same_name_keeps_its_address():
     """A secret rotation removes a container and creates one of the same name."""
-    places = AddressAllocator()
-    places.sync([places.allocate(a_replica(), "web", "web")])
-    new = places.allocate(a_replica(), "web", "web")
-    assert places.sync([]) == frozenset()
-    assert places.taken == {"web": new}
-    places.sync([new])
-    assert places.sync([]) == {"web"}
+    allocator = AddressAllocator()
+    allocator.sync([allocator.allocate(a_replica(), "web", "web")])
+    new = allocator.allocate(a_replica(), "web", "web")
+    assert allocator.sync([]) == frozenset()
+    assert allocator.taken == {"web": new}
+    allocator.sync([new])
+    assert allocator.sync([]) == {"web"}

@@ -1,4 +1,4 @@
-"""The files that containers on a cable have."""
+"""The addresses and network files of containers with a veth pair."""
 
 import pytest
 from msgspec.structs import replace
@@ -12,71 +12,64 @@ WEB = a_replica(workload=a_workload(ports=(Port(host=8080, container=80),)))
 
 
 @pytest.fixture
-def cables(tmp_path):
-    """Those of a device that has a table."""
-    made = VethManager(tmp_path / "network")
-    made.is_ready = True
-    return made
+def veths(tmp_path):
+    manager = VethManager(tmp_path / "network")
+    manager.is_ready = True
+    return manager
 
 
-def test_a_file_is_written_in_its_place(cables):
-    """The container has it mounted: another file of that name it would never see."""
-    joint = cables.attach(WEB, "web")
-    path = cables.folder / "web" / "hosts"
-    was = path.stat().st_ino
-    cables.write_files(joint.endpoint, {"hosts": "a long first text\n"})
-    cables.write_files(joint.endpoint, {"hosts": "short\n"})
+def test_network_file_is_updated_in_place(veths):
+    """A bind mount does not follow a rename."""
+    attachment = veths.attach(WEB, "web")
+    path = veths.folder / "web" / "hosts"
+    inode = path.stat().st_ino
+    veths.write_files(attachment.endpoint, {"hosts": "a long first text\n"})
+    veths.write_files(attachment.endpoint, {"hosts": "short\n"})
     assert path.read_text() == "short\n"
-    assert path.stat().st_ino == was
+    assert path.stat().st_ino == inode
     assert path.stat().st_mode & 0o777 == 0o644
 
 
-def test_files_go_with_their_container(cables):
-    """Also what went while nobody looked; what is not ours stays."""
-    cables.attach(a_replica("web/old.1"), "old")
-    (cables.folder / "photos").mkdir()
-    (cables.folder / "photos" / "me.jpg").touch()
-    again = VethManager(cables.folder)
+def test_sync_removes_the_files_of_deleted_containers_only(veths):
+    veths.attach(a_replica("web/old.1"), "old")
+    (veths.folder / "photos").mkdir()
+    (veths.folder / "photos" / "me.jpg").touch()
+    again = VethManager(veths.folder)
     again.is_ready = True
     again.sync([])
-    assert [each.name for each in cables.folder.iterdir()] == ["photos"]
+    assert [each.name for each in veths.folder.iterdir()] == ["photos"]
 
 
-def test_a_container_keeps_its_address(cables):
-    """Whoever looks at it later, and whatever else is made."""
-    address = cables.attach(WEB, "web").endpoint.address
+def test_container_keeps_its_address_after_a_daemon_restart(veths):
+    address = veths.attach(WEB, "web").endpoint.address
     container = replace(a_container(WEB), name="web", address=address, host_name="w")
-    again = VethManager(cables.folder)
+    again = VethManager(veths.folder)
     again.is_ready = True
     again.sync([container])
     assert [each.address for each in again.endpoints] == [address]
     assert again.attach(a_replica("web/new.1"), "new").endpoint.address != address
-    assert (cables.folder / "web" / "hosts").exists()
+    assert (veths.folder / "web" / "hosts").exists()
 
 
-def test_a_full_disk_is_said(cables):
-    """And no container is made that would lack its files."""
-    cables.folder.write_text("in the way")
+def test_attach_fails_if_the_files_cannot_be_written(veths):
+    veths.folder.write_text("in the way")
     with pytest.raises(StoreError, match="cannot prepare the network of web"):
-        cables.attach(WEB, "web")
+        veths.attach(WEB, "web")
 
 
-def test_without_a_table_there_are_no_cables(tmp_path):
-    """Nor for who asked for another network."""
-    cables = VethManager(tmp_path)
-    assert cables.attach(WEB, "web") is None
-    cables.is_ready = True
+def test_no_veth_before_the_firewall_is_ready_or_without_a_network(tmp_path):
+    veths = VethManager(tmp_path)
+    assert veths.attach(WEB, "web") is None
+    veths.is_ready = True
     alone = a_replica(workload=a_workload(network="none"))
-    assert cables.attach(alone, "web") is None
+    assert veths.attach(alone, "web") is None
 
 
-def test_who_would_be_cut_off_gets_podmans_network(cables):
-    """Its rules pass a firewall that drops what ours lead through."""
-    cables.is_blocked = True
-    assert cables.attach(WEB, "web") is None
+def test_no_veth_while_another_firewall_blocks_it(veths):
+    veths.is_blocked = True
+    assert veths.attach(WEB, "web") is None
 
 
-def test_names_reach_the_devices_network_too(cables):
-    """Such a container has no address of its own."""
+def test_host_network_container_gets_no_address(veths):
     host = a_replica(workload=a_workload(network="host"))
-    assert cables.attach(host, "web").endpoint.address == ""
+    assert veths.attach(host, "web").endpoint.address == ""
