@@ -1,4 +1,4 @@
-"""What rests outside its hours."""
+"""Pausing of replicas outside their active hours."""
 
 from datetime import UTC, datetime
 
@@ -17,15 +17,14 @@ def at(text: str) -> float:
     return datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp()
 
 
-def rests(now: float, *, has_clock: bool = True, is_running: bool = False) -> str:
-    """Return why the shop rests at a time."""
+def pause_reason(now: float, *, has_clock: bool = True, is_running: bool = False) -> str:
     running = {OPEN.slot} if is_running else set()
-    (found,) = active_hours.mark_paused([OPEN], now, running, has_clock=has_clock)
-    return found.pause_reason
+    (result,) = active_hours.mark_paused([OPEN], now, running, has_clock=has_clock)
+    return result.pause_reason
 
 
 @pytest.mark.parametrize(
-    ("now", "said"),
+    ("now", "expected"),
     [
         ("2026-12-18T06:59", "paused until 2026-12-18 08:00"),
         ("2026-12-18T07:00", ""),
@@ -34,25 +33,21 @@ def rests(now: float, *, has_clock: bool = True, is_running: bool = False) -> st
         ("2026-12-19T19:00", "paused until 2026-12-21 08:00"),
     ],
 )
-def test_a_shop_rests_outside_of_its_hours(now, said):
-    """In its own zone; on Sunday all day."""
-    assert rests(at(now)) == said
+def test_replica_is_paused_outside_its_hours(now, expected):
+    assert pause_reason(at(now)) == expected
 
 
-def test_without_a_clock_all_stays_as_it_is():
-    """What runs runs on, what rests is not started."""
-    assert rests(0.0, has_clock=False, is_running=True) == ""
-    assert rests(0.0, has_clock=False) == "waiting for clock sync"
+def test_without_a_clock_replicas_keep_their_state():
+    assert pause_reason(0.0, has_clock=False, is_running=True) == ""
+    assert pause_reason(0.0, has_clock=False) == "waiting for clock sync"
 
 
-def test_others_run_always():
-    """And wake nobody."""
+def test_replica_without_hours_is_never_paused():
     always = a_replica()
     assert active_hours.mark_paused([always], 0.0, frozenset(), has_clock=True) == (always,)
     assert active_hours.next_change_at([always], 0.0) is None
 
 
-def test_a_device_is_woken_when_hours_begin_and_end():
-    """And not in between."""
+def test_next_change_is_the_start_or_end_of_the_hours():
     assert active_hours.next_change_at([OPEN], at("2026-12-18T06:00")) == at("2026-12-18T07:00")
     assert active_hours.next_change_at([OPEN], at("2026-12-18T09:00")) == at("2026-12-18T19:00")

@@ -1,4 +1,4 @@
-"""A device's beliefs: judged, on disk before they count, the same after a restart."""
+"""The agent verifies documents, stores them before acting, and survives restarts."""
 
 import os
 import resource
@@ -26,10 +26,10 @@ WEB = a.place("web/web.1")
 
 @pytest.fixture
 def folder(tmp_path):
-    """A state folder of a device that enrolled as n1."""
+    """Return the state folder of a device that enrolled as n1."""
     (tmp_path / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
     keys = identity.create(tmp_path / KEYS, os.urandom)
-    device = opened(tmp_path)
+    device = reopen_device(tmp_path)
     member = documents.Member(
         fleet=a.FLEET, device=keys.device, name="n1", version=1, voucher="v1", keys=keys.public
     )
@@ -41,35 +41,34 @@ def folder(tmp_path):
     return tmp_path
 
 
-def opened(folder) -> Device:
-    """Open the device as a start of the daemon does."""
+def reopen_device(folder) -> Device:
     settings = Settings(state=folder)
     return devices.open_device(settings, None, os.urandom, lambda: a.NOW)
 
 
-class Any(frozenset):
-    """Permits for whatever is asked."""
+class AllPermits(frozenset):
+    """A set that contains every update permit."""
 
     def __contains__(self, _):
         return True
 
 
-ALONE = SiteDecision(permits=Any())
-"""A device that waits for nobody."""
+ALONE = SiteDecision(permits=AllPermits())
+"""A site decision that permits every update."""
 
 
 def agent(folder, site: SiteDecision = ALONE) -> Agent:
-    """Return the agent of a fresh start."""
+    """Return the agent of a freshly started daemon."""
     log = journal.load(folder / "events.jsonl")
-    return Agent(device=opened(folder), journal=log, facts=a.facts(), site_decision=site)
+    return Agent(device=reopen_device(folder), journal=log, facts=a.facts(), site_decision=site)
 
 
-def assigned(who: Agent, *places: object, seq: int = 1) -> bytes:
+def assigned(node: Agent, *places: object, seq: int = 1) -> bytes:
     """Return the hub's assignment to this device."""
     document = documents.Assignment(
         fleet=a.FLEET,
         node="n1",
-        device=who.device.identity.device,
+        device=node.device.identity.device,
         generation=1,
         term=1,
         seq=seq,
@@ -86,169 +85,159 @@ def open_secrets(agent, replica):
     return agent.device.open_secrets(replica.deployment, replica.workload.secrets)
 
 
-def test_a_deployment_and_an_assignment_make_a_replica(folder):
-    """Both words together say what to run, and it is on disk."""
-    who = agent(folder)
+def test_deployment_and_assignment_produce_a_stored_replica(folder):
+    node = agent(folder)
     place = a.place("web/web.1")
-    bundle = envelope.bundle([a.signed(a.deployment()), assigned(who, place)])
-    assert who.receive(bundle)
-    assert [each.slot for each in who.replicas()] == ["web/web.1"]
+    bundle = envelope.bundle([a.signed(a.deployment()), assigned(node, place)])
+    assert node.receive(bundle)
+    assert [each.slot for each in node.replicas()] == ["web/web.1"]
     assert [each.slot for each in agent(folder).replicas()] == ["web/web.1"]
 
 
-def test_the_same_message_again_changes_nothing(folder):
-    """A republished bundle is known."""
-    who = agent(folder)
+def test_repeated_message_changes_nothing(folder):
+    node = agent(folder)
     bundle = envelope.bundle([a.signed(a.deployment())])
-    assert who.receive(bundle)
-    assert not who.receive(bundle)
+    assert node.receive(bundle)
+    assert not node.receive(bundle)
 
 
-def test_an_emptied_assignment_keeps_the_replica_through_a_restart(folder):
-    """The hub cannot take away, and neither can a reboot."""
-    who = agent(folder)
-    first = assigned(who, a.place("web/web.1"))
-    who.receive(envelope.bundle([a.signed(a.deployment()), first]))
-    who.receive(envelope.bundle([assigned(who, seq=2)]))
+def test_emptied_assignment_keeps_the_replica_across_a_restart(folder):
+    node = agent(folder)
+    first = assigned(node, a.place("web/web.1"))
+    node.receive(envelope.bundle([a.signed(a.deployment()), first]))
+    node.receive(envelope.bundle([assigned(node, seq=2)]))
     assert [each.slot for each in agent(folder).replicas()] == ["web/web.1"]
-    assert who.intake.refusals["assignment: takes-away"] >= 1
+    assert node.intake.refusals["assignment: takes-away"] >= 1
 
 
-def test_a_tombstone_ends_it(folder):
-    """The operator's word needs no assignment."""
-    who = agent(folder)
-    first = assigned(who, a.place("web/web.1"))
-    who.receive(envelope.bundle([a.signed(a.deployment()), first]))
-    who.receive(envelope.bundle([a.signed(a.tombstone())]))
-    assert who.replicas() == ()
+def test_tombstone_removes_the_replica(folder):
+    node = agent(folder)
+    first = assigned(node, a.place("web/web.1"))
+    node.receive(envelope.bundle([a.signed(a.deployment()), first]))
+    node.receive(envelope.bundle([a.signed(a.tombstone())]))
+    assert node.replicas() == ()
 
 
-def test_an_older_deployment_after_a_restart_is_refused(folder):
-    """Nothing goes backwards, whatever was forgotten in between."""
+def test_older_revision_is_refused_after_a_restart(folder):
     agent(folder).receive(envelope.bundle([a.signed(a.deployment("web", 2))]))
     again = agent(folder)
     again.receive(envelope.bundle([a.signed(a.deployment("web", 1))]))
     assert again.intake.refusals == {"deployment: rolled-back": 1}
 
 
-def test_the_report_lists_what_is_held(folder):
-    """The hub learns which documents it need not send."""
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(a.deployment())]))
-    report = build_report(who, counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
+def test_report_lists_the_stored_documents(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(a.deployment())]))
+    report = build_report(node, counter=(1, 2), instance="i", address="10.0.0.1", replicas=())
     assert "deployment/web" in {each.stream for each in report.held}
     assert (report.boot, report.seq, report.address) == (1, 2, "10.0.0.1")
 
 
-def test_a_lost_document_is_not_listed(folder):
-    """What is damaged on disk is asked for by not listing it."""
+def test_report_omits_a_damaged_document(folder):
+    """That makes the hub send it again."""
     agent(folder).receive(envelope.bundle([a.signed(a.deployment())]))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"x")
-    who = agent(folder)
-    assert "deployment/web" not in {each.stream for each in report_of(who).held}
+    node = agent(folder)
+    assert "deployment/web" not in {each.stream for each in report_of(node).held}
 
 
-def test_secrets_of_this_device_open(folder):
-    """The box on disk gives the value, for this device alone."""
-    who = agent(folder)
+def test_replica_waits_for_its_secret_and_then_decrypts_it(folder):
+    node = agent(folder)
     workload = a.workload("reader", secrets={"token": "/run/s/token"})
-    made = a.deployment("sensor", workloads=(workload,))
-    place = assigned(who, a.place("sensor/reader.1"))
-    who.receive(envelope.bundle([a.signed(made), place]))
-    assert who.replicas()[0].waits_for == "waiting for secret sensor/token"
-    who.receive(envelope.bundle([sealed_for(who)]))
-    (replica,) = who.replicas()
-    assert open_secrets(who, replica) == {"token": b"hunter2"}
+    deployment = a.deployment("sensor", workloads=(workload,))
+    place = assigned(node, a.place("sensor/reader.1"))
+    node.receive(envelope.bundle([a.signed(deployment), place]))
+    assert node.replicas()[0].waits_for == "waiting for secret sensor/token"
+    node.receive(envelope.bundle([sealed_for(node)]))
+    (replica,) = node.replicas()
+    assert open_secrets(node, replica) == {"token": b"hunter2"}
 
 
-def test_secrets_go_with_their_deployment_and_come_again_with_the_next(folder):
-    """The hub may think that they are still here: then the device asks again."""
-    who = agent(folder)
+def test_secrets_are_deleted_with_their_deployment_and_requested_again(folder):
+    """The hub may assume that the device still has them."""
+    node = agent(folder)
     workload = a.workload("reader", secrets={"token": "/run/s/token"})
-    made = a.deployment("sensor", workloads=(workload,))
-    place = assigned(who, a.place("sensor/reader.1"))
-    box = sealed_for(who)
-    who.receive(envelope.bundle([box, a.signed(made), place]))
-    who.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
+    deployment = a.deployment("sensor", workloads=(workload,))
+    place = assigned(node, a.place("sensor/reader.1"))
+    sealed = sealed_for(node)
+    node.receive(envelope.bundle([sealed, a.signed(deployment), place]))
+    node.receive(envelope.bundle([a.signed(a.tombstone("sensor"))]))
     assert not list((folder / "documents").glob("secret+*"))
-    assert not [each for each in report_of(who).held if each.stream.startswith("secret/")]
-    assert not who.receiver.needs_resend
+    assert not [each for each in report_of(node).held if each.stream.startswith("secret/")]
+    assert not node.receiver.needs_resend
     again = a.deployment("sensor", 3, workloads=(workload,))
-    place = assigned(who, a.place("sensor/reader.1", 3), seq=2)
-    who.receive(envelope.bundle([a.signed(again), place]))
-    assert who.replicas()[0].waits_for == "waiting for secret sensor/token"
-    assert who.retry_after_store_error()
-    who.receive(envelope.bundle([box]))
-    assert open_secrets(who, who.replicas()[0]) == {"token": b"hunter2"}
+    place = assigned(node, a.place("sensor/reader.1", 3), seq=2)
+    node.receive(envelope.bundle([a.signed(again), place]))
+    assert node.replicas()[0].waits_for == "waiting for secret sensor/token"
+    assert node.retry_after_store_error()
+    node.receive(envelope.bundle([sealed]))
+    assert open_secrets(node, node.replicas()[0]) == {"token": b"hunter2"}
 
 
-def test_a_registrys_login_is_there_for_pulls(folder):
-    """Sealed as any secret, and renewed or ended in the same way."""
-    who = agent(folder)
+def test_registry_logins_are_delivered_as_secrets(folder):
+    node = agent(folder)
     name = access.secret_name("quay.io")
-    assert who.device.registry_access("quay.io/shop/till") is None
+    assert node.device.registry_access("quay.io/shop/till") is None
     login = RegistryAccess(registry="quay.io", username="till", password="secret")
-    who.receive(envelope.bundle([sealed_for(who, name, access.encode(login))]))
+    node.receive(envelope.bundle([sealed_for(node, name, access.encode(login))]))
     assert agent(folder).device.registry_access("quay.io/shop/till") == login
-    assert who.device.registry_access("ghcr.io/shop/till") is None
+    assert node.device.registry_access("ghcr.io/shop/till") is None
     other = RegistryAccess(registry="quay.io/team", username="team", password="secret")
-    box = sealed_for(who, access.secret_name("quay.io/team"), access.encode(other))
-    who.receive(envelope.bundle([box]))
-    assert who.device.registry_access("quay.io/team/till") == other
-    assert who.device.registry_access("quay.io/shop/till") == login
+    sealed = sealed_for(node, access.secret_name("quay.io/team"), access.encode(other))
+    node.receive(envelope.bundle([sealed]))
+    assert node.device.registry_access("quay.io/team/till") == other
+    assert node.device.registry_access("quay.io/shop/till") == login
     over = access.encode(RegistryAccess(registry="quay.io"))
-    who.receive(envelope.bundle([sealed_for(who, name, over, version=2)]))
-    assert who.device.registry_access("quay.io/shop/till") is None
+    node.receive(envelope.bundle([sealed_for(node, name, over, version=2)]))
+    assert node.device.registry_access("quay.io/shop/till") is None
 
 
-def test_a_secret_for_another_device_is_refused(folder):
-    """The recipient is outside and inside."""
-    who = agent(folder)
+def test_secret_for_another_device_is_refused(folder):
+    node = agent(folder)
     other = a.signed(a.secret("sensor/token", a.Device("n2")))
-    who.receive(envelope.bundle([other]))
-    assert who.intake.refusals == {"secret: wrong-recipient": 1}
+    node.receive(envelope.bundle([other]))
+    assert node.intake.refusals == {"secret: wrong-recipient": 1}
 
 
-def test_a_secret_that_vanished_from_disk_is_a_named_refusal(folder):
-    """The replica is not started with half its secrets."""
-    who = agent(folder)
-    who.receive(envelope.bundle([sealed_for(who)]))
+def test_missing_secret_file_raises_a_trust_error(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([sealed_for(node)]))
     for path in (folder / "documents").glob("secret+*"):
         path.unlink()
     workload = a.workload("reader", secrets={"token": "/run/s/token"})
-    made = a.deployment("sensor", workloads=(workload,))
-    who.receive(envelope.bundle([a.signed(made), assigned(who, a.place("sensor/reader.1"))]))
+    deployment = a.deployment("sensor", workloads=(workload,))
+    node.receive(
+        envelope.bundle([a.signed(deployment), assigned(node, a.place("sensor/reader.1"))])
+    )
     with pytest.raises(TrustError, match="not on this disk"):
-        open_secrets(who, who.replicas()[0])
+        open_secrets(node, node.replicas()[0])
 
 
-def test_a_full_disk_changes_no_belief(folder, monkeypatch):
-    """What could not be written is not acted on, and counted."""
-    who = agent(folder)
+def test_failed_write_leaves_the_ledger_unchanged(folder, monkeypatch):
+    node = agent(folder)
 
     def full(*_: object) -> None:
         raise StoreError("cannot write: No space left on device")
 
-    monkeypatch.setattr(who.device.store, "keep", full)
-    assert not who.receive(envelope.bundle([a.signed(a.deployment())]))
-    assert "web" not in who.ledger.deployments
-    assert who.intake.refusals == {"store: not-stored": 1}
+    monkeypatch.setattr(node.device.store, "save_documents", full)
+    assert not node.receive(envelope.bundle([a.signed(a.deployment())]))
+    assert "web" not in node.ledger.deployments
+    assert node.intake.refusals == {"store: not-stored": 1}
 
 
-def test_a_device_that_waits_for_approval_is_not_ready(folder):
-    """The node document makes it ready."""
-    who = agent(folder)
+def test_device_awaiting_approval_is_not_ready(folder):
+    node = agent(folder)
     voucher = a.voucher(approve=True)
-    who.ledger.vouchers["v1"] = voucher
-    who.ledger.revision += 1
-    assert not who.device_status().is_ready
+    node.ledger.vouchers["v1"] = voucher
+    node.ledger.revision += 1
+    assert not node.device_status().is_ready
 
 
 def sealed_for(
-    who: Agent, name: str = "sensor/token", value: bytes = b"hunter2", version: int = 1
+    node: Agent, name: str = "sensor/token", value: bytes = b"hunter2", version: int = 1
 ) -> bytes:
     """Return a secret sealed to this very device."""
-    me = who.device.identity
+    me = node.device.identity
     inside = documents.SecretValue(
         fleet=a.FLEET,
         name=name,
@@ -256,35 +245,35 @@ def sealed_for(
         recipient=me.device,
         value=a.sealing.to_text(value),
     )
-    box = a.sealing.seal(me.seal.public, documents.sign(inside, a.OPERATOR))
+    sealed = a.sealing.seal(me.seal.public, documents.sign(inside, a.OPERATOR))
     outside = documents.Secret(
         fleet=a.FLEET,
         name=name,
         version=version,
         recipient=me.device,
-        box=a.sealing.to_text(box),
+        box=a.sealing.to_text(sealed),
         issued_at=a.NOW,
     )
     return a.signed(outside)
 
 
-def test_a_lost_word_on_this_device_stops_nothing(folder):
-    """Its labels are unknown until it comes again; that is no cause to stop."""
-    who = agent(folder)
-    word = documents.Node(
+def test_damaged_node_document_stops_no_replica(folder):
+    """The device's labels are unknown until the document is resent."""
+    node = agent(folder)
+    approval = documents.Node(
         fleet=a.FLEET,
-        device=who.device.identity.device,
+        device=node.device.identity.device,
         name="n1",
         version=1,
         issued_at=a.NOW,
-        member=who.ledger.members[who.device.identity.device].digest,
+        member=node.ledger.members[node.device.identity.device].digest,
         site="home",
         labels={"role": "sensor"},
     )
-    made = a.deployment(workloads=(a.workload(require={"role": "sensor"}),))
-    messages = [a.signed(word), a.signed(made), assigned(who, WEB)]
-    who.receive(envelope.bundle(messages))
-    assert [each.slot for each in who.replicas()] == ["web/web.1"]
+    deployment = a.deployment(workloads=(a.workload(require={"role": "sensor"}),))
+    messages = [a.signed(approval), a.signed(deployment), assigned(node, WEB)]
+    node.receive(envelope.bundle(messages))
+    assert [each.slot for each in node.replicas()] == ["web/web.1"]
     for each in folder.glob("*/node+*.json"):
         each.write_bytes(b"")
     again = agent(folder)
@@ -304,23 +293,21 @@ def full_disk() -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
 
-def test_what_does_not_fit_is_asked_for_again(folder):
-    """Nothing of it is believed, and there is no hurry while the disk is full."""
-    who = agent(folder)
-    bundle = envelope.bundle([a.signed(a.deployment()), assigned(who, WEB)])
+def test_documents_are_requested_again_after_a_full_disk(folder):
+    node = agent(folder)
+    bundle = envelope.bundle([a.signed(a.deployment()), assigned(node, WEB)])
     with full_disk():
-        assert not who.receive(bundle)
-        assert (who.replicas(), who.receiver.needs_resend) == ((), True)
-        assert not who.retry_after_store_error()
-    assert who.retry_after_store_error()
-    who.receive(bundle)
-    assert [each.slot for each in who.replicas()] == ["web/web.1"]
+        assert not node.receive(bundle)
+        assert (node.replicas(), node.receiver.needs_resend) == ((), True)
+        assert not node.retry_after_store_error()
+    assert node.retry_after_store_error()
+    node.receive(bundle)
+    assert [each.slot for each in node.replicas()] == ["web/web.1"]
 
 
-def test_what_cannot_be_remembered_is_not_acted_on(folder):
-    """The documents fit and the share did not: it is decided when there is room."""
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(a.deployment()), assigned(who, WEB)]))
+def test_assignment_is_not_applied_until_it_can_be_saved(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(a.deployment()), assigned(node, WEB)]))
     (folder / "share.json").unlink()
     with full_disk():
         again = agent(folder)
@@ -330,36 +317,33 @@ def test_what_cannot_be_remembered_is_not_acted_on(folder):
     assert [each.slot for each in again.replicas()] == ["web/web.1"]
 
 
-def test_a_start_on_a_full_disk_runs_what_ran(folder):
-    """A power cut does not wait until somebody made room."""
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(a.deployment()), assigned(who, WEB)]))
+def test_restart_on_a_full_disk_keeps_the_replicas(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(a.deployment()), assigned(node, WEB)]))
     with full_disk():
         assert [each.slot for each in agent(folder).replicas()] == ["web/web.1"]
 
 
-def test_nobody_catches_up_on_nothing(folder):
-    """The disk is not written to just to see whether it could be."""
+def test_no_retry_without_a_failed_write(folder):
     assert not agent(folder).retry_after_store_error()
 
 
-def test_what_comes_while_the_clock_is_wrong_is_asked_for_again(folder):
-    """Also when it is right again before anybody looks."""
-    who = agent(folder)
+def test_documents_are_requested_again_after_a_clock_jump(folder):
+    """Also if the clock jumps back before the next check."""
+    node = agent(folder)
     steps = iter((1e9, -1e9))
-    who.detect_clock_jump = lambda: next(steps)
-    who.receive(envelope.bundle([]))
-    assert who.receiver.needs_resend
-    assert who.retry_after_store_error()
-    who.check_clock()
-    assert who.retry_after_store_error()
+    node.detect_clock_jump = lambda: next(steps)
+    node.receive(envelope.bundle([]))
+    assert node.receiver.needs_resend
+    assert node.retry_after_store_error()
+    node.check_clock()
+    assert node.retry_after_store_error()
 
 
-def test_a_damaged_deployment_ends_nothing(folder):
-    """A rotten file is no tombstone: its container is let be until it comes again."""
-    who = agent(folder)
-    bundle = [a.signed(a.deployment()), assigned(who, a.place("web/web.1"))]
-    who.receive(envelope.bundle(bundle))
+def test_damaged_deployment_freezes_its_slots_until_it_is_resent(folder):
+    node = agent(folder)
+    bundle = [a.signed(a.deployment()), assigned(node, a.place("web/web.1"))]
+    node.receive(envelope.bundle(bundle))
     (folder / "documents" / "deployment+web.1.json").write_bytes(b"rotten")
     again = agent(folder)
     assert again.frozen_slots() == {"web/web.1"}

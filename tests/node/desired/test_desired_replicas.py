@@ -1,4 +1,4 @@
-"""What a place means, and what it waits for."""
+"""Building the desired replicas from slots and revisions."""
 
 from msgspec import structs
 
@@ -16,38 +16,33 @@ SENSOR = a.deployment(
 PLACE = a.place("sensor/reader.1")
 
 
-def test_a_place_becomes_the_workload_it_names():
-    """Slot, revision and workload come together."""
-    (found,) = desired_replicas.build_replicas(
+def test_slot_gets_its_workload():
+    (actual,) = desired_replicas.build_replicas(
         [a.place("web/web.1")], {("web", 1): a.deployment()}, {}
     )
-    assert (found.slot, found.version, found.waits_for) == ("web/web.1", 1, "")
-    assert found.workload.name == "web"
+    assert (actual.slot, actual.version, actual.waits_for) == ("web/web.1", 1, "")
+    assert actual.workload.name == "web"
 
 
-def test_a_missing_secret_is_waited_for():
-    """Nothing starts half configured."""
-    (found,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {})
-    assert found.waits_for == "waiting for secret sensor/token"
+def test_replica_waits_for_a_missing_secret():
+    (actual,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {})
+    assert actual.waits_for == "waiting for secret sensor/token"
 
 
-def test_a_rotated_secret_shows_in_the_digest():
-    """Another version is another digest, so that the vault is refilled."""
+def test_rotated_secret_changes_the_digest():
     (one,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 1})
     (two,) = desired_replicas.build_replicas([PLACE], {("sensor", 1): SENSOR}, {"sensor/token": 2})
     assert one.secrets != two.secrets
     assert not one.waits_for
 
 
-def test_a_revision_that_is_not_kept_is_left_out():
-    """No signed workload, no replica."""
+def test_slot_without_a_stored_revision_is_omitted():
     assert (
         desired_replicas.build_replicas([a.place("web/web.1", 2)], {("web", 1): SENSOR}, {}) == ()
     )
 
 
-def test_a_rollout_decides_what_starts_first_and_what_has_proved_itself():
-    """A deployment without one stops first, as it always did."""
+def test_rollout_sets_start_first_and_baked_flags():
     staged = a.deployment(version=2, rollout=a.rollout())
     places = (a.place("web/web.1", 2), a.place("web/web.2", 2))
     revisions = {("web", 2): staged}
@@ -64,36 +59,33 @@ TWO, ONE = (structs.replace(THREE, version=each, fallback=0) for each in (2, 1))
 DISK = {("web", 2): TWO, ("web", 1): ONE}
 
 
-def test_the_newest_what_runs_and_the_way_back_are_at_hand():
-    """And nothing is asked for twice."""
+def test_loads_newest_used_and_rollback_revisions_once():
     asked = []
 
     def read(*key):
         asked.append(key)
         return DISK.get(key)
 
-    found = load_revisions({"web": THREE}, [("web", 1), ("gone", 7)], {}, read)
-    assert found == {("web", 3): THREE, **DISK}
+    actual = load_revisions({"web": THREE}, [("web", 1), ("gone", 7)], {}, read)
+    assert actual == {("web", 3): THREE, **DISK}
     assert asked == [("web", 1), ("gone", 7), ("web", 2)]
 
 
-def test_what_is_held_is_not_read_again_and_what_is_not_used_goes():
-    """The newest names version 2, nobody names version 1."""
-    held = {("web", 2): TWO, ("web", 1): ONE}
-    found = load_revisions({"web": THREE}, (), held, lambda *_: None)
-    assert found == {("web", 3): THREE, ("web", 2): TWO}
+def test_reuses_cached_revisions_and_drops_unused_ones():
+    stored = {("web", 2): TWO, ("web", 1): ONE}
+    actual = load_revisions({"web": THREE}, (), stored, lambda *_: None)
+    assert actual == {("web", 3): THREE, ("web", 2): TWO}
 
 
-def test_texts_have_the_values_of_this_device():
-    """One whose label was lost waits: what runs has the value, and is let be."""
+def test_substitutes_labels_and_waits_for_a_missing_one():
     workload = a.workload("web", env={"A": "@{table} @{site}"}, values=("site", "table"))
-    held = {("web", 1): deployment(workloads=(workload,))}
-    (replica,) = desired_replicas.build_replicas([a.place("web/web.1", 1)], held, {})
-    standing = DeviceStatus(name="n1", site="lab", labels={"table": "12"})
-    (found,) = desired_replicas.substitute_labels([replica], standing)
-    assert (found.workload.env, found.waits_for) == ({"A": "12 lab"}, "")
-    (found,) = desired_replicas.substitute_labels([replica], structs.replace(standing, labels={}))
-    assert "label table is missing" in found.waits_for
+    stored = {("web", 1): deployment(workloads=(workload,))}
+    (replica,) = desired_replicas.build_replicas([a.place("web/web.1", 1)], stored, {})
+    status = DeviceStatus(name="n1", site="lab", labels={"table": "12"})
+    (actual,) = desired_replicas.substitute_labels([replica], status)
+    assert (actual.workload.env, actual.waits_for) == ({"A": "12 lab"}, "")
+    (actual,) = desired_replicas.substitute_labels([replica], structs.replace(status, labels={}))
+    assert "label table is missing" in actual.waits_for
 
 
 def test_a_one_time_job_that_fills_a_volume_is_not_done_by_another_device():

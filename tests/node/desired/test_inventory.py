@@ -1,4 +1,4 @@
-"""A report lists what is the device's own, and the plan while it is whole."""
+"""Which stored documents a report lists."""
 
 from edge.trust import Ledger
 from node.desired import inventory
@@ -11,7 +11,7 @@ PLAN = a.plan(seq=7, slots=(SLOT,), members=(a.site_member(N2, node_version=1),)
 
 
 def device(*documents) -> Ledger:
-    """Return n1's ledger with more in it."""
+    """Return n1's ledger with these documents added."""
     ledger = a.ledger_of(a.enrolled(N1), me=N1.id, counts_uses=False)
     for each in documents:
         took(ledger, each)
@@ -19,16 +19,14 @@ def device(*documents) -> Ledger:
 
 
 def streams(ledger: Ledger, *missing: str) -> set[str]:
-    """Return what the report lists."""
     return {each.stream for each in inventory.stored_documents(ledger, set(missing))}
 
 
-WHOLE = (a.member(N2), a.node(N2), a.deployment(), PLAN)
+COMPLETE = (a.member(N2), a.node(N2), a.deployment(), PLAN)
 
 
-def test_neighbours_are_not_listed_one_by_one():
-    """The plan stands for them, by its sequence number."""
-    ledger = device(a.voucher("v2"), *WHOLE, a.node(N1), a.voters(N1))
+def test_site_plan_represents_the_neighbours_documents():
+    ledger = device(a.voucher("v2"), *COMPLETE, a.node(N1), a.voters(N1))
     own = {"trust", "voucher/v1", f"member/{N1.id}", f"node/{N1.id}"}
     shared = {"deployment/web", "voters/home", "plan/home"}
     assert streams(ledger) == own | shared
@@ -36,29 +34,26 @@ def test_neighbours_are_not_listed_one_by_one():
     assert (plan.version, plan.digest) == (7, a.digest(PLAN))
 
 
-def test_a_plan_is_listed_only_with_everything_it_rests_on():
-    """A hub that does not see it sends all of it again."""
-    ledger = device(*WHOLE)
+def test_plan_is_listed_only_with_all_its_dependencies():
+    """Otherwise the hub resends it together with them."""
+    ledger = device(*COMPLETE)
     assert "plan/home" in streams(ledger)
     assert "plan/home" not in streams(ledger, "deployment/web")
-    for left_out in WHOLE[:-1]:
-        rest = [each for each in WHOLE if each not in (left_out, a.node(N2))]
+    for left_out in COMPLETE[:-1]:
+        rest = [each for each in COMPLETE if each not in (left_out, a.node(N2))]
         assert "plan/home" not in streams(device(*rest))
 
 
-def test_newer_documents_than_the_plan_names_will_do():
-    """And the end of a deployment, too."""
-    ledger = device(*WHOLE, a.tombstone(), a.node(N2, 2))
+def test_newer_documents_and_tombstones_satisfy_the_plan():
+    ledger = device(*COMPLETE, a.tombstone(), a.node(N2, 2))
     assert "plan/home" in streams(ledger)
 
 
-def test_nobody_waits_for_the_documents_of_a_revoked_neighbour():
-    """They would be refused."""
+def test_revoked_neighbour_needs_no_documents():
     out = a.revocation(devices=(N2.id,))
     assert "plan/home" in streams(device(out, a.deployment(), PLAN))
 
 
-def test_the_plan_of_another_site_is_not_listed():
-    """The device has moved; that plan says nothing to it."""
-    ledger = device(*WHOLE, a.node(N1, site="vault"))
+def test_plan_of_another_site_is_not_listed():
+    ledger = device(*COMPLETE, a.node(N1, site="vault"))
     assert "plan/home" not in streams(ledger)

@@ -1,3 +1,5 @@
+"""The volumes that a device reports."""
+
 import asyncio
 
 from edge.errors import RuntimeFailure
@@ -29,7 +31,6 @@ class Podman:
         return self.stored
 
     def inventory(self, folder):
-        """Return an inventory as a starting daemon has it."""
         return VolumeInventory(folder, self.volumes, self.removed.append)
 
 
