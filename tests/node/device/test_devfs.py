@@ -1,4 +1,4 @@
-"""Names in /dev, and what is behind them: made here as udev makes them."""
+"""Listing, resolving and watching a /dev that is laid out as by udev."""
 
 import os
 import stat
@@ -14,7 +14,6 @@ DIALOUT = 20
 
 
 def add(root, name, number=SERIAL, mode=0o660 | stat.S_IFCHR):
-    """Make a device node."""
     path = root / name
     path.parent.mkdir(parents=True, exist_ok=True)
     os.mknod(path, mode, number)
@@ -25,7 +24,7 @@ def add(root, name, number=SERIAL, mode=0o660 | stat.S_IFCHR):
 
 @pytest.fixture
 def dev(tmp_path):
-    """A machine with a stick on USB, a card for sound, and a disk."""
+    """Return a /dev with a USB serial adapter, a sound card and a disk."""
     add(tmp_path, "ttyUSB0")
     add(tmp_path, "snd/controlC0", os.makedev(116, 1))
     add(tmp_path, "null", os.makedev(1, 3))
@@ -36,8 +35,7 @@ def dev(tmp_path):
     return tmp_path
 
 
-def test_every_name_of_a_device_is_told(dev):
-    """Links as well, and folders that can be given whole; no disks."""
+def test_lists_devices_links_and_folders_but_no_disks(dev):
     assert set(devfs.list_devices(dev)) == {
         "/dev/ttyUSB0",
         "/dev/serial/by-id/usb-stick",
@@ -47,43 +45,38 @@ def test_every_name_of_a_device_is_told(dev):
 
 
 @pytest.mark.parametrize("name", ["/dev/ttyUSB0", "/dev/serial/by-id/usb-stick"])
-def test_a_device_is_found_by_any_of_its_names(dev, name):
-    """With the group that may use it."""
-    found = devfs.resolve_device(name, dev)
-    assert (found.path, found.is_folder) == ("/dev/ttyUSB0", False)
-    assert found.nodes == (DeviceNode(major=188, minor=0, group=DIALOUT),)
+def test_resolves_a_device_by_any_of_its_names(dev, name):
+    result = devfs.resolve_device(name, dev)
+    assert (result.path, result.is_folder) == ("/dev/ttyUSB0", False)
+    assert result.nodes == (DeviceNode(major=188, minor=0, group=DIALOUT),)
 
 
-def test_a_folder_of_devices_is_found_whole(dev):
-    """A sound card is several devices."""
-    found = devfs.resolve_device("/dev/snd", dev)
-    assert found.is_folder
-    assert [node.major for node in found.nodes] == [116]
+def test_resolves_a_folder_of_devices(dev):
+    result = devfs.resolve_device("/dev/snd", dev)
+    assert result.is_folder
+    assert [node.major for node in result.nodes] == [116]
 
 
-def test_what_was_unplugged_is_not_there(dev):
-    """Its link may stay for a moment."""
+def test_unplugged_device_with_a_dangling_link_is_missing(dev):
     (dev / "ttyUSB0").unlink()
     assert devfs.resolve_device("/dev/serial/by-id/usb-stick", dev) is None
     assert "/dev/serial/by-id/usb-stick" not in devfs.list_devices(dev)
 
 
-def test_no_container_gets_a_disk(dev):
-    """Tutti's keys are on it."""
+def test_rejects_a_block_device(dev):
+    """Tutti's keys are on the disk."""
     with pytest.raises(ConfigError, match=r"/dev/sda .* mount it"):
         devfs.resolve_device("/dev/sda", dev)
 
 
-def test_plugging_in_is_news_once(dev):
-    """In a folder that was not there before, too."""
+def test_hotplug_is_reported_once(dev):
     watch = devfs.DeviceWatch(dev)
     assert not watch.has_changed()
     add(dev, "bus/usb/001/004", os.makedev(189, 3))
     assert (watch.has_changed(), watch.has_changed()) == (True, False)
 
 
-def test_another_stick_under_the_same_name_is_news(dev):
-    """After a reboot, or when it was plugged in again."""
+def test_renumbered_device_is_a_change(dev):
     watch = devfs.DeviceWatch(dev)
     add(dev, "ttyUSB1", os.makedev(188, 1))
     assert watch.has_changed()
@@ -93,7 +86,6 @@ def test_another_stick_under_the_same_name_is_news(dev):
     assert watch.has_changed()
 
 
-def test_a_machine_without_dev_has_no_devices(tmp_path):
-    """And that is no error."""
+def test_missing_dev_folder_has_no_devices(tmp_path):
     assert devfs.list_devices(tmp_path / "none") == {}
     assert not devfs.DeviceWatch(tmp_path / "none").has_changed()

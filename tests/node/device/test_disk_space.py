@@ -1,4 +1,4 @@
-"""Whether there is room before anything is fetched."""
+"""The disk and memory checks before a pull."""
 
 from msgspec.structs import replace
 
@@ -7,51 +7,46 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 from tests.support.replicas import a_workload
 
-WIDE = FreeSpace(disk_free=2048 * MIB, memory_total=1024 * MIB, memory_available=512 * MIB)
+AMPLE = FreeSpace(disk_free=2048 * MIB, memory_total=1024 * MIB, memory_available=512 * MIB)
 
 
-def test_enough_room_is_no_problem():
-    """The usual case says nothing."""
-    assert disk_space.pull_blocker(WIDE, a_workload()) == ""
+def test_enough_space_allows_a_pull():
+    assert disk_space.pull_blocker(AMPLE, a_workload()) == ""
 
 
-def test_a_reserve_of_disk_is_always_left():
-    """Podman's database and our state need to be written."""
-    tight = replace(WIDE, disk_free=disk_space.DISK_RESERVE + 1)
+def test_disk_reserve_blocks_a_pull():
+    tight = replace(AMPLE, disk_free=disk_space.DISK_RESERVE + 1)
     assert "of disk" in disk_space.pull_blocker(tight, a_workload())
 
 
-def test_a_disk_is_full_when_no_image_is_fetched_any_more():
-    """However large it is; a device that does not know its disk says nothing."""
+def test_disk_is_full_below_the_reserve():
     least = disk_space.DISK_RESERVE
     assert "63 MiB free" in disk_space.disk_full_warning(least - MIB, 2 * least)
     assert not disk_space.disk_full_warning(least, 2 * least)
     assert not disk_space.disk_full_warning(0, 0)
 
 
-def test_a_known_size_leaves_the_reserve_untouched():
-    """With all three figures."""
-    room = replace(WIDE, disk_free=disk_space.DISK_RESERVE + 300 * MIB)
-    assert disk_space.pull_blocker(room, a_workload(), 300 * MIB) == ""
-    said = disk_space.pull_blocker(room, a_workload(), 301 * MIB)
-    assert "301 MiB" in said
-    assert "364 MiB are free" in said
-    assert "64 MiB are reserved" in said
+def test_known_image_size_must_fit_above_the_reserve():
+    space = replace(AMPLE, disk_free=disk_space.DISK_RESERVE + 300 * MIB)
+    assert disk_space.pull_blocker(space, a_workload(), 300 * MIB) == ""
+    message = disk_space.pull_blocker(space, a_workload(), 301 * MIB)
+    assert "301 MiB" in message
+    assert "364 MiB are free" in message
+    assert "64 MiB are reserved" in message
 
 
-def test_a_limit_may_exceed_what_is_free_now():
-    """The old revision still runs and gives its memory back."""
+def test_memory_limit_may_exceed_free_memory():
+    """The old revision still runs, and will release its memory."""
     big = a_workload(resources=Resources(memory=900 * MIB))
-    assert disk_space.pull_blocker(WIDE, big) == ""
+    assert disk_space.pull_blocker(AMPLE, big) == ""
 
 
-def test_a_limit_beyond_the_device_is_refused():
-    """With both figures and what to change."""
+def test_memory_limit_above_total_memory_blocks_a_pull():
     huge = a_workload(resources=Resources(memory=2048 * MIB))
-    assert "2048 MiB" in disk_space.pull_blocker(WIDE, huge)
+    assert "2048 MiB" in disk_space.pull_blocker(AMPLE, huge)
 
 
-def test_no_free_memory_delays_the_pull():
-    """Unpacking would bring the out-of-memory killer to what runs."""
-    full = replace(WIDE, memory_available=1 * MIB)
+def test_low_free_memory_blocks_a_pull():
+    """Unpacking could make the OOM killer stop running containers."""
+    full = replace(AMPLE, memory_available=1 * MIB)
     assert "unpack" in disk_space.pull_blocker(full, a_workload())

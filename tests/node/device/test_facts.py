@@ -1,4 +1,4 @@
-"""What a device says of itself, from the texts the kernel writes."""
+"""The device's facts, and the checks of its Podman installation."""
 
 from pathlib import Path
 
@@ -25,63 +25,55 @@ UDP = """  sl  local_address rem_address   st tx_queue rx_queue tr
 @pytest.mark.parametrize(
     ("machine", "expected"), [("x86_64", "amd64"), ("aarch64", "arm64"), ("mips", "mips")]
 )
-def test_architectures_are_spelled_as_images_spell_them(machine, expected):
-    """An unknown one is told as it is."""
+def test_architecture_uses_oci_names(machine, expected):
     assert facts.architecture(machine) == expected
 
 
 @pytest.mark.parametrize(
     ("machine", "runs"), [("aarch64", "arm/v7"), ("armv7l", "arm/v7"), ("armv6l", "arm/v6")]
 )
-def test_a_32_bit_system_runs_32_bit_images(machine, runs):
+def test_32_bit_userland_runs_32_bit_images(machine, runs):
     """Also on a 64-bit kernel, as Raspberry Pi OS has it."""
     assert facts.architecture(machine, maxsize=2**31 - 1) == runs
 
 
-def test_listening_sockets_are_taken_ports():
-    """Connections are not; what only this machine can reach has its address."""
-    found = facts.parse_sockets(TCP, facts.LISTEN)
-    assert found == {(8080, ""), (80, "127.0.0.1")}
+def test_only_listening_tcp_sockets_count_as_used_ports():
+    result = facts.parse_sockets(TCP, facts.LISTEN)
+    assert result == {(8080, ""), (80, "127.0.0.1")}
 
 
-def test_udp_sockets_of_clients_are_not_taken_ports():
-    """A resolver's question is not a server."""
+def test_udp_client_sockets_are_not_used_ports():
     assert facts.parse_sockets(UDP, facts.UDP_BOUND) == {(5353, "")}
 
 
-def test_meminfo_is_read_in_bytes():
-    """It is written in KiB."""
+def test_meminfo_is_converted_to_bytes():
     text = "MemTotal:  2 kB\nMemAvailable: 1 kB\nHugePages_Total:   0\n"
     assert facts.parse_meminfo(text)["MemTotal"] == 2048
 
 
-def test_this_device_has_facts(tmp_path):
-    """Whatever it is, it has memory, a processor and a disk."""
-    found = facts.collect_facts(tmp_path)
-    assert min(found.memory, found.cpus, found.disk) > 0
-    assert found.architecture == facts.architecture()
+def test_collects_memory_cpus_and_disk(tmp_path):
+    result = facts.collect_facts(tmp_path)
+    assert min(result.memory, result.cpus, result.disk) > 0
+    assert result.architecture == facts.architecture()
 
 
-def test_our_own_ports_are_not_told_as_taken(tmp_path):
-    """They are ours to move."""
+def test_own_ports_are_not_reported_as_used(tmp_path):
     taken = facts.collect_facts(tmp_path).ports
     again = facts.collect_facts(tmp_path, own_ports=taken).ports
     assert set(again).isdisjoint(taken)
 
 
-def test_devices_are_the_kernel_s(tmp_path):
-    """Which of them count: `tests/node/device/test_hardware.py`."""
+def test_devices_come_from_sysfs(tmp_path):
     assert facts.collect_facts(tmp_path).devices == hardware.devices(Path("/"))
 
 
-def test_a_store_that_is_not_there_is_a_temporary_failure():
+def test_missing_image_folder_is_a_temporary_failure():
     """It may be mounted later."""
     with pytest.raises(RuntimeFailure, match="/no/such"):
         facts.free_space(Path("/no/such"))
 
 
-def test_a_port_is_told_with_its_protocol(tmp_path):
-    """Both may be taken by different programs."""
+def test_used_ports_include_their_protocol(tmp_path):
     (tmp_path / "tcp").write_text(TCP)
     (tmp_path / "udp").write_text(UDP)
     assert facts.ports_in_use(tmp_path, ()) == (
@@ -91,30 +83,27 @@ def test_a_port_is_told_with_its_protocol(tmp_path):
     )
 
 
-def test_a_program_on_the_loopback_keeps_a_container_from_its_port(tmp_path):
-    """Podman asks for a port at all addresses; at another one it is free."""
+def test_loopback_listener_conflicts_with_a_wildcard_port(tmp_path):
     (tmp_path / "tcp").write_text(TCP)
     (busy, _) = facts.ports_in_use(tmp_path, ())
     assert ports.conflicts(Port(host=80, container=8000), busy)
     assert not ports.conflicts(Port(host=80, container=80, address="10.0.0.1"), busy)
 
 
-@pytest.mark.parametrize(("disk", "told"), [(95, 100), (105, 100), (80, 80)])
-def test_free_disk_is_told_when_it_changed_by_a_tenth(disk, told):
-    """A log that grows is no news."""
+@pytest.mark.parametrize(("disk", "reported"), [(95, 100), (105, 100), (80, 80)])
+def test_free_disk_is_reported_after_a_ten_percent_change(disk, reported):
     before, now = (replace(a.facts(), disk=size) for size in (100, disk))
-    assert facts.debounce_disk(before, now).disk == told
+    assert facts.debounce_disk(before, now).disk == reported
 
 
-def test_a_port_that_was_taken_is_told():
-    """It decides what may be placed here."""
+def test_debounce_keeps_port_changes():
     taken = (Port(host=80, container=80, protocol="tcp"),)
     now = replace(a.facts(), ports=taken)
     assert facts.debounce_disk(a.facts(), now).ports == taken
 
 
 def info(arch="amd64", version="4.3.1", backend="netavark"):
-    """Return what matters of Podman's answer."""
+    """Return the relevant part of Podman's /info response."""
     return {
         "host": {"arch": arch, "networkBackend": backend},
         "version": {"Version": version},
@@ -123,7 +112,7 @@ def info(arch="amd64", version="4.3.1", backend="netavark"):
 
 
 @pytest.mark.parametrize(
-    ("said", "programs"),
+    ("podman_info", "programs"),
     [
         (info(), {"iptables"}),
         (info(version="5.4.2"), {"nft"}),
@@ -131,26 +120,24 @@ def info(arch="amd64", version="4.3.1", backend="netavark"):
         ({}, set()),
     ],
 )
-def test_a_podman_that_works_is_no_trouble(said, programs):
-    """From version 5 on its network program needs no iptables."""
-    assert facts.find_podman_problem(said, "amd64", programs.__contains__) == ""
+def test_working_podman_has_no_problem(podman_info, programs):
+    """Podman 5 and later need no iptables."""
+    assert facts.find_podman_problem(podman_info, "amd64", programs.__contains__) == ""
 
 
-def test_a_missing_program_is_named_with_its_package():
+def test_missing_iptables_names_the_package():
     """Debian 12's Podman only suggests it."""
-    found = facts.find_podman_problem(info(), "amd64", {"nft"}.__contains__)
-    assert found.endswith("install the package iptables")
+    result = facts.find_podman_problem(info(), "amd64", {"nft"}.__contains__)
+    assert result.endswith("install the package iptables")
 
 
-def test_a_podman_for_another_system_is_named():
-    """It would fetch images that were not signed for this device."""
-    found = facts.find_podman_problem(info(arch="arm"), "arm64", {"iptables"}.__contains__)
-    assert "Podman is built for arm, edge-node for arm64" in found
+def test_podman_for_another_architecture_is_a_problem():
+    result = facts.find_podman_problem(info(arch="arm"), "arm64", {"iptables"}.__contains__)
+    assert "Podman is built for arm, edge-node for arm64" in result
     assert not facts.find_podman_problem(info(arch="arm"), "arm/v7", {"iptables"}.__contains__)
 
 
-def test_a_podman_without_roots_rights_is_named():
-    """Containers run, and find their secrets to be somebody else's."""
+def test_rootless_podman_gives_a_warning():
     assert facts.rootless_warning(info()) == ""
-    said = facts.rootless_warning({"host": {"security": {"rootless": True}}})
-    assert "cannot read secrets; set `podman` to root's socket" in said
+    podman_info = facts.rootless_warning({"host": {"security": {"rootless": True}}})
+    assert "cannot read secrets; set `podman` to root's socket" in podman_info

@@ -1,4 +1,4 @@
-"""A device's keys: made once, read back, never guessed after damage."""
+"""The device's key file."""
 
 import pytest
 
@@ -7,28 +7,25 @@ from node.device import identity
 from tests.support.builders import seed
 
 
-def test_keys_are_read_back(tmp_path):
-    """The second start is the same device."""
-    made = identity.create(tmp_path / "keys.json", lambda _: seed("x"))
+def test_keys_round_trip(tmp_path):
+    built = identity.create(tmp_path / "keys.json", lambda _: seed("x"))
     again = identity.load(tmp_path / "keys.json")
     assert again is not None
-    assert (again.device, again.public) == (made.device, made.public)
+    assert (again.device, again.public) == (built.device, built.public)
 
 
-def test_keys_are_private(tmp_path):
-    """Nobody else reads them."""
+def test_key_file_is_private(tmp_path):
     identity.create(tmp_path / "keys.json", lambda _: seed("x"))
     assert (tmp_path / "keys.json").stat().st_mode & 0o777 == 0o600
 
 
-def test_no_file_is_no_identity(tmp_path):
-    """A blank device has none yet."""
+def test_missing_file_means_no_identity(tmp_path):
     assert identity.load(tmp_path / "keys.json") is None
 
 
 @pytest.mark.parametrize("content", [b"", b"{}", b'{"sign":"!"}'])
-def test_damaged_keys_are_an_error(tmp_path, content):
-    """Another identity would be another device."""
+def test_damaged_key_file_is_an_error(tmp_path, content):
+    """New keys would make it a different device."""
     (tmp_path / "keys.json").write_bytes(content)
     with pytest.raises(StoreError, match="damaged"):
         identity.load(tmp_path / "keys.json")

@@ -1,4 +1,4 @@
-"""The device's event log and outbox: bounded, survives restarts."""
+"""The device's event log and outbox."""
 
 import json
 
@@ -6,23 +6,21 @@ from edge.events import details
 from node.device import journal
 
 
-def test_events_are_read_back(tmp_path):
-    """A restart keeps the story."""
+def test_events_survive_a_restart(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     log.add("refused", "web", "not signed", 1.0)
     assert [each.text for each in journal.load(tmp_path / "events.jsonl").events] == ["not signed"]
 
 
-def test_the_same_sentence_is_written_once_a_minute(tmp_path):
-    """A hub that repeats itself does not wear out the flash."""
+def test_duplicates_are_logged_once_a_minute(tmp_path):
+    """That limits flash wear."""
     log = journal.load(tmp_path / "events.jsonl")
     assert log.add("refused", "web", "not signed", 1.0) is not None
     assert log.add("refused", "web", "not signed", 2.0) is None
     assert log.add("refused", "web", "not signed", 100.0) is not None
 
 
-def test_a_flood_is_cut_off(tmp_path):
-    """An attacker's thousand different refusals do not reach the flash."""
+def test_events_are_rate_limited_per_kind(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     written = [log.add("refused", "x", f"forgery {n}", 1.0) for n in range(1000)]
     assert sum(event is not None for event in written) == journal.MAX_EVENTS_PER_KIND
@@ -31,8 +29,7 @@ def test_a_flood_is_cut_off(tmp_path):
     assert log.add("refused", "x", "one more", 61.0) is not None
 
 
-def test_the_file_is_bounded(tmp_path):
-    """A year offline keeps the newest events."""
+def test_file_size_is_bounded(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     for number in range(3 * journal.MAX_EVENTS):
         log.add("k", "s", f"event {number}", 1000.0 * number)
@@ -41,8 +38,7 @@ def test_the_file_is_bounded(tmp_path):
     assert b"event 2999" in lines[-1]
 
 
-def test_the_outbox_remembers_what_was_sent(tmp_path):
-    """After a restart only the rest is sent."""
+def test_sent_cursor_survives_a_restart(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     first = log.add("k", "s", "one", 1.0)
     log.add("k", "s", "two", 2.0)
@@ -52,8 +48,7 @@ def test_the_outbox_remembers_what_was_sent(tmp_path):
     assert [each.text for each in again.unsent()] == ["two"]
 
 
-def test_half_a_line_is_skipped(tmp_path):
-    """A power cut in the middle of a line costs that line."""
+def test_torn_line_is_skipped(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     log.add("k", "s", "one", 1.0)
     with (tmp_path / "events.jsonl").open("ab") as file:
@@ -64,8 +59,7 @@ def test_half_a_line_is_skipped(tmp_path):
     assert len(journal.load(tmp_path / "events.jsonl").events) == len(("one", "two"))
 
 
-def test_a_power_cut_repeats_few_events(tmp_path):
-    """How far the hub was told is written down now and then."""
+def test_cursor_is_saved_periodically(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     for number in range(journal.EVENTS_PER_CHECKPOINT + 1):
         log.add("action", "web", str(number), number * journal.DEDUP_WINDOW)
@@ -73,8 +67,8 @@ def test_a_power_cut_repeats_few_events(tmp_path):
     assert len(journal.load(tmp_path / "events.jsonl").unsent()) == 1
 
 
-def test_a_lost_log_goes_on_counting(tmp_path):
-    """Or nothing new would be told until it caught up with what was."""
+def test_sequence_continues_after_the_log_is_lost(tmp_path):
+    """Otherwise new events would count as already sent."""
     log = journal.load(tmp_path / "events.jsonl")
     log.add("action", "web", "start", 1.0)
     log.mark_sent(log.last_seq)
@@ -86,13 +80,12 @@ def test_a_lost_log_goes_on_counting(tmp_path):
 
 
 def sent(event, now, *, with_parts):
-    """What goes to the hub."""
-    told = journal.to_hub_event(event, now, with_parts=with_parts)
-    return json.loads(details.encode(told))
+    """Return the event as the hub receives it."""
+    message = journal.to_hub_event(event, now, with_parts=with_parts)
+    return json.loads(details.encode(message))
 
 
-def test_parts_are_kept_and_go_out_with_the_age(tmp_path):
-    """Whoever was away an hour says so; what just happened needs no word of it."""
+def test_delayed_event_is_sent_with_its_fields_and_age(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
     log.add("takeover", "web/web.1", "n1 is dead", 1000.0, peer="n1", term=2)
     (event,) = journal.load(tmp_path / "events.jsonl").events
@@ -102,16 +95,15 @@ def test_parts_are_kept_and_go_out_with_the_age(tmp_path):
     assert "ago" not in sent(event, 900.0, with_parts=True)
 
 
-def test_the_first_release_is_told_no_part(tmp_path):
-    """Its hub refuses the whole event for one field more."""
+def test_first_release_hub_gets_no_extra_fields(tmp_path):
+    """It rejects an event with any unknown field."""
     log = journal.load(tmp_path / "events.jsonl")
     event = log.add("takeover", "web/web.1", "n1 is dead", 1000.0, peer="n1", took=0.0)
-    told = sent(event, 4600.0, with_parts=False)
-    assert told.keys() == {"at", "kind", "subject", "text"}
+    message = sent(event, 4600.0, with_parts=False)
+    assert message.keys() == {"at", "kind", "subject", "text"}
 
 
-def test_lines_of_the_release_before_and_after_are_read(tmp_path):
-    """An upgrade, and the way back, keep the story."""
+def test_reads_lines_of_older_and_newer_releases(tmp_path):
     line = b'{"seq":1,"at":1.0,"kind":"k","subject":"s","text":"t"%s}\n'
     path = tmp_path / "events.jsonl"
     path.write_bytes(line % b"" + line % b',"colour":"green"')

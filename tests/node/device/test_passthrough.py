@@ -1,9 +1,9 @@
-"""What Podman is told of devices, by what was found behind their names."""
+"""The Podman spec fields for device passthrough."""
 
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
 
-STICK = ResolvedDevice(path="/dev/ttyUSB0", nodes=(DeviceNode(major=188, minor=0, group=20),))
+ADAPTER = ResolvedDevice(path="/dev/ttyUSB0", nodes=(DeviceNode(major=188, minor=0, group=20),))
 SOUND = ResolvedDevice(
     path="/dev/snd",
     is_folder=True,
@@ -12,15 +12,13 @@ SOUND = ResolvedDevice(
 BY_ID = "/dev/serial/by-id/usb-stick"
 
 
-def test_a_device_has_the_name_that_was_written():
-    """Not the one that it happens to have today."""
-    fields = passthrough.render([BY_ID], {BY_ID: STICK})
+def test_device_keeps_its_manifest_name_in_the_container():
+    fields = passthrough.render([BY_ID], {BY_ID: ADAPTER})
     assert fields["devices"] == [{"path": f"/dev/ttyUSB0:{BY_ID}:rwm"}]
     assert fields["groups"] == ["20"]
 
 
-def test_a_folder_is_shown_with_what_comes_later():
-    """All devices of its drivers, and no others."""
+def test_folder_is_mounted_and_allows_its_drivers_devices():
     fields = passthrough.render(["/dev/snd:r"], {"/dev/snd:r": SOUND})
     assert [each["Source"] for each in fields["mounts"]] == ["/dev/snd"]
     rule = {"allow": True, "type": "c", "major": 116, "access": "r"}
@@ -28,26 +26,25 @@ def test_a_folder_is_shown_with_what_comes_later():
     assert fields["groups"] == ["29"]
 
 
-def test_a_name_that_podman_cannot_spell_is_mounted():
-    """It takes a colon for the end of a name."""
+def test_device_with_a_colon_is_bind_mounted():
+    """Podman treats a colon as a separator."""
     name = "/dev/iio:device0"
-    found = ResolvedDevice(path=name, nodes=(DeviceNode(major=244, minor=0, group=0),))
-    fields = passthrough.render([name], {name: found})
+    result = ResolvedDevice(path=name, nodes=(DeviceNode(major=244, minor=0, group=0),))
+    fields = passthrough.render([name], {name: result})
     assert (fields["devices"], fields["groups"]) == ([], [])
     assert fields["device_cgroup_rule"][0]["minor"] == 0
 
 
-def test_what_is_missing_is_left_to_podman():
-    """It says so, and the device tries again."""
+def test_missing_device_is_left_for_podman_to_report():
     fields = passthrough.render(["/dev/video0"], {"/dev/video0": None})
     assert fields["devices"] == [{"path": "/dev/video0:/dev/video0:rwm"}]
 
 
-def test_a_container_is_made_anew_when_its_name_stands_for_another_device():
-    """Not while the stick is out: it may come back as it was."""
-    then = passthrough.encode_label({BY_ID: STICK, "/dev/snd": SOUND, "/dev/kvm": None})
-    assert passthrough.names_in_label(then) == (BY_ID,)
+def test_only_a_renumbered_device_recreates_the_container():
+    """An unplugged device may return unchanged."""
+    label = passthrough.encode_label({BY_ID: ADAPTER, "/dev/snd": SOUND, "/dev/kvm": None})
+    assert passthrough.names_in_label(label) == (BY_ID,)
     moved = ResolvedDevice(path="/dev/ttyUSB1", nodes=(DeviceNode(major=188, minor=1, group=20),))
-    assert not passthrough.numbers_differ(then, then)
-    assert not passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: None}))
-    assert passthrough.numbers_differ(then, passthrough.encode_label({BY_ID: moved}))
+    assert not passthrough.numbers_differ(label, label)
+    assert not passthrough.numbers_differ(label, passthrough.encode_label({BY_ID: None}))
+    assert passthrough.numbers_differ(label, passthrough.encode_label({BY_ID: moved}))
