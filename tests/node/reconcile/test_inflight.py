@@ -1,12 +1,12 @@
-"""A slot is busy until somebody looked at what was done to it."""
+"""A slot is busy until the result of its actions has been observed."""
 
 from node.reconcile.inflight import InFlightActions
 
 SLOT = "recorder/recorder.1"
 
 
-def test_a_slot_is_busy_until_a_look_after_its_chain() -> None:
-    """Or a container just started would count as stopped."""
+def test_slot_is_uncertain_until_observed_after_its_chain() -> None:
+    """Otherwise a container that just started would count as stopped."""
     flight = InFlightActions()
     assert SLOT not in flight.uncertain
     flight.begin(SLOT)
@@ -18,29 +18,26 @@ def test_a_slot_is_busy_until_a_look_after_its_chain() -> None:
     assert SLOT not in flight.uncertain
 
 
-def test_what_ended_during_a_look_was_not_seen_by_it() -> None:
-    """The look may have passed its container before it was there."""
+def test_chain_that_ends_during_an_observation_stays_uncertain() -> None:
     flight = InFlightActions()
     flight.begin(SLOT)
-    shown = flight.begin_observation()
+    finished = flight.begin_observation()
     flight.end(SLOT)
-    flight.end_observation(shown)
+    flight.end_observation(finished)
     assert SLOT in flight.uncertain
 
 
-def test_a_look_that_failed_shows_nothing() -> None:
-    """The next one does."""
+def test_failed_observation_clears_nothing() -> None:
     flight = InFlightActions()
     flight.end(SLOT)
     flight.begin_observation()
     assert SLOT in flight.uncertain
 
 
-def test_a_chain_that_begins_anew_is_busy_whatever_was_seen() -> None:
-    """Its own end is another one."""
+def test_new_chain_stays_uncertain_after_an_older_observation() -> None:
     flight = InFlightActions()
     flight.end(SLOT)
-    shown = flight.begin_observation()
+    finished = flight.begin_observation()
     flight.begin(SLOT)
-    flight.end_observation(shown)
+    flight.end_observation(finished)
     assert SLOT in flight.uncertain

@@ -1,4 +1,4 @@
-"""Work that ends, on a device whose containers are a picture: made, started, kept."""
+"""Planning of job containers, against a model of Podman."""
 
 import pytest
 from msgspec.structs import replace
@@ -70,25 +70,23 @@ class JobDevice(Device):
         raise AssertionError(f"did not converge: {plan.actions}")
 
     def end(self, code: int = 0) -> None:
-        """Have what runs end with a code."""
+        """Make the running container exit with a code."""
         (one,) = self.model.running("web/web.1")
         self.model.add(exited(one, code, exited_at=one.started_at + 3))
 
 
 def job(run: Run | None = None, **changes) -> Replica:
-    """Return a job that an operator signed."""
     changes = {"run": run or Run(), **changes}
     return a_replica(workload=a_workload(**changes))
 
 
 @pytest.fixture
 def device(tmp_path) -> JobDevice:
-    """A device with images, and nothing that runs."""
     return JobDevice(tmp_path)
 
 
-def test_a_job_is_started_once_and_its_container_stays(device):
-    """For its log; the next version removes it."""
+def test_job_starts_once_and_its_container_is_kept(device):
+    """It is kept for its log, until the next revision."""
     assert kinds(device.look(job())) == [Create, Start]
     device.work(job())
     device.end()
@@ -101,8 +99,7 @@ def test_a_job_is_started_once_and_its_container_stays(device):
     assert one.version == 2
 
 
-def test_a_run_ends_in_its_own_version(device):
-    """What replaces it waits for its end."""
+def test_run_finishes_in_the_revision_it_started_in(device):
     device.work(job())
     newer = replace(job(env={"A": "2"}), version=2)
     assert device.work(newer).statuses[0].state == "running"
@@ -114,31 +111,28 @@ def test_a_run_ends_in_its_own_version(device):
     ]
 
 
-def test_what_takes_too_long_is_stopped(device):
-    """As it wants to be."""
-    asked = job(Run(timeout=60.0))
-    device.work(asked)
+def test_run_over_its_timeout_is_stopped_gracefully(device):
+    wanted_job = job(Run(timeout=60.0))
+    device.work(wanted_job)
     device.now += 60
-    (stop,) = device.look(asked).actions
+    (stop,) = device.look(wanted_job).actions
     assert isinstance(stop, Stop)
     assert not stop.is_immediate
 
 
-def test_a_job_between_its_runs_has_its_image_here_and_no_secrets(device):
-    """An image that is missing is fetched long before it is needed."""
-    asked = replace(job(Run(called=True), secrets={"t": "/run/secrets/t"}), secrets="p")
+def test_idle_job_has_its_image_but_no_secrets(device):
+    wanted_job = replace(job(Run(called=True), secrets={"t": "/run/secrets/t"}), secrets="p")
     device.model.images.clear()
-    assert kinds(device.look(asked)) == [Pull]
-    assert device.work(asked).statuses[0].state == "ready"
+    assert kinds(device.look(wanted_job)) == [Pull]
+    assert device.work(wanted_job).statuses[0].state == "ready"
     device.runs.trigger("web/web.1")
-    assert kinds(device.look(asked)) == [Create, ProvideSecrets, Start]
-    device.work(asked)
+    assert kinds(device.look(wanted_job)) == [Create, ProvideSecrets, Start]
+    device.work(wanted_job)
     device.end()
-    assert kinds(device.look(asked)) == [WipeSecrets]
+    assert kinds(device.look(wanted_job)) == [WipeSecrets]
 
 
-def test_a_job_waits_for_what_it_lacks(device):
-    """Its secret, a port that a neighbour has, an image for this device."""
+def test_job_waits_for_its_secret_port_and_image(device):
     without = replace(job(), waits_for="waiting for secret web/t")
     assert device.look(without).statuses[0].reason == "waiting for secret web/t"
     neighbour = a_replica("db/db.1", workload=a_workload(ports=(a_port(80),)))
@@ -151,31 +145,29 @@ def test_a_job_waits_for_what_it_lacks(device):
     assert "not signed for amd64" in device.look(foreign).statuses[0].reason
 
 
-def test_a_service_that_becomes_a_job_is_stopped_first(device):
-    """Never two of one slot at once."""
+def test_service_that_becomes_a_job_is_stopped_first(device):
     device.work(a_replica())
     assert kinds(device.look(replace(job(), version=2)))[-3:] == [Stop, Start, Remove]
 
 
-def test_a_trial_hears_of_a_job_that_failed():
-    """One that runs has its own time-out."""
+def test_only_a_failed_job_is_unhealthy_during_bake_time():
+    """A running job has its own timeout."""
     status = ReplicaStatus(slot="a/b.1", deployment="a", workload="b", version=1, state="failed")
     assert job_step.health_sample(status).is_unhealthy
     running = job_step.health_sample(replace(status, state="running"))
     assert (running.is_unhealthy, running.has_begun) == (False, False)
 
 
-def evening(*needs: str, name: str = "web", run: Run | None = None) -> Replica:
-    """Return a job of a deployment that waits for others of it."""
-    made = a_workload(name=name, run=run or Run(), needs=needs)
+def workflow_step(*needs: str, name: str = "web", run: Run | None = None) -> Replica:
+    """Return a job that depends on other jobs of its deployment."""
+    built = a_workload(name=name, run=run or Run(), needs=needs)
     before = tuple(each.partition(":")[0] for each in needs)
-    return a_replica(f"web/{name}.1", workload=made, inputs=before)
+    return a_replica(f"web/{name}.1", workload=built, inputs=before)
 
 
-def test_steps_follow_each_other_in_one_run(device):
-    """The next run begins when the last step is over."""
-    collect = evening(run=Run(called=True))
-    flow = [collect, evening("web", name="send"), evening("send:failed", name="mail")]
+def test_workflow_steps_run_in_order_within_one_run(device):
+    collect = workflow_step(run=Run(called=True))
+    flow = [collect, workflow_step("web", name="send"), workflow_step("send:failed", name="mail")]
     device.work(*flow)
     assert not device.model.containers
     device.runs.trigger("web/web.1")
@@ -193,9 +185,8 @@ def test_steps_follow_each_other_in_one_run(device):
     assert [each.state for each in plan.statuses] == ["running", "failed", "ready"]
 
 
-def test_a_service_waits_for_its_migration(device):
-    """And for its database; what runs of an older version is left alone until then."""
-    migrate = evening(name="migrate")
+def test_service_waits_for_its_migration_job(device):
+    migrate = workflow_step(name="migrate")
     web = a_replica(workload=a_workload(needs=("migrate",)))
     plan = device.work(migrate, web)
     assert plan.statuses[-1].reason == "waiting for migrate"
@@ -206,15 +197,13 @@ def test_a_service_waits_for_its_migration(device):
     assert device.model.running("web/web.1")
 
 
-def test_two_replicas_of_a_job_may_share_a_device(device):
-    """Each has its own run."""
+def test_two_replicas_of_a_job_can_share_a_device(device):
     one, other = job(), replace(job(), slot=Slot("web/web.2"))
     device.work(one, other)
     assert len(device.model.running("web/web.1") + device.model.running("web/web.2")) == 2
 
 
-def test_a_job_of_each_version_can_be_called_as_well(device):
-    """Once more, in the same version."""
+def test_run_once_job_can_be_triggered_manually(device):
     device.work(job())
     device.end()
     device.work(job())
@@ -224,15 +213,13 @@ def test_a_job_of_each_version_can_be_called_as_well(device):
     assert running.attempt.run == "web/web@2027-01-15T08:16:40Z"
 
 
-def test_a_step_waits_for_a_job_that_has_no_place_here(device):
-    """An alarm without its cause would be a false one."""
-    plan = device.work(evening("collect:failed", name="alarm"))
+def test_step_waits_for_a_job_that_is_not_on_this_device(device):
+    plan = device.work(workflow_step("collect:failed", name="alarm"))
     assert not device.model.containers
     assert plan.statuses[0].reason == "waiting for earlier steps"
 
 
-def test_a_version_that_came_back_is_as_it_was(device):
-    """Whatever became of the one after it."""
+def test_rolled_back_revision_keeps_its_earlier_result(device):
     two, three = replace(job(), version=2), replace(job(env={"A": "1"}), version=3)
     device.work(two)
     device.end(0)

@@ -1,4 +1,4 @@
-"""Single decisions for one replica; the laws are in test_reconcile."""
+"""The next step for one replica; test_planner_invariants has the property tests."""
 
 import pytest
 from msgspec.structs import replace
@@ -15,48 +15,43 @@ from tests.support.replicas import HOST, a_container, a_replica, a_workload, exi
 WEB = a_replica()
 
 
-def a_case(current: Container | None, **changes) -> ReplicaInput:
-    """Return the case of one replica with its container, followed for long enough."""
-    trail = RestartRecord(process_key=current.process_key if current else "")
-    made = ReplicaInput(replica=WEB, host=HOST, current=current, record=trail, now=100.0)
-    return replace(made, **changes)
+def make_input(current: Container | None, **changes) -> ReplicaInput:
+    """Return the input for one replica whose container has run long enough."""
+    record = RestartRecord(process_key=current.process_key if current else "")
+    built = ReplicaInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
+    return replace(built, **changes)
 
 
-def test_what_runs_as_wanted_needs_nothing():
-    """The usual look."""
-    step = next_step.plan_replica(a_case(a_container(WEB)))
+def test_running_replica_needs_no_action():
+    step = next_step.plan_replica(make_input(a_container(WEB)))
     assert (step.state, step.is_healthy, step.actions) == ("running", True, ())
 
 
 @pytest.mark.parametrize(
     ("ran_for", "shown"), [(0.9, ("starting", False)), (backoff.MIN_UPTIME, ("running", True))]
 )
-def test_what_nobody_probes_is_healthy_when_it_lasts(ran_for, shown):
-    """A program that ends at once must not pass for one that works."""
+def test_replica_without_a_health_check_is_healthy_after_min_uptime(ran_for, shown):
     current = a_container(WEB)
-    trail = RestartRecord(process_key=current.process_key, since=100.0 - ran_for)
-    step = next_step.plan_replica(a_case(current, record=trail))
+    record = RestartRecord(process_key=current.process_key, since=100.0 - ran_for)
+    step = next_step.plan_replica(make_input(current, record=record))
     assert (step.state, step.is_healthy) == shown
-    assert step.wake_at == (None if step.is_healthy else backoff.stable_at(trail))
+    assert step.wake_at == (None if step.is_healthy else backoff.stable_at(record))
 
 
-def test_what_a_chain_is_starting_is_not_healthy_yet():
-    """The trail is still of the life before."""
+def test_replica_is_not_healthy_while_its_start_is_in_progress():
     step = next_step.plan_replica(
-        a_case(a_container(WEB), record=RestartRecord(process_key="before"))
+        make_input(a_container(WEB), record=RestartRecord(process_key="before"))
     )
     assert (step.state, step.is_healthy, step.wake_at) == ("starting", False, None)
 
 
-def test_a_second_container_of_a_running_slot_goes():
-    """However it came to be; the wanted one stays."""
+def test_extra_container_of_a_running_slot_is_removed():
     other = a_container(WEB, 2, name="tutti-web_web.1_r0", spec="old")
-    step = next_step.plan_replica(a_case(a_container(WEB), others=(other,)))
+    step = next_step.plan_replica(make_input(a_container(WEB), others=(other,)))
     assert [(type(a), a.container) for a in step.actions] == [(Stop, other.id), (Remove, other.id)]
 
 
-def test_leaving_wipes_only_what_was_provided():
-    """A container without secrets has none to wipe."""
+def test_teardown_wipes_secrets_only_if_there_are_any():
     container = exited(a_container(WEB))
     without = next_step.teardown_actions(container, "x", {})
     having = next_step.teardown_actions(container, "x", {container.name: "p"})
@@ -64,30 +59,28 @@ def test_leaving_wipes_only_what_was_provided():
     assert [type(each) for each in having] == [Remove, WipeSecrets]
 
 
-def test_a_container_that_is_stopping_is_waited_for():
-    """Somebody else asked; Podman is at it."""
-    step = next_step.plan_replica(a_case(replace(a_container(WEB), state="stopping")))
+def test_waits_for_a_stopping_container():
+    step = next_step.plan_replica(make_input(replace(a_container(WEB), state="stopping")))
     assert (step.state, step.actions) == ("stopping", ())
     assert step.wake_at == 100.0 + next_step.TRANSITION_POLL_INTERVAL
 
 
-def test_a_pause_is_told_with_its_length_and_its_cause():
-    """The sentence does not change while it lasts: reports stay quiet."""
-    trail = RestartRecord(failures=4, failed_at=99.0, problem="ended with exit code 2")
-    step = next_step.plan_replica(a_case(exited(a_container(WEB)), record=trail))
+def test_backoff_reports_its_cause_and_a_constant_delay():
+    """A countdown would cause a report every second."""
+    record = RestartRecord(failures=4, failed_at=99.0, problem="ended with exit code 2")
+    step = next_step.plan_replica(make_input(exited(a_container(WEB)), record=record))
     assert step.reason == "ended with exit code 2; retrying after 4 s"
     assert step.wake_at == 103.0
 
 
-def test_what_is_provided_late_is_not_restarted_for_it():
-    """While it pauses after a failure, a running container goes on."""
+def test_failed_secret_update_does_not_restart_the_container():
     wanted = a_replica(workload=a_workload(secrets={"t": "/run/secrets/t"}), secrets="p")
     current = a_container(wanted)
-    trail = RestartRecord(
+    record = RestartRecord(
         process_key=current.process_key, failures=3, failed_at=99.0, problem="full"
     )
-    case = a_case(current, replica=wanted, record=trail)
-    step = next_step.plan_replica(case)
+    inputs = make_input(current, replica=wanted, record=record)
+    step = next_step.plan_replica(inputs)
     assert (step.state, step.actions, step.reason) == ("running", (), "full")
 
 
@@ -102,32 +95,30 @@ def test_what_is_provided_late_is_not_restarted_for_it():
     ],
 )
 def test_ports_collide_by_number_protocol_and_address(address, protocol, collides):
-    """An address of its own leaves the others to neighbours."""
     mine = Port(host=80, container=80, address="10.0.0.1")
     wanted = a_replica(workload=a_workload(ports=(mine,)))
     theirs = Port(host=80, container=1, address=address, protocol=protocol)
     neighbour = a_container(a_replica("db/db.1"), 9, ports=(theirs,))
-    step = next_step.plan_replica(a_case(None, replica=wanted, neighbours=(neighbour,)))
+    step = next_step.plan_replica(make_input(None, replica=wanted, neighbours=(neighbour,)))
     assert (step.state == "waiting") is collides
 
 
-def test_a_container_that_cannot_be_started_is_made_anew():
-    """After a power cut Podman may list what it has lost."""
+def test_container_that_repeatedly_fails_to_start_is_recreated():
+    """After a power cut Podman may list a container that it has lost."""
     broken = exited(a_container(WEB))
     twice = RestartRecord(failed_actions=backoff.RECREATE_AFTER_FAILURES - 1)
     assert [
-        type(each) for each in next_step.plan_replica(a_case(broken, record=twice)).actions
+        type(each) for each in next_step.plan_replica(make_input(broken, record=twice)).actions
     ] == [Start]
     often = RestartRecord(failed_actions=backoff.RECREATE_AFTER_FAILURES)
     assert [
-        type(each) for each in next_step.plan_replica(a_case(broken, record=often)).actions
+        type(each) for each in next_step.plan_replica(make_input(broken, record=often)).actions
     ] == [Remove, Create, Start]
 
 
-def test_a_container_made_by_an_older_revision_keeps_its_name():
-    """It is started under the ID it has; nothing is made anew."""
+def test_container_of_an_older_revision_with_the_same_spec_is_reused():
     old = exited(a_container(WEB), 0)
-    step = next_step.plan_replica(a_case(old, replica=a_replica(version=5)))
+    step = next_step.plan_replica(make_input(old, replica=a_replica(version=5)))
     (start,) = step.actions
     assert isinstance(start, Start)
     assert start.container == old.id
@@ -138,38 +129,35 @@ OLD = a_container(WEB, 2, name="tutti-web_web.1_r1", spec="old", version=1)
 NEXT = a_replica(version=2, starts_first=True)
 
 
-def test_where_it_starts_first_the_old_one_is_left_alone():
-    """It is made and started beside it; nothing is stopped."""
-    case = a_case(None, replica=NEXT, others=(OLD,))
-    assert [type(each) for each in next_step.plan_replica(case).actions] == [Create, Start]
+def test_start_first_leaves_the_old_container_running():
+    inputs = make_input(None, replica=NEXT, others=(OLD,))
+    assert [type(each) for each in next_step.plan_replica(inputs).actions] == [Create, Start]
 
 
-def test_the_old_one_leaves_when_the_new_one_is_healthy():
-    """Not before, and people read why."""
+def test_old_container_is_removed_once_the_new_one_is_healthy():
     current = a_container(NEXT, 3)
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
-    step = next_step.plan_replica(a_case(current, replica=NEXT, others=(OLD,), record=fresh))
+    step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,), record=fresh))
     assert (step.actions, step.is_healthy) == ((), False)
     assert step.reason == "revision 1 serves until this one is healthy"
-    step = next_step.plan_replica(a_case(current, replica=NEXT, others=(OLD,)))
+    step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,)))
     assert [each.container for each in step.actions] == [OLD.id, OLD.id]
 
 
-def test_of_two_older_ones_the_oldest_serves_on():
-    """The other was on its way when it was overtaken."""
+def test_oldest_of_two_predecessors_keeps_serving():
+    """The other was superseded before it became healthy."""
     between = replace(OLD, id="4" * 64, version=2, name="tutti-web_web.1_r2")
     replica = replace(NEXT, version=3)
-    case = a_case(None, replica=replica, others=(OLD, between))
-    actions = next_step.plan_replica(case).actions
+    inputs = make_input(None, replica=replica, others=(OLD, between))
+    actions = next_step.plan_replica(inputs).actions
     assert [type(each) for each in actions] == [Create, Stop, Start, Remove]
     assert {each.container for each in actions} & {OLD.id} == set()
 
 
-def test_what_is_gone_back_from_leaves_at_once():
-    """It is the newer one, and it is bad."""
+def test_rollback_removes_the_newer_container_at_once():
     bad = a_container(NEXT, 3)
     back = replace(WEB, starts_first=True)
     current = replace(OLD, spec=container_spec.spec_digest(WEB, HOST))
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
-    step = next_step.plan_replica(a_case(current, replica=back, others=(bad,), record=fresh))
+    step = next_step.plan_replica(make_input(current, replica=back, others=(bad,), record=fresh))
     assert [each.container for each in step.actions] == [bad.id, bad.id]

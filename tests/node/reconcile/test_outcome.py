@@ -1,12 +1,11 @@
-"""What is remembered of a chain that was performed, or stopped."""
+"""The restart history after an action chain."""
 
 from node.reconcile import outcome
 from tests.support.planning import Device
 from tests.support.replicas import PodmanModel, a_replica
 
 
-def test_a_registry_that_asks_for_hours_is_left_alone():
-    """Asking sooner would make it worse."""
+def test_pull_respects_the_registrys_retry_after():
     device = Device(PodmanModel())
     plan = device.plan([a_replica()])
     device.history = outcome.chain_failed(
@@ -16,8 +15,8 @@ def test_a_registry_that_asks_for_hours_is_left_alone():
     assert (plan.actions, plan.wake_at) == ((), device.now + 21600.0)
 
 
-def test_a_failure_of_an_old_revision_is_not_held_against_the_new_one():
-    """A chain may end long after its revision was replaced."""
+def test_old_revisions_failure_does_not_count_against_the_new_one():
+    """A chain may finish long after its revision was replaced."""
     device = Device(PodmanModel())
     (chain,) = device.plan([a_replica()]).chains
     device.plan([a_replica(version=2)])

@@ -1,4 +1,4 @@
-"""Each action reaches the hand that can do it, and secret values only the vault."""
+"""Actions go to the runtime or the vault, and secret values only to the vault."""
 
 from pathlib import Path
 
@@ -18,13 +18,12 @@ SLOT = Slot("web/web.1")
 SECRET = a_replica(workload=a_workload(secrets={"token": "/run/secrets/token"}), secrets="p")
 
 
-def opened(replica: Replica) -> dict[str, bytes]:
-    """The values of a replica's secrets, by short name."""
+def open_secrets(replica: Replica) -> dict[str, bytes]:
     return {"token": b"x", "other": b"y"} if replica == SECRET else {}
 
 
-class Book(Vault):
-    """A vault that writes down what it was given."""
+class RecordingVault(Vault):
+    """A vault that records its calls."""
 
     def __init__(self) -> None:
         super().__init__(Path("/nowhere"))
@@ -34,7 +33,7 @@ class Book(Vault):
         self.asked.append(("prepare", container, tuple(targets)))
 
     def write_secrets(self, container, files, owner, digest):
-        self.asked.append(("fill", container, dict(files), owner, digest))
+        self.asked.append(("write_secrets", container, dict(files), owner, digest))
 
     def wipe(self, container):
         self.asked.append(("wipe", container))
@@ -42,14 +41,12 @@ class Book(Vault):
 
 @pytest.fixture
 def runtime() -> FakeRuntime:
-    """The one hand."""
     return FakeRuntime()
 
 
 @pytest.fixture
-def vault() -> Book:
-    """The other hand."""
-    return Book()
+def vault() -> RecordingVault:
+    return RecordingVault()
 
 
 @pytest.mark.parametrize(
@@ -61,31 +58,28 @@ def vault() -> Book:
         Remove(slot=SLOT, container="c", reason=""),
     ],
 )
-async def test_the_runtime_does_what_is_about_containers(action, runtime, vault):
-    """And the vault is not touched."""
-    assert await perform.perform(action, runtime, vault, opened) == ()
+async def test_container_actions_go_to_the_runtime(action, runtime, vault):
+    assert await perform.perform(action, runtime, vault, open_secrets) == ()
     assert (runtime.asked, vault.asked) == ([("perform", action)], [])
 
 
-async def test_folders_are_there_before_the_container_is_made(runtime, vault):
-    """Podman refuses a mount of nothing; what it warned of is handed on."""
+async def test_create_prepares_secret_folders_and_returns_warnings(runtime, vault):
+    """Podman refuses to mount a missing folder."""
     create = Create(replica=SECRET, container="c", reason="")
     runtime.warnings = ("no memory limit here",)
-    said = await perform.perform(create, runtime, vault, opened)
+    warnings = await perform.perform(create, runtime, vault, open_secrets)
     assert vault.asked == [("prepare", "c", ("/run/secrets/token",))]
-    assert said == ("no memory limit here",)
+    assert warnings == ("no memory limit here",)
 
 
-async def test_secrets_go_to_the_vault_for_the_containers_user(runtime, vault):
-    """By path in the container, with the digest of what they are."""
+async def test_secrets_are_written_for_the_containers_user(runtime, vault):
     provide = ProvideSecrets(replica=SECRET, container="c", reason="")
-    await perform.perform(provide, runtime, vault, opened)
+    await perform.perform(provide, runtime, vault, open_secrets)
     files = {"/run/secrets/token": b"x"}
-    assert vault.asked == [("fill", "c", files, SecretAccess(UserIds(1234, 2345)), "p")]
+    assert vault.asked == [("write_secrets", "c", files, SecretAccess(UserIds(1234, 2345)), "p")]
 
 
-async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):
-    """Half a configuration is worse than none."""
+async def test_undecryptable_secrets_write_nothing(runtime, vault):
 
     def damaged(_: Replica) -> dict[str, bytes]:
         raise TrustError("not-sealed", "cannot open token")
@@ -96,7 +90,6 @@ async def test_secrets_that_cannot_be_opened_fill_nothing(runtime, vault):
     assert vault.asked == []
 
 
-async def test_a_wipe_is_the_vaults(runtime, vault):
-    """Podman does not know of secrets."""
-    await perform.perform(WipeSecrets(container="c", reason=""), runtime, vault, opened)
+async def test_wipe_goes_to_the_vault(runtime, vault):
+    await perform.perform(WipeSecrets(container="c", reason=""), runtime, vault, open_secrets)
     assert (runtime.asked, vault.asked) == ([], [("wipe", "c")])

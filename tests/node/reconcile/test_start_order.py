@@ -1,4 +1,4 @@
-"""What waits for what, on one device."""
+"""The start order of workloads on one device."""
 
 import pytest
 from msgspec.structs import replace
@@ -16,7 +16,6 @@ WEB = a_replica(workload=a_workload(needs=("db", "migrate")))
 def status(
     name: str, state: ReplicaState = "running", version: int = 1, *, healthy: bool = True
 ) -> ReplicaStatus:
-    """Return how a workload of the deployment is."""
     return ReplicaStatus(
         slot=f"web/{name}.1",
         deployment="web",
@@ -39,21 +38,19 @@ def status(
         ([status("db", version=7), status("migrate", "done")], ""),
     ],
 )
-def test_a_service_waits_for_what_it_needs(statuses, waits_for):
-    """A service in any version, a job in its own."""
+def test_service_waits_for_its_needs(statuses, waits_for):
+    """A needed service may have any revision; a needed job must have the same."""
     *others, web = start_order.wait_for_needs([MIGRATE, DB, WEB], statuses)
     assert web.waits_for == waits_for
     assert others == [MIGRATE, DB]
 
 
-def test_what_waits_for_something_else_says_that():
-    """A secret, for instance."""
+def test_existing_wait_reason_is_kept():
     waiting = replace(WEB, waits_for="waiting for secret web/t")
     assert start_order.wait_for_needs([waiting], []) == (waiting,)
 
 
-def test_steps_know_their_turn_themselves():
-    """Only services are awaited here."""
+def test_workflow_steps_are_not_ordered_here():
     step = a_replica(
         "web/s.1", workload=a_workload(name="s", run=Run(), needs=("migrate",)), inputs=("migrate",)
     )

@@ -1,4 +1,4 @@
-"""When it is counted what containers wrote, and who is above the limit."""
+"""Enforcement of the limit on a container's writable layer."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -15,40 +15,38 @@ LAST = LayerUsage(size=10 * MIB, free=500 * MIB, at=1000.0, duration=0.1)
 
 
 @pytest.mark.parametrize(
-    ("looks", "now", "is_due"),
+    ("readings", "now", "is_due"),
     [
         ((500,), 1100.0, False),
         ((410,), 1100.0, False),  # 90 MiB were left to write
         ((409,), 1100.0, True),
-        ((450, 900, 859), 1100.0, True),  # somebody else made room in between
-        ((409,), 1009.0, False),  # counting takes a hundredth of a core at most
+        ((450, 900, 859), 1100.0, True),  # other files were deleted in between
+        ((409,), 1009.0, False),  # measuring may use at most 1 % of a core
         ((900,), 1100.0, False),
         ((900,), 1000.0 + MEASURE_INTERVAL, True),
     ],
 )
-def test_it_is_counted_when_the_limit_may_be_reached(looks, now, is_due):
-    """An idle device reads no folders."""
+def test_layer_is_measured_when_the_limit_may_be_reached(readings, now, is_due):
     count = LAST
-    for free in looks:
+    for free in readings:
         count = storage_limits.with_free_space(count, free * MIB)
     assert storage_limits.is_due(count, 100 * MIB, now) is is_due
 
 
-def test_only_what_runs_and_has_a_limit_is_watched():
-    """The limit is that of the version that runs, also if it came later."""
+def test_only_running_containers_with_a_limit_are_watched():
     limited = a_workload(resources=Resources(ephemeral_storage=MIB))
     one, other = a_replica(workload=limited), a_replica("web/web.2")
-    made = a_container(a_replica(), 1)
-    containers = [made, a_container(other, 2)]
-    assert storage_limits.container_limits([one, other], containers, HOST) == {made.id: MIB}
-    assert storage_limits.container_limits([one], [exited(made)], HOST) == {}
+    built = a_container(a_replica(), 1)
+    containers = [built, a_container(other, 2)]
+    assert storage_limits.container_limits([one, other], containers, HOST) == {built.id: MIB}
+    assert storage_limits.container_limits([one], [exited(built)], HOST) == {}
 
 
 @dataclass
 class Device:
     """A device with one container."""
 
-    room: int = 500 * MIB
+    space: int = 500 * MIB
     now: float = 1000.0
     woken: int = 0
     runtime: FakeRuntime = field(default_factory=FakeRuntime)
@@ -64,21 +62,17 @@ class Device:
         self.limits.watch({"c1": MIB})
 
     def wake(self) -> None:
-        """Count how often somebody has to act."""
         self.woken += 1
 
     def write(self, size: int) -> None:
-        """Have the container write."""
         self.runtime.size += size
         self.room -= size
 
     def check(self) -> None:
-        """Look once."""
         asyncio.run(self.limits.check())
 
 
-def test_who_writes_too_much_is_named_until_it_is_gone():
-    """With what it wrote, and what it may write."""
+def test_violation_is_reported_until_the_container_is_gone():
     device = Device()
     device.check()
     assert not device.limits.violations
@@ -92,8 +86,8 @@ def test_who_writes_too_much_is_named_until_it_is_gone():
     assert not device.limits.violations
 
 
-def test_podman_is_left_alone_while_the_disk_takes_little():
-    """Its service has to start for each question."""
+def test_small_disk_growth_causes_no_measurement():
+    """Each query starts Podman's service."""
     device = Device()
     device.check()
     device.write(MIB // 2)

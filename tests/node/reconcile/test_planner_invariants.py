@@ -1,4 +1,4 @@
-"""The laws of the planner, over thousands of small devices."""
+"""Property tests of the reconcile planner's invariants."""
 
 import msgspec
 from hypothesis import given
@@ -23,7 +23,7 @@ from tests.support.replicas import (
 
 @st.composite
 def replicas(draw, slots=SLOTS):
-    """Draw what one slot may want: image, revision, secrets, port, strictness."""
+    """Draw a desired replica: image, revision, secrets, port and failover mode."""
     slot = draw(st.sampled_from(slots))
     workload = a_workload(
         image=image(draw(st.integers(1, 2))),
@@ -46,19 +46,19 @@ def replicas(draw, slots=SLOTS):
 
 @st.composite
 def containers(draw, number):
-    """Draw a container of some past: any replica's, in any state."""
-    made = a_container(draw(replicas()), number)
+    """Draw an existing container of any replica, in any state."""
+    built = a_container(draw(replicas()), number)
     state = draw(st.sampled_from(["running", "exited", "created", "paused", "lost"]))
     if state == "running":
-        return made
+        return built
     if state == "lost":
-        return replace(made, is_alive=False)
-    return replace(exited(made, draw(st.integers(0, 2))), state=state)
+        return replace(built, is_alive=False)
+    return replace(exited(built, draw(st.integers(0, 2))), state=state)
 
 
 @st.composite
 def devices(draw):
-    """Draw a device: containers of the past, images, opened secrets."""
+    """Draw a device with existing containers, images and decrypted secrets."""
     model = PodmanModel()
     for number in range(draw(st.integers(0, 4))):
         drawn = draw(containers(number + 1))
@@ -76,8 +76,8 @@ def devices(draw):
 
 
 @st.composite
-def wishes(draw):
-    """Draw what should run: one replica of each slot at most, no port wanted twice."""
+def desired_states(draw):
+    """Draw the desired replicas: at most one per slot, and no port twice."""
     drawn = draw(st.lists(replicas(), max_size=4, unique_by=lambda each: each.slot))
     ports: set = set()
     wanted = []
@@ -88,18 +88,16 @@ def wishes(draw):
     return wanted
 
 
-@given(model=devices(), wanted=wishes(), order=st.data())
-def test_performing_plans_converges_to_what_is_wanted(model, wanted, order):
-    """From any past, each wanted replica ends up running once, as wanted."""
+@given(model=devices(), wanted=desired_states(), order=st.data())
+def test_plans_converge_to_the_desired_state(model, wanted, order):
     Device(model).settle(wanted, order)
     for replica in wanted:
         assert running(model, replica).spec == a_container(replica).spec
     assert len(model.containers) == len(wanted)
 
 
-@given(model=devices(), wanted=wishes())
-def test_a_converged_device_gets_an_empty_plan(model, wanted):
-    """Nothing is done to what is right, however often it is looked at."""
+@given(model=devices(), wanted=desired_states())
+def test_converged_device_gets_an_empty_plan(model, wanted):
     device = Device(model)
     device.settle(wanted)
     before = dict(model.containers)
@@ -107,42 +105,38 @@ def test_a_converged_device_gets_an_empty_plan(model, wanted):
     assert model.containers == before
 
 
-@given(model=devices(), all_of_them=wishes(), order=st.data(), kept=st.integers(0, 4))
-def test_what_was_made_ahead_stops_nothing_and_is_taken_up(model, all_of_them, order, kept):
-    """Whatever was got ready for neighbours, it converges when that is taken over."""
-    wanted, standbys = all_of_them[:kept], all_of_them[kept:]
+@given(model=devices(), all_replicas=desired_states(), order=st.data(), retained=st.integers(0, 4))
+def test_standbys_disturb_nothing_and_converge_after_takeover(model, all_replicas, order, retained):
+    wanted, standbys = all_replicas[:retained], all_replicas[retained:]
     device = Device(model)
     device.settle(wanted, order, standbys=tuple(standbys))
     assert {e.slot for e in model.containers.values() if e.is_running} == {
         each.slot for each in wanted
     }
-    device.settle(all_of_them, order)
+    device.settle(all_replicas, order)
     assert {e.slot for e in model.containers.values() if e.is_running} == {
-        each.slot for each in all_of_them
+        each.slot for each in all_replicas
     }
-    assert len(model.containers) == len(all_of_them)
+    assert len(model.containers) == len(all_replicas)
 
 
-@given(model=devices(), wanted=wishes())
-def test_a_restarted_daemon_changes_nothing(model, wanted):
-    """An empty history adopts what runs: containers outlive the daemon."""
+@given(model=devices(), wanted=desired_states())
+def test_restarted_daemon_changes_nothing(model, wanted):
     Device(model).settle(wanted)
     assert Device(model).plan(wanted).actions == ()
 
 
-@given(model=devices(), wanted=wishes())
-def test_secrets_are_in_the_vault_for_running_containers_and_no_others(model, wanted):
-    """What is provided is what is wanted now; the rest is wiped."""
+@given(model=devices(), wanted=desired_states())
+def test_vault_holds_only_the_secrets_of_desired_containers(model, wanted):
     Device(model).settle(wanted)
     expected = {running(model, each).name: each.secrets for each in wanted if each.workload.secrets}
-    kept = {n: d for n, d in model.provided.items() if expected.get(n)}
-    assert kept == expected
+    retained = {n: d for n, d in model.provided.items() if expected.get(n)}
+    assert retained == expected
     assert model.provided.keys() <= {each.name for each in model.containers.values()}
 
 
-@given(model=devices(), old=wishes(), new=wishes(), failures=st.integers(0, 20))
-def test_a_back_off_never_delays_a_newer_revision(model, old, new, failures):
-    """However often the old one failed, the new one converges without waiting."""
+@given(model=devices(), old=desired_states(), new=desired_states(), failures=st.integers(0, 20))
+def test_backoff_never_delays_a_newer_revision(model, old, new, failures):
     device = Device(model)
     for _ in range(failures):
         for chain in device.plan(old).chains:
@@ -150,13 +144,12 @@ def test_a_back_off_never_delays_a_newer_revision(model, old, new, failures):
     newer = [replace(each, version=each.version + 10) for each in new]
     waited_from = device.now
     device.settle(newer)
-    # Only others are waited for: a process that is gone gets time to be noticed.
+    # The only wait is the grace period for a lost process.
     assert device.now - waited_from <= 5
 
 
-@given(model=devices(), wanted=wishes(), order=st.data())
-def test_what_starts_first_leaves_no_gap(model, wanted, order):
-    """From any past: an older container serves until the wanted one is steady."""
+@given(model=devices(), wanted=desired_states(), order=st.data())
+def test_start_first_update_has_no_downtime(model, wanted, order):
     served = {
         each.slot
         for each in wanted
@@ -175,9 +168,8 @@ def test_what_starts_first_leaves_no_gap(model, wanted, order):
             assert all(model.running(slot) for slot in served)
 
 
-@given(model=devices(), old=wishes(), steps=st.integers(0, 6), first=st.booleans())
-def test_going_back_in_the_middle_of_a_switch_converges(model, old, steps, first):
-    """Whatever the switch had done already, the version before ends up alone."""
+@given(model=devices(), old=desired_states(), steps=st.integers(0, 6), first=st.booleans())
+def test_rollback_during_an_update_converges(model, old, steps, first):
     device = Device(model)
     device.settle(old)
     newer = [_after(each, starts_first=first) for each in old]
@@ -191,7 +183,7 @@ def test_going_back_in_the_middle_of_a_switch_converges(model, old, steps, first
 
 
 def _after(replica, *, starts_first):
-    """Return the replica's next version, which is another container."""
+    """Return the replica's next revision, which needs another container."""
     workload = msgspec.structs.replace(replica.workload, env={"A": "next"})
     can_overlap = not stops_first(workload, "auto")
     return replace(
@@ -202,16 +194,14 @@ def _after(replica, *, starts_first):
     )
 
 
-@given(model=devices(), wanted=wishes())
-def test_only_containers_that_were_seen_are_addressed(model, wanted):
-    """Stop and Remove name an ID of this very look: never a name, never another's."""
+@given(model=devices(), wanted=desired_states())
+def test_stop_and_remove_use_only_observed_container_ids(model, wanted):
     plan = Device(model).plan(wanted)
     named = {a.container for a in plan.actions if isinstance(a, Stop | Remove)}
     assert named <= model.containers.keys()
 
 
-@given(model=devices(), wanted=wishes(), busy=st.sets(st.sampled_from(SLOTS)))
-def test_a_chain_in_flight_is_not_planned_again(model, wanted, busy):
-    """What somebody is working on is left to them."""
+@given(model=devices(), wanted=desired_states(), busy=st.sets(st.sampled_from(SLOTS)))
+def test_chain_in_flight_is_not_planned_again(model, wanted, busy):
     plan = Device(model).plan(wanted, busy=frozenset(busy))
     assert busy.isdisjoint({chain.key for chain in plan.chains})
