@@ -1,4 +1,4 @@
-"""What devices say of switches survives the wire, and nothing else becomes it."""
+"""The wire format of disruption budget messages."""
 
 import msgspec
 import pytest
@@ -16,8 +16,7 @@ INTENT = UpdateIntent(fixed=1, down=2, ticket=HUGE)
 MESSAGES = (BudgetRequest(LONG, HUGE, HUGE), BudgetReply(LONG, HUGE, HUGE, 1024, 1024))
 
 
-def test_intent_comes_back_from_the_wire() -> None:
-    """What a neighbour reads is what was said, and fits a rumour."""
+def test_intent_round_trips_and_fits_a_gossip_entry() -> None:
     body = budget_messages.encode_intent(INTENT)
     assert budget_messages.decode_intent(body) == INTENT
     assert len(body) <= budget_messages.INTENT_MAX <= wire.GOSSIP_BODY_MAX
@@ -25,8 +24,10 @@ def test_intent_comes_back_from_the_wire() -> None:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-def test_messages_come_back_and_are_no_lease_messages(message: BudgetRequest | BudgetReply) -> None:
-    """Both kinds of mail arrive at one door."""
+def test_messages_round_trip_and_differ_from_lease_messages(
+    message: BudgetRequest | BudgetReply,
+) -> None:
+    """Both kinds arrive on the same channel."""
     body = budget_messages.encode_message(message)
     assert budget_messages.decode_message(body) == message
     assert len(body) <= budget_messages.MESSAGE_MAX <= wire.BODY_MAX
@@ -38,12 +39,11 @@ def test_messages_come_back_and_are_no_lease_messages(message: BudgetRequest | B
 
 
 def longer(body: bytes) -> bytes:
-    """The same with one field more, as a later release may send it."""
+    """Add one field, as a later release may."""
     return msgspec.msgpack.encode([*msgspec.msgpack.decode(body), {"later": 1}])
 
 
-def test_a_newer_neighbour_may_say_more() -> None:
-    """Of its intent, and when it asks or answers."""
+def test_extra_fields_are_ignored() -> None:
     assert budget_messages.decode_intent(longer(budget_messages.encode_intent(INTENT))) == INTENT
     for message in MESSAGES:
         body = longer(budget_messages.encode_message(message))
@@ -51,8 +51,7 @@ def test_a_newer_neighbour_may_say_more() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_random_bytes_are_no_intent_or_a_small_one(body: bytes) -> None:
-    """No bytes raise; ended rumours are empty."""
-    found = budget_messages.decode_intent(body)
-    assert found is None or found.down <= 1024
+def test_arbitrary_bytes_decode_safely(body: bytes) -> None:
+    result = budget_messages.decode_intent(body)
+    assert result is None or result.down <= 1024
     budget_messages.decode_message(body)

@@ -1,4 +1,4 @@
-"""What ends again and again without a trial is told once."""
+"""Crash loop detection for deployments without a rollout."""
 
 from msgspec.structs import replace
 
@@ -6,7 +6,7 @@ from edge.model import Failure
 from node.rollout.bake_time import HealthSample
 from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD, CrashLoopTracker
 
-ILL = HealthSample(
+CRASHING = HealthSample(
     slot="web/web.1",
     version=1,
     has_begun=True,
@@ -16,38 +16,35 @@ ILL = HealthSample(
     reason="ended with exit code 3",
     consecutive_failures=CRASH_LOOP_THRESHOLD,
 )
-TOLD = Failure(slot=ILL.slot, deployment="web", version=1, reason=ILL.reason)
+REPORTED = Failure(slot=CRASHING.slot, deployment="web", version=1, reason=CRASHING.reason)
 
 
-def test_the_third_end_in_a_row_is_told():
-    """Two are what waiting for a slow database takes."""
-    assert CrashLoopTracker().detect([ILL]) == {ILL.slot: ILL.reason}
+def test_third_consecutive_failure_is_a_crash_loop():
+    """Waiting for a slow database can cause two."""
+    assert CrashLoopTracker().detect([CRASHING]) == {CRASHING.slot: CRASHING.reason}
     assert not CrashLoopTracker().detect(
-        [replace(ILL, consecutive_failures=CRASH_LOOP_THRESHOLD - 1)]
+        [replace(CRASHING, consecutive_failures=CRASH_LOOP_THRESHOLD - 1)]
     )
 
 
-def test_what_works_has_nothing_to_tell():
-    """However often it ended before."""
-    assert not CrashLoopTracker().detect([replace(ILL, is_healthy=True)])
+def test_healthy_replica_is_not_a_crash_loop():
+    assert not CrashLoopTracker().detect([replace(CRASHING, is_healthy=True)])
 
 
-def test_it_is_told_once():
-    """Also if it works for a moment between its ends."""
+def test_crash_loop_is_reported_once():
     loops = CrashLoopTracker()
-    loops.add(TOLD)
-    for look in (ILL, replace(ILL, is_healthy=True), ILL):
-        assert not loops.detect([look])
-    assert loops.reported == {ILL.slot: TOLD}
+    loops.add(REPORTED)
+    for sample in (CRASHING, replace(CRASHING, is_healthy=True), CRASHING):
+        assert not loops.detect([sample])
+    assert loops.reported == {CRASHING.slot: REPORTED}
 
 
-def test_a_good_run_and_another_version_are_a_new_beginning():
-    """What was told of before is over."""
-    for look in (
-        replace(ILL, consecutive_failures=0),
-        replace(ILL, version=2, consecutive_failures=0),
+def test_stable_run_or_new_revision_clears_the_report():
+    for sample in (
+        replace(CRASHING, consecutive_failures=0),
+        replace(CRASHING, version=2, consecutive_failures=0),
     ):
         loops = CrashLoopTracker()
-        loops.add(TOLD)
-        loops.detect([look])
+        loops.add(REPORTED)
+        loops.detect([sample])
         assert not loops.reported

@@ -1,4 +1,4 @@
-"""Who may stop a copy: never more at once than was signed, and everybody in the end."""
+"""The disruption budget never exceeds its limit, and every device updates eventually."""
 
 import dataclasses
 from collections.abc import Mapping
@@ -27,35 +27,34 @@ from tests.support.switch_site import SwitchSite, Weather
 
 NOW = 1000.0
 LATE, MID, FIRST = sorted(("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True)
-"""By lot: the last one first."""
+"""Sorted by priority, lowest first."""
 IDLE = UpdateIntent(fixed=1)
 
 
-def permit(name: str = MID, started_at: float = 0.0) -> DisruptionBudget:
-    """One device's machine, long after its start."""
+def new_budget(name: str = MID, started_at: float = 0.0) -> DisruptionBudget:
+    """Return one device's state machine, by default long after its start."""
     return DisruptionBudget(deployment="web", name=name, started_at=started_at)
 
 
-def other(name: str, **fields: Any) -> BudgetPeer:
-    """Another device with one replica, well."""
+def peer(name: str, **fields: Any) -> BudgetPeer:
+    """Return another device with one healthy replica."""
     return BudgetPeer(device=f"d-{name}", name=name, **{"intent": IDLE, **fields})
 
 
-def moment(*others: BudgetPeer, **fields: Any) -> BudgetInput:
-    """A device with one copy that wants to be replaced."""
-    around = {each.device: each for each in others}
-    return BudgetInput(**{"wants_update": True, "fixed": 1, "others": around, **fields})
+def budget_input(*others: BudgetPeer, **fields: Any) -> BudgetInput:
+    """Return the input of a device whose one replica is ready to update."""
+    site_input = {each.device: each for each in others}
+    return BudgetInput(**{"wants_update": True, "fixed": 1, "others": site_input, **fields})
 
 
 def waiting(ticket: int, **fields: Any) -> UpdateIntent:
-    """The intent of a device that wants to stop its copy."""
     return replace(IDLE, ticket=ticket, **fields)
 
 
-def answers(
+def replies_to(
     messages: tuple[tuple[str, Any], ...], taken: Mapping[str, int] = {}
 ) -> list[tuple[str, BudgetReply]]:
-    """What the others answer to these questions; all is well where nothing is said."""
+    """Return the peers' replies; by default none of their replicas is down."""
     return [
         (device, BudgetReply("web", m.ticket, m.round, 1, taken.get(device, 0)))
         for device, m in messages
@@ -63,241 +62,231 @@ def answers(
     ]
 
 
-def test_device_alone_is_free() -> None:
-    """Nobody is asked; there is nobody."""
-    turn = permit().step(moment(), [], NOW)
-    assert turn.is_granted
-    assert turn.messages == ()
-    assert turn.intent == UpdateIntent(fixed=1, down=1)
+def test_lone_device_updates_without_asking() -> None:
+    decision = new_budget().step(budget_input(), [], NOW)
+    assert decision.is_granted
+    assert decision.messages == ()
+    assert decision.intent == UpdateIntent(fixed=1, down=1)
 
 
-def test_device_alone_replaces_its_copies_one_after_the_other() -> None:
-    """The limit holds for its own as well."""
-    turn = permit().step(moment(replicas=2, down=1), [], NOW)
-    assert not turn.is_granted
-    assert "1 other replicas here are not ready" in turn.waits
+def test_lone_device_updates_one_replica_at_a_time() -> None:
+    decision = new_budget().step(budget_input(replicas=2, down=1), [], NOW)
+    assert not decision.is_granted
+    assert "1 other replicas here are not ready" in decision.waits
 
 
-def test_copy_is_stopped_when_all_answered_that_they_are_well() -> None:
-    """One question, one answer: a round trip."""
-    machine, asked = permit(), moment(other("n8"), other("n9"))
-    first = machine.step(asked, [], NOW)
+def test_update_is_granted_once_all_peers_reply() -> None:
+    budget, inputs = new_budget(), budget_input(peer("n8"), peer("n9"))
+    first = budget.step(inputs, [], NOW)
     assert first.waits == "waiting for neighbours: asking them"
     assert [device for device, _ in first.messages] == ["d-n8", "d-n9"]
-    (one, two) = answers(first.messages)
-    second = machine.step(asked, [one], NOW + 0.01)
+    (one, two) = replies_to(first.messages)
+    second = budget.step(inputs, [one], NOW + 0.01)
     assert second.waits == "waiting for neighbours: n9 does not answer"
-    assert machine.step(asked, [two], NOW + 0.02).is_granted
+    assert budget.step(inputs, [two], NOW + 0.02).is_granted
 
 
-def test_granted_copy_counts_as_down_at_once() -> None:
-    """Who asks us in the next moment hears it."""
-    machine, asked = permit(), moment(other(FIRST, intent=waiting(7)), other("n9"))
-    turn = machine.step(asked, [], NOW)
-    assert turn.intent.ticket > 0
-    assert turn.messages == (), "it is not our turn: nobody need be asked"
-    later = moment(down=1, wants_update=False, others=asked.others, replicas=2)
-    reply = machine.step(later, [(f"d-{FIRST}", BudgetRequest("web", 7, 3))], NOW)
+def test_replies_include_replicas_that_are_down_here() -> None:
+    budget, inputs = new_budget(), budget_input(peer(FIRST, intent=waiting(7)), peer("n9"))
+    decision = budget.step(inputs, [], NOW)
+    assert decision.intent.ticket > 0
+    assert decision.messages == (), "it is not our turn: nobody need be asked"
+    later = budget_input(down=1, wants_update=False, others=inputs.others, replicas=2)
+    reply = budget.step(later, [(f"d-{FIRST}", BudgetRequest("web", 7, 3))], NOW)
     assert reply.messages == ((f"d-{FIRST}", BudgetReply("web", 7, 3, 2, 1)),)
 
 
-def test_neighbour_that_is_not_well_blocks() -> None:
-    """Two at once would be more than was signed."""
-    machine, asked = permit(), moment(other("n9"))
-    first = machine.step(asked, [], NOW)
-    said = answers(first.messages, {"d-n9": 1})
-    turn = machine.step(asked, said, NOW + 0.01)
-    assert turn.waits == "waiting for neighbours: n9 is not ready"
+def test_unhealthy_peer_blocks_the_update() -> None:
+    budget, inputs = new_budget(), budget_input(peer("n9"))
+    first = budget.step(inputs, [], NOW)
+    replies = replies_to(first.messages, {"d-n9": 1})
+    decision = budget.step(inputs, replies, NOW + 0.01)
+    assert decision.waits == "waiting for neighbours: n9 is not ready"
 
 
-def test_share_of_a_large_site_lets_more_go() -> None:
+def test_percentage_limit_allows_more_in_a_large_site() -> None:
     """Of eight replicas a quarter is two."""
-    machine, quarter = permit(), Limit(share=2500)
-    asked = moment(*(other(f"n{each}") for each in range(10, 17)), limit=quarter)
-    first = machine.step(asked, [], NOW)
-    said = answers(first.messages, {"d-n10": 1})
-    assert machine.step(asked, said, NOW + 0.01).is_granted
+    budget, quarter = new_budget(), Limit(share=2500)
+    inputs = budget_input(*(peer(f"n{each}") for each in range(10, 17)), limit=quarter)
+    first = budget.step(inputs, [], NOW)
+    replies = replies_to(first.messages, {"d-n10": 1})
+    assert budget.step(inputs, replies, NOW + 0.01).is_granted
 
 
-def test_one_a_site_whatever_the_limit() -> None:
-    """``group_by = "site"``."""
-    machine = permit()
-    asked = moment(other("n9"), limit=Limit(count=5), is_one_per_site=True)
-    first = machine.step(asked, [], NOW)
-    said = answers(first.messages, {"d-n9": 1})
-    assert not machine.step(asked, said, NOW + 0.01).is_granted
+def test_group_by_site_allows_one_at_a_time() -> None:
+    budget = new_budget()
+    inputs = budget_input(peer("n9"), limit=Limit(count=5), is_one_per_site=True)
+    first = budget.step(inputs, [], NOW)
+    replies = replies_to(first.messages, {"d-n9": 1})
+    assert not budget.step(inputs, replies, NOW + 0.01).is_granted
 
 
-def test_device_that_is_not_reached_counts_as_missing_until_it_is_given_up() -> None:
-    """It may be stopped behind a broken cable; but not for ever."""
-    gone = other("n9", is_reachable=False, since=NOW - 100.0)
-    turn = permit().step(moment(gone), [], NOW)
-    assert turn.waits == "waiting for neighbours: n9 is unreachable"
-    assert permit().step(moment(gone, timeout=90.0), [], NOW).is_granted
+def test_unreachable_peer_counts_as_down_until_the_timeout() -> None:
+    gone = peer("n9", is_reachable=False, since=NOW - 100.0)
+    decision = new_budget().step(budget_input(gone), [], NOW)
+    assert decision.waits == "waiting for neighbours: n9 is unreachable"
+    assert new_budget().step(budget_input(gone, timeout=90.0), [], NOW).is_granted
 
 
-def test_device_never_heard_counts_while_its_site_may_be_booting() -> None:
-    """Then only if the plan says that it has something."""
-    unheard = other("n9", is_reachable=False, since=NEVER, intent=None)
-    young = permit(started_at=NOW - STARTUP_GRACE + 1)
-    assert not young.step(moment(unheard), [], NOW).is_granted
-    assert permit().step(moment(unheard), [], NOW).is_granted
-    planned = replace(unheard, movable_replicas=1)
-    assert not permit(started_at=NOW - 20).step(moment(planned), [], NOW).is_granted
+def test_unseen_peer_counts_during_startup_or_if_planned() -> None:
+    unseen = peer("n9", is_reachable=False, since=NEVER, intent=None)
+    young = new_budget(started_at=NOW - STARTUP_GRACE + 1)
+    assert not young.step(budget_input(unseen), [], NOW).is_granted
+    assert new_budget().step(budget_input(unseen), [], NOW).is_granted
+    planned = replace(unseen, movable_replicas=1)
+    assert not new_budget(started_at=NOW - 20).step(budget_input(planned), [], NOW).is_granted
 
 
-def test_silent_device_is_given_up_in_the_end() -> None:
-    """At once where nobody says that it has a replica, late where it has one."""
-    for quiet, within in ((other("n9", intent=None), SILENCE_GRACE), (other("n9"), 60.0)):
-        machine, asked = permit(), moment(quiet, timeout=60.0)
+def test_silent_peer_eventually_stops_blocking() -> None:
+    for quiet, within in ((peer("n9", intent=None), SILENCE_GRACE), (peer("n9"), 60.0)):
+        budget, inputs = new_budget(), budget_input(quiet, timeout=60.0)
         now = NOW
-        while not machine.step(asked, [], now).is_granted:
+        while not budget.step(inputs, [], now).is_granted:
             now += 0.5
         assert within <= now - NOW <= within + MAX_ASK_INTERVAL
 
 
-def test_smaller_lot_goes_first() -> None:
-    """Whoever waits behind it does not even ask."""
-    turn = permit().step(moment(other(FIRST, intent=waiting(7))), [], NOW)
-    assert turn.messages == ()
-    assert turn.waits == f"waiting for neighbours: {FIRST} goes first"
-    behind = permit().step(moment(other(LATE, intent=waiting(7))), [], NOW)
+def test_device_waits_without_asking_behind_a_higher_priority_peer() -> None:
+    decision = new_budget().step(budget_input(peer(FIRST, intent=waiting(7))), [], NOW)
+    assert decision.messages == ()
+    assert decision.waits == f"waiting for neighbours: {FIRST} goes first"
+    behind = new_budget().step(budget_input(peer(LATE, intent=waiting(7))), [], NOW)
     assert behind.messages
 
 
-def test_who_waits_behind_us_gets_no_answer() -> None:
-    """It would stop before us."""
-    late = other(LATE, intent=waiting(7))
-    turn = permit().step(moment(late), [(late.device, BudgetRequest("web", 7, 1))], NOW)
-    assert not any(isinstance(m, BudgetReply) for _, m in turn.messages)
+def test_lower_priority_peer_gets_no_reply() -> None:
+    late = peer(LATE, intent=waiting(7))
+    decision = new_budget().step(
+        budget_input(late), [(late.device, BudgetRequest("web", 7, 1))], NOW
+    )
+    assert not any(isinstance(m, BudgetReply) for _, m in decision.messages)
 
 
-def test_who_goes_first_frees_itself_of_what_it_promised_us() -> None:
-    """Our answer to it and its earlier answer to us would let both stop."""
-    machine, first, third = permit(), other(FIRST), other("n9")
-    asks = machine.step(moment(first, third), [], NOW).messages
-    promised, slow = answers(asks)
-    machine.step(moment(first, third), [promised], NOW + 0.1)
+def test_yielding_to_a_peer_invalidates_its_earlier_reply() -> None:
+    """Otherwise both devices could stop a replica."""
+    budget, first, third = new_budget(), peer(FIRST), peer("n9")
+    asks = budget.step(budget_input(first, third), [], NOW).messages
+    promised, slow = replies_to(asks)
+    budget.step(budget_input(first, third), [promised], NOW + 0.1)
     wants = replace(first, intent=waiting(7))
-    around = moment(wants, third)
-    machine.step(around, [(first.device, BudgetRequest("web", 7, 1))], NOW + 0.2)
-    turn = machine.step(around, [slow, promised], NOW + 0.3)
-    assert not turn.is_granted
+    site_input = budget_input(wants, third)
+    budget.step(site_input, [(first.device, BudgetRequest("web", 7, 1))], NOW + 0.2)
+    decision = budget.step(site_input, [slow, promised], NOW + 0.3)
+    assert not decision.is_granted
 
 
-def test_nothing_is_stopped_beyond_what_was_promised() -> None:
-    """With a limit of two, the one that got our word may be the second already."""
-    machine, late, third = permit(), other(LATE, intent=waiting(7)), other("n9")
+def test_promise_blocks_further_stops() -> None:
+    budget, late, third = new_budget(), peer(LATE, intent=waiting(7)), peer("n9")
     two = Limit(count=2)
-    idle = moment(late, third, wants_update=False)
-    machine.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
-    around = moment(late, third, limit=two)
-    asks = machine.step(around, [], NOW + 0.1).messages
-    (gave_way, fine) = answers(asks)
-    turn = machine.step(around, [fine], NOW + 0.2)
-    assert turn.waits == f"waiting for neighbours: {LATE} goes first"
-    assert machine.step(around, [gave_way], NOW + 0.3).is_granted
+    idle = budget_input(late, third, wants_update=False)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
+    site_input = budget_input(late, third, limit=two)
+    asks = budget.step(site_input, [], NOW + 0.1).messages
+    (gave_way, fine) = replies_to(asks)
+    decision = budget.step(site_input, [fine], NOW + 0.2)
+    assert decision.waits == f"waiting for neighbours: {LATE} goes first"
+    assert budget.step(site_input, [gave_way], NOW + 0.3).is_granted
 
 
-def test_promise_ends_with_the_intent_it_was_given_for() -> None:
-    """The other one has stopped its copy: now it counts by itself."""
-    machine, late, third = permit(), other(LATE, intent=waiting(7)), other("n9")
-    idle = moment(late, third, wants_update=False)
-    machine.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
+def test_promise_ends_with_the_peers_intent() -> None:
+    budget, late, third = new_budget(), peer(LATE, intent=waiting(7)), peer("n9")
+    idle = budget_input(late, third, wants_update=False)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
     gone_on = replace(late, intent=replace(IDLE, down=1))
-    around = moment(gone_on, third, limit=Limit(count=2))
-    asks = machine.step(around, [], NOW + 0.1).messages
-    said = answers(asks, {late.device: 1})
-    assert machine.step(around, said, NOW + 0.2).is_granted
+    site_input = budget_input(gone_on, third, limit=Limit(count=2))
+    asks = budget.step(site_input, [], NOW + 0.1).messages
+    replies = replies_to(asks, {late.device: 1})
+    assert budget.step(site_input, replies, NOW + 0.2).is_granted
 
 
-def test_promise_stands_while_the_intent_is_out_of_sight() -> None:
-    """A mesh that begins anew has heard nothing yet; the time still ends it."""
-    machine, late = permit(), other(LATE, intent=waiting(7))
-    idle = moment(late, wants_update=False)
-    machine.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
-    around = moment(replace(late, intent=None), limit=Limit(count=2))
-    assert not machine.step(around, [], NOW + PROMISE_TTL - 0.01).is_granted
-    assert machine.step(around, [], NOW + PROMISE_TTL).is_granted
+def test_promise_holds_until_expiry_if_the_intent_is_missing() -> None:
+    """A restarted mesh has not received any gossip yet."""
+    budget, late = new_budget(), peer(LATE, intent=waiting(7))
+    idle = budget_input(late, wants_update=False)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
+    site_input = budget_input(replace(late, intent=None), limit=Limit(count=2))
+    assert not budget.step(site_input, [], NOW + PROMISE_TTL - 0.01).is_granted
+    assert budget.step(site_input, [], NOW + PROMISE_TTL).is_granted
 
 
-def test_promise_outlives_the_answer() -> None:
-    """One counts from when it was asked for, the other from when it was given."""
+def test_promise_outlasts_the_reply() -> None:
+    """A reply's validity counts from the request, a promise's from the reply."""
     assert PROMISE_TTL > ANSWER_TTL
-    machine, around = permit(), moment(other("n8"), other("n9"))
-    asks = machine.step(around, [], NOW).messages
-    one, two = answers(asks)
-    machine.step(around, [one], NOW + 0.1)
-    assert not machine.step(around, [two], NOW + ANSWER_TTL).is_granted
+    budget, site_input = new_budget(), budget_input(peer("n8"), peer("n9"))
+    asks = budget.step(site_input, [], NOW).messages
+    one, two = replies_to(asks)
+    budget.step(site_input, [one], NOW + 0.1)
+    assert not budget.step(site_input, [two], NOW + ANSWER_TTL).is_granted
 
 
-def test_nobody_is_promised_anything_whose_intent_is_not_seen() -> None:
-    """Its end would not be seen either; and an old ticket is over."""
+def test_no_promise_without_a_matching_intent() -> None:
     ask = BudgetRequest("web", 7, 1)
     for intent in (None, IDLE, waiting(8)):
-        who = other("n9", intent=intent)
-        turn = permit().step(moment(who, wants_update=False), [(who.device, ask)], NOW)
-        assert turn.messages == ()
-    turn = permit().step(moment(wants_update=False), [("d-stranger", ask)], NOW)
-    assert turn.messages == ()
+        sender = peer("n9", intent=intent)
+        decision = new_budget().step(
+            budget_input(sender, wants_update=False), [(sender.device, ask)], NOW
+        )
+        assert decision.messages == ()
+    decision = new_budget().step(budget_input(wants_update=False), [("d-stranger", ask)], NOW)
+    assert decision.messages == ()
 
 
-def test_answers_to_an_earlier_ticket_do_not_count() -> None:
-    """We left the queue in between, and our word with it."""
-    machine, around = permit(), moment(other("n9"))
-    said = answers(machine.step(around, [], NOW).messages)
-    machine.step(replace(around, wants_update=False), [], NOW + 0.1)
-    assert not machine.step(around, said, NOW + 0.2).is_granted
+def test_replies_to_an_earlier_ticket_are_ignored() -> None:
+    budget, site_input = new_budget(), budget_input(peer("n9"))
+    replies = replies_to(budget.step(site_input, [], NOW).messages)
+    budget.step(replace(site_input, wants_update=False), [], NOW + 0.1)
+    assert not budget.step(site_input, replies, NOW + 0.2).is_granted
 
 
-def test_device_stops_nothing_until_what_it_may_have_promised_is_over() -> None:
-    """A start remembers no promise."""
-    machine, around = permit(started_at=NOW), moment(other("n9"))
-    said = answers(machine.step(around, [], NOW + 1.0).messages)
-    turn = machine.step(around, said, NOW + 1.1)
-    assert turn.waits == "waiting for neighbours: just started"
-    assert turn.wake_at is not None
-    assert turn.wake_at <= NOW + PROMISE_TTL
+def test_restarted_device_waits_for_forgotten_promises_to_expire() -> None:
+    budget, site_input = new_budget(started_at=NOW), budget_input(peer("n9"))
+    replies = replies_to(budget.step(site_input, [], NOW + 1.0).messages)
+    decision = budget.step(site_input, replies, NOW + 1.1)
+    assert decision.waits == "waiting for neighbours: just started"
+    assert decision.wake_at is not None
+    assert decision.wake_at <= NOW + PROMISE_TTL
 
 
-def test_copies_that_are_down_do_not_wait_for_each_other() -> None:
-    """The version that mends them would never get in."""
-    machine, around = (permit(), moment(other("n9", intent=UpdateIntent(fixed=1, down=1))))
-    assert not machine.step(around, [], NOW).is_granted
-    assert machine.step(replace(around, is_down=True), [], NOW + 1).is_granted
+def test_unhealthy_replicas_do_not_block_each_other() -> None:
+    """Otherwise the revision that fixes them could never be deployed."""
+    budget, site_input = (
+        new_budget(),
+        budget_input(peer("n9", intent=UpdateIntent(fixed=1, down=1))),
+    )
+    assert not budget.step(site_input, [], NOW).is_granted
+    assert budget.step(replace(site_input, is_down=True), [], NOW + 1).is_granted
 
 
-def test_copy_that_is_down_already_takes_no_more_room_than_one() -> None:
-    """It was failing before: it waits its turn, and counts once."""
-    machine, around = permit(), moment(other("n9"), is_down=True)
-    turn = machine.step(around, [], NOW)
-    assert turn.intent.down == 1
-    assert machine.step(around, answers(turn.messages), NOW + 0.1).is_granted
+def test_replica_that_is_already_down_counts_once() -> None:
+    budget, site_input = new_budget(), budget_input(peer("n9"), is_down=True)
+    decision = budget.step(site_input, [], NOW)
+    assert decision.intent.down == 1
+    assert budget.step(site_input, replies_to(decision.messages), NOW + 0.1).is_granted
 
 
-def test_one_that_waits_before_us_for_ever_is_no_longer_waited_for() -> None:
-    """Its daemon is ill, or it lies; what it does not answer still counts a while."""
-    machine = permit()
-    around = moment(other(FIRST, intent=waiting(7)), timeout=50.0)
-    machine.step(around, [], NOW)
+def test_peer_stuck_ahead_is_eventually_ignored() -> None:
+    budget = new_budget()
+    site_input = budget_input(peer(FIRST, intent=waiting(7)), timeout=50.0)
+    budget.step(site_input, [], NOW)
     now = NOW + 99.0
-    assert machine.step(around, [], now).messages == ()
-    assert machine.step(around, [], NOW + 100.0).messages != ()
-    assert machine.step(around, [], NOW + 151.0).is_granted
+    assert budget.step(site_input, [], now).messages == ()
+    assert budget.step(site_input, [], NOW + 100.0).messages != ()
+    assert budget.step(site_input, [], NOW + 151.0).is_granted
 
 
-def test_idle_machine_may_be_forgotten_and_one_that_promised_may_not() -> None:
-    """Forgetting a promise would break it."""
-    machine, late = permit(), other(LATE, intent=waiting(7))
-    machine.step(moment(late, wants_update=False), [(late.device, BudgetRequest("web", 7, 1))], NOW)
-    assert not machine.is_idle(NOW + 1)
-    assert machine.is_idle(NOW + PROMISE_TTL)
+def test_budget_is_not_idle_while_a_promise_holds() -> None:
+    budget, late = new_budget(), peer(LATE, intent=waiting(7))
+    budget.step(
+        budget_input(late, wants_update=False), [(late.device, BudgetRequest("web", 7, 1))], NOW
+    )
+    assert not budget.is_idle(NOW + 1)
+    assert budget.is_idle(NOW + PROMISE_TTL)
 
 
-# Laws, over whole sites in virtual time: each example plays minutes of one.
+# Property tests over whole sites; each example simulates several minutes.
 FEW = settings(max_examples=max(3, settings().max_examples // 3))
 LIMITS = st.sampled_from((Limit(count=1), Limit(count=2), Limit(count=3), Limit(share=4000)))
-WEATHER = st.builds(
+CONDITIONS = st.builds(
     Weather,
     devices=st.integers(1, 6),
     copies=st.integers(1, 2),
@@ -309,7 +298,7 @@ WEATHER = st.builds(
     rounds=st.integers(1, 3),
     begins=st.sampled_from((0.0, 0.5, 5.0)),
 )
-MISHAPS = st.lists(
+FAULTS = st.lists(
     st.tuples(
         st.sampled_from(("cut", "part", "restart")),
         st.integers(1, 6),
@@ -320,9 +309,9 @@ MISHAPS = st.lists(
 )
 
 
-def play(site: SwitchSite, mishaps: list[tuple[str, int, float, float]]) -> None:
-    """Have these things happen to the site; all of them are over in the end."""
-    for kind, number, after, lasts in mishaps:
+def inject_faults(site: SwitchSite, faults: list[tuple[str, int, float, float]]) -> None:
+    """Schedule these faults, all of which end eventually."""
+    for kind, number, after, lasts in faults:
         name = f"n{1 + number % site.weather.devices}"
         begins, ends = site.now + after, site.now + after + lasts
         if kind == "part":
@@ -336,30 +325,26 @@ def play(site: SwitchSite, mishaps: list[tuple[str, int, float, float]]) -> None
 
 @pytest.mark.slow
 @FEW
-@given(weather=WEATHER, mishaps=MISHAPS, seed=st.integers(0, 2**32))
-def test_never_more_are_stopped_than_the_limit_allows(
-    weather: Weather, mishaps: list[tuple[str, int, float, float]], seed: int
+@given(weather=CONDITIONS, faults=FAULTS, seed=st.integers(0, 2**32))
+def test_limit_holds_under_loss_delay_partitions_and_power_cuts(
+    weather: Weather, faults: list[tuple[str, int, float, float]], seed: int
 ) -> None:
-    """With loss, delay, partitions and power cuts; and all get their turn after them.
-
-    As long as nobody is given up, missing devices count: the limit holds for the whole
-    site, not only for those that hear each other.
-    """
+    """Unreachable devices count as down, so the limit holds for the whole site."""
     site = SwitchSite(weather, seed)
-    play(site, mishaps)
+    inject_faults(site, faults)
     site.run(until=4000.0)
     assert site.worst <= site.limit
     assert site.is_done
 
 
 @FEW
-@given(weather=WEATHER, seed=st.integers(0, 2**32), who=st.integers(1, 6))
-def test_nobody_holds_up_the_others_for_ever(weather: Weather, seed: int, who: int) -> None:
-    """One is cut off for good, on one the new version is never healthy."""
+@given(weather=CONDITIONS, seed=st.integers(0, 2**32), sender=st.integers(1, 6))
+def test_no_device_blocks_the_others_forever(weather: Weather, seed: int, sender: int) -> None:
+    """One device is cut off for good; on another the new revision is never healthy."""
     sick = frozenset({"n1"})
     weather = dataclasses.replace(weather, sick=sick, patience=60.0, rounds=1)
     site = SwitchSite(weather, seed)
-    gone = f"n{1 + who % weather.devices}"
+    gone = f"n{1 + sender % weather.devices}"
     site.gone.add(gone)
     site.at(site.now + 3.0, lambda: site.cut(gone))
     site.run(until=site.now + 60.0 * 3 * weather.devices * weather.copies + 200.0)

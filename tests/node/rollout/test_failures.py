@@ -1,4 +1,4 @@
-"""What is remembered of versions that failed, and how much of it."""
+"""The bounded history of failed revisions."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -8,59 +8,54 @@ from node.rollout import failures
 from node.rollout.failures import FailureHistory, FailureLog
 
 BOX = SealedText(box="box", keys={})
-seen = st.lists(st.tuples(st.integers(1, 6), st.integers(1, 9), st.booleans()), max_size=60)
+sequences = st.lists(st.tuples(st.integers(1, 6), st.integers(1, 9), st.booleans()), max_size=60)
 
 
-def after(failed) -> FailureHistory:
-    """Return what is remembered of slots and versions that failed in this order."""
-    known = FailureHistory(bad={}, lines={})
-    for at, (slot, version, is_loud) in enumerate(failed):
+def history_after(failed) -> FailureHistory:
+    """Return the history after these slots and revisions failed in order."""
+    history = FailureHistory(bad={}, lines={})
+    for at, (slot, version, has_log) in enumerate(failed):
         failure = Failure(slot=f"web/web.{slot}", deployment="web", version=version, at=float(at))
-        words = FailureLog(plain="boom", sealed=BOX) if is_loud else failures.EMPTY_LOG
-        known = failures.add(known.bad, known.lines, failure, words)
-    return known
+        words = FailureLog(plain="boom", sealed=BOX) if has_log else failures.EMPTY_LOG
+        history = failures.add(history.bad, history.lines, failure, words)
+    return history
 
 
-@given(seen)
-def test_what_is_remembered_is_bounded_and_of_one_piece(failed):
-    """A few versions of a slot, a few logs; a box where there are lines, only there."""
-    known = after(failed)
-    versions = [each.slot for each in known.bad.values()]
+@given(sequences)
+def test_history_is_bounded_and_logs_match_failures(failed):
+    history = history_after(failed)
+    versions = [each.slot for each in history.bad.values()]
     assert all(versions.count(slot) <= failures.MAX_FAILURES_PER_SLOT for slot in versions)
-    assert len(known.lines) <= failures.LOGS_MAX
-    boxed = {name for name, each in known.bad.items() if each.sealed_log}
-    assert boxed == known.lines.keys()
+    assert len(history.lines) <= failures.LOGS_MAX
+    sealed = {name for name, each in history.bad.items() if each.sealed_log}
+    assert sealed == history.lines.keys()
 
 
-@given(seen)
-def test_lines_go_with_their_failure(failed):
-    """Whoever forgets a failure forgets what it said."""
-    known = after(failed)
-    rest = dict(list(known.bad.items())[::2])
-    assert failures.trim_logs(rest, known.lines).keys() == rest.keys() & known.lines.keys()
+@given(sequences)
+def test_logs_are_dropped_with_their_failure(failed):
+    history = history_after(failed)
+    rest = dict(list(history.bad.items())[::2])
+    assert failures.trim_logs(rest, history.lines).keys() == rest.keys() & history.lines.keys()
 
 
-def test_the_newest_are_told_in_the_order_of_their_slots():
-    """As many as a report may hold."""
+def test_report_has_the_newest_failures_sorted_by_slot():
     bad = [
         Failure(slot=f"web/web.{n}", deployment="web", version=1, at=float(n))
         for n in range(1, failures.MAX_REPORTED + 3)
     ]
-    told = failures.for_report(bad)
-    assert len(told) == failures.MAX_REPORTED
-    assert {each.at for each in bad} - {each.at for each in told} == {1.0, 2.0}
-    assert list(told) == sorted(told, key=lambda each: each.slot)
+    reported = failures.for_report(bad)
+    assert len(reported) == failures.MAX_REPORTED
+    assert {each.at for each in bad} - {each.at for each in reported} == {1.0, 2.0}
+    assert list(reported) == sorted(reported, key=lambda each: each.slot)
 
 
-def test_a_long_reason_is_cut():
-    """It travels in every report."""
+def test_long_reason_is_truncated():
     failure = Failure(slot="web/web.1", deployment="web", version=2, reason="x" * 999)
-    (kept,) = failures.add({}, {}, failure, failures.EMPTY_LOG).bad.values()
-    assert kept.reason == "x" * failures.REASON_MAX
+    (retained,) = failures.add({}, {}, failure, failures.EMPTY_LOG).bad.values()
+    assert retained.reason == "x" * failures.REASON_MAX
 
 
-def test_the_last_lines_are_text_and_steer_no_terminal():
-    """Forty lines and four KiB at most."""
+def test_last_lines_are_bounded_and_sanitised():
     log = b"\n".join(b"line %d" % number for number in range(100)) + b"\n\x1b[2Jend\xff"
     lines = failures.last_lines(log).splitlines()
     assert len(lines) == failures.LINES_MAX

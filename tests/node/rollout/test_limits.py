@@ -1,4 +1,4 @@
-"""What operators signed for a device, and what goes beyond it."""
+"""Checks of a slot against the operator's signed limits."""
 
 import pytest
 
@@ -11,13 +11,12 @@ HERE = DeviceStatus(name="n1", site="home", labels={"role": "sensor"})
 WEB = a.deployment("web", workloads=(a.workload("web", replicas=3),))
 
 
-def test_a_place_is_within_the_limits_of_its_own_version():
-    """Its document must be here, and allow it."""
+def test_slot_is_checked_against_its_own_revision():
     old, newest = a.place("web/web.1"), {"web": a.deployment("web", 2)}
 
     def is_allowed(revisions):
-        law = SignedLimits(deployments=newest, device=HERE, revisions=revisions)
-        return limits.check_limits(old, law) is None
+        signed_limits = SignedLimits(deployments=newest, device=HERE, revisions=revisions)
+        return limits.check_limits(old, signed_limits) is None
 
     assert is_allowed({("web", 1): WEB})
     assert not is_allowed({})
@@ -34,12 +33,11 @@ def test_a_place_is_within_the_limits_of_its_own_version():
         ("web/db.1", "the slot belongs to another workload"),
     ],
 )
-def test_a_slot_is_one_that_was_signed(slot, problem):
-    """The refusal says which limit it was."""
+def test_refusal_names_the_exceeded_limit(slot, problem):
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    law = SignedLimits(deployments={"web": WEB}, device=HERE, revisions={})
-    found = limits.check_limits(place, law)
-    assert (found.problem.partition(": ")[2] if found else "") == problem
+    signed_limits = SignedLimits(deployments={"web": WEB}, device=HERE, revisions={})
+    result = limits.check_limits(place, signed_limits)
+    assert (result.problem.partition(": ")[2] if result else "") == problem
 
 
 @pytest.mark.parametrize(
@@ -50,20 +48,18 @@ def test_a_slot_is_one_that_was_signed(slot, problem):
         ("web/web.1", "the operator signed one for each site"),
     ],
 )
-def test_a_device_has_only_the_slot_of_its_own_site(slot, problem):
-    """A hub cannot put another site's work here."""
+def test_per_site_slot_must_belong_to_this_site(slot, problem):
     web = a.deployment("web", workloads=(a.workload("web", every="site"),))
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    law = SignedLimits(deployments={"web": web}, device=HERE, revisions={})
-    found = limits.check_limits(place, law)
-    assert (found.problem.partition(": ")[2] if found else "") == problem
+    signed_limits = SignedLimits(deployments={"web": web}, device=HERE, revisions={})
+    result = limits.check_limits(place, signed_limits)
+    assert (result.problem.partition(": ")[2] if result else "") == problem
 
 
-def test_what_may_not_be_without_another_goes_with_it():
-    """Its device lost the label that the other one needs."""
+def test_colocated_workloads_labels_are_required_too():
     both = (a.workload("db", require={"disk": "ssd"}), a.workload("web"))
-    for together, said in ((True, "db: needs label disk=ssd"), (False, "")):
+    for together, expected in ((True, "db: needs label disk=ssd"), (False, "")):
         shop = a.deployment("shop", workloads=both, together=together)
-        law = SignedLimits(deployments={"shop": shop}, device=HERE, revisions={})
-        found = limits.check_limits(a.place("shop/web.1"), law)
-        assert (found.problem.partition(": ")[2] if found else "") == said
+        signed_limits = SignedLimits(deployments={"shop": shop}, device=HERE, revisions={})
+        result = limits.check_limits(a.place("shop/web.1"), signed_limits)
+        assert (result.problem.partition(": ")[2] if result else "") == expected

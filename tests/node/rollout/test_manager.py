@@ -1,4 +1,4 @@
-"""A device in a rollout: on disk before it is acted on, the same after a restart."""
+"""Rollouts on one device: state is saved before acting and survives restarts."""
 
 from typing import Any
 
@@ -25,203 +25,188 @@ CANARY = a.Device("n5")
 
 
 def newest(**changes: Any) -> a.Deployment:
-    """Return version 2, with n1 in its first wave."""
+    """Return revision 2, with n1 in its first wave."""
     return a.deployment(version=2, **{"rollout": a.rollout(), "fallback": 1} | changes)
 
 
-def on_trial(folder, **changes: Any) -> Agent:
-    """Return a device that ran version 1 and was given version 2."""
-    who = agent(folder)
-    first = [a.signed(OLD), assigned(who, a.place(SLOT))]
-    who.receive(envelope.bundle(first))
-    second = [a.signed(newest(**changes)), assigned(who, a.place(SLOT, 2), seq=2)]
-    who.receive(envelope.bundle(second))
-    return who
+def baking_agent(folder, **changes: Any) -> Agent:
+    """Return a device that ran revision 1 and is baking revision 2."""
+    node = agent(folder)
+    first = [a.signed(OLD), assigned(node, a.place(SLOT))]
+    node.receive(envelope.bundle(first))
+    second = [a.signed(newest(**changes)), assigned(node, a.place(SLOT, 2), seq=2)]
+    node.receive(envelope.bundle(second))
+    return node
 
 
-def versions(who: Agent) -> list[int]:
-    """Return what runs in the slots."""
-    return [each.version for each in who.replicas()]
+def versions(node: Agent) -> list[int]:
+    return [each.version for each in node.replicas()]
 
 
-def look(version: int = 2, **changes: Any) -> HealthSample:
-    """Return how the slot is doing: well."""
+def sample(version: int = 2, **changes: Any) -> HealthSample:
+    """Return a health sample of the slot, healthy by default."""
     fields = {"has_begun": True, "is_healthy": True, "is_unhealthy": False}
     return HealthSample(slot=SLOT, version=version, failures=0, reason="", **{**fields, **changes})
 
 
-def events(who: Agent) -> list[str]:
-    """Return the kinds of events that are about rollouts."""
+def events(node: Agent) -> list[str]:
     kinds = {"trial", "proved", "bad", "went back"}
-    return [each.kind for each in who.journal.events if each.kind in kinds]
+    return [each.kind for each in node.journal.events if each.kind in kinds]
 
 
-def report(who: Agent) -> a.Report:
-    """Return what the hub is told."""
-    return build_report(who, counter=(1, 1), instance="i", address="", replicas=())
+def report(node: Agent) -> a.Report:
+    return build_report(node, counter=(1, 1), instance="i", address="", replicas=())
 
 
-def test_a_new_version_is_on_trial_before_it_is_switched_to(folder):
-    """And stays so over a restart; the version before is a way back."""
-    who = on_trial(folder)
-    assert versions(who) == [2]
-    assert who.rollouts.bake.state.watched
-    assert events(who) == ["trial"]
+def test_new_revision_bakes_and_this_survives_a_restart(folder):
+    node = baking_agent(folder)
+    assert versions(node) == [2]
+    assert node.rollouts.bake.state.watched
+    assert events(node) == ["trial"]
     again = agent(folder)
     assert versions(again) == [2]
     assert again.rollouts.bake.state.watched
-    assert who.device.store.deployment("web", 1) == OLD
+    assert node.device.store.deployment("web", 1) == OLD
 
 
-def test_a_version_that_proves_itself_is_reported_so(folder):
-    """For as long as it runs."""
-    who = on_trial(folder)
-    assert not who.replicas()[0].has_baked
-    who.evaluate_bake([look()], 0.0)
-    assert who.evaluate_bake([look()], 10.0).passed == (SLOT,)
-    assert who.replicas()[0].has_baked
+def test_passed_revision_is_marked_as_baked(folder):
+    node = baking_agent(folder)
+    assert not node.replicas()[0].has_baked
+    node.evaluate_bake([sample()], 0.0)
+    assert node.evaluate_bake([sample()], 10.0).passed == (SLOT,)
+    assert node.replicas()[0].has_baked
     assert agent(folder).replicas()[0].has_baked
-    assert events(who) == ["trial", "proved"]
+    assert events(node) == ["trial", "proved"]
 
 
-def test_a_bad_version_gives_way_and_is_reported(folder):
-    """No hub is asked, and a restart does not try it again."""
-    who = on_trial(folder)
-    found = who.evaluate_bake([look(is_healthy=False, is_unhealthy=True)], 0.0)
-    who.fail_revision(SLOT, found.failing[SLOT], "boom")
-    assert versions(who) == versions(agent(folder)) == [1]
-    (failure,) = report(who).failures
+def test_failed_revision_is_rolled_back_and_reported(folder):
+    node = baking_agent(folder)
+    result = node.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+    node.fail_revision(SLOT, result.failing[SLOT], "boom")
+    assert versions(node) == versions(agent(folder)) == [1]
+    (failure,) = report(node).failures
     assert failure.version == 2
     assert failure.sealed_log is not None
     key = a.OPERATOR_SEAL
     assert sealed_text.unseal(failure.sealed_log, key.public, key) == "boom"
-    assert b"boom" not in msgspec.json.encode(report(who))
+    assert b"boom" not in msgspec.json.encode(report(node))
     assert report(agent(folder)).failures == (failure,)
-    assert events(who) == ["trial", "bad", "went back"]
-    assert who.assigned[SLOT].version == 1
+    assert events(node) == ["trial", "bad", "went back"]
+    assert node.assigned[SLOT].version == 1
 
 
-def test_the_hub_may_follow_a_device_back_and_cannot_send_it_forth(folder):
-    """It was bad here, whatever is assigned."""
-    who = on_trial(folder)
-    who.fail_revision(SLOT, "unhealthy", "")
-    who.receive(envelope.bundle([assigned(who, a.place(SLOT, 1), seq=3)]))
-    assert who.assigned[SLOT].version == 1
+def test_hub_cannot_reassign_a_revision_that_failed_here(folder):
+    node = baking_agent(folder)
+    node.fail_revision(SLOT, "unhealthy", "")
+    node.receive(envelope.bundle([assigned(node, a.place(SLOT, 1), seq=3)]))
+    assert node.assigned[SLOT].version == 1
     other = a.place("web/web.2", 2)
-    forth = assigned(who, a.place(SLOT, 2), other, seq=4)
-    who.receive(envelope.bundle([forth]))
-    assert who.assigned == {SLOT: a.place(SLOT, 1)}
-    assert who.intake.refusals["assignment: out-of-limits"] == 1
+    again_newest = assigned(node, a.place(SLOT, 2), other, seq=4)
+    node.receive(envelope.bundle([again_newest]))
+    assert node.assigned == {SLOT: a.place(SLOT, 1)}
+    assert node.intake.refusals["assignment: out-of-limits"] == 1
 
 
-def test_a_newer_version_in_another_wave_brings_no_bad_one_back(folder):
-    """What was gone back to runs on, and is what is gone back to again."""
-    who = on_trial(folder)
-    who.fail_revision(SLOT, "unhealthy", "")
+def test_rollback_skips_a_target_that_failed_here(folder):
+    node = baking_agent(folder)
+    node.fail_revision(SLOT, "unhealthy", "")
     third = a.deployment(version=3, rollout=LATE, fallback=2)
-    who.receive(envelope.bundle([a.signed(third)]))
-    assert versions(who) == versions(agent(folder)) == [1]
-    who.receive(envelope.bundle([*proof(version=3)]))
-    named = assigned(who, a.place(SLOT, 3), seq=3)
-    who.receive(envelope.bundle([named]))
-    assert versions(who) == versions(agent(folder)) == [3]
-    who.fail_revision(SLOT, "unhealthy", "")
-    assert versions(who) == versions(agent(folder)) == [1]
-    assert [each.version for each in report(who).failures] == [2, 3]
+    node.receive(envelope.bundle([a.signed(third)]))
+    assert versions(node) == versions(agent(folder)) == [1]
+    node.receive(envelope.bundle([*proof(version=3)]))
+    named = assigned(node, a.place(SLOT, 3), seq=3)
+    node.receive(envelope.bundle([named]))
+    assert versions(node) == versions(agent(folder)) == [3]
+    node.fail_revision(SLOT, "unhealthy", "")
+    assert versions(node) == versions(agent(folder)) == [1]
+    assert [each.version for each in report(node).failures] == [2, 3]
 
 
-def test_a_trial_that_is_overtaken_goes_on_while_its_version_runs(folder):
-    """It is still a new one, and may still be bad."""
-    who = on_trial(folder)
+def test_superseded_revision_keeps_baking_while_it_runs(folder):
+    node = baking_agent(folder)
     third = a.deployment(version=3, rollout=LATE, fallback=1)
-    who.receive(envelope.bundle([a.signed(third)]))
-    assert versions(who) == [2]
-    found = who.evaluate_bake([look(is_healthy=False, is_unhealthy=True)], 0.0)
-    who.fail_revision(SLOT, found.failing[SLOT], "")
-    assert versions(who) == versions(agent(folder)) == [1]
+    node.receive(envelope.bundle([a.signed(third)]))
+    assert versions(node) == [2]
+    result = node.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+    node.fail_revision(SLOT, result.failing[SLOT], "")
+    assert versions(node) == versions(agent(folder)) == [1]
 
 
-def test_without_the_version_before_a_bad_one_is_tried_on(folder):
-    """There is nothing else to run."""
-    who = on_trial(folder, fallback=0)
-    who.fail_revision(SLOT, "unhealthy", "")
-    assert versions(who) == [2]
-    assert who.rollouts.bake.state.watched
-    assert events(who) == ["trial", "bad"]
+def test_failed_revision_without_a_rollback_target_is_retried(folder):
+    node = baking_agent(folder, fallback=0)
+    node.fail_revision(SLOT, "unhealthy", "")
+    assert versions(node) == [2]
+    assert node.rollouts.bake.state.watched
+    assert events(node) == ["trial", "bad"]
 
 
-def test_a_newcomer_is_given_what_to_go_back_to_in_any_order(folder):
-    """Once; and it runs that where its wave is closed."""
-    who = agent(folder)
+def test_rollback_revision_may_arrive_after_the_newest(folder):
+    node = agent(folder)
     late = newest(rollout=LATE)
-    who.receive(envelope.bundle([a.signed(late), assigned(who, a.place(SLOT, 1))]))
-    assert versions(who) == []
-    assert who.receive(envelope.bundle([a.signed(OLD)]))
-    assert versions(who) == versions(agent(folder)) == [1]
-    assert not who.receive(envelope.bundle([a.signed(OLD)]))
+    node.receive(envelope.bundle([a.signed(late), assigned(node, a.place(SLOT, 1))]))
+    assert versions(node) == []
+    assert node.receive(envelope.bundle([a.signed(OLD)]))
+    assert versions(node) == versions(agent(folder)) == [1]
+    assert not node.receive(envelope.bundle([a.signed(OLD)]))
     again = agent(folder)
     both = [a.signed(OLD), a.signed(late)]
     assert not again.receive(envelope.bundle(both))
 
 
-def test_what_nobody_watches_cannot_be_condemned(folder):
-    """It proved itself while its log was read."""
-    who = on_trial(folder)
-    who.evaluate_bake([look()], 0.0)
-    who.evaluate_bake([look()], 10.0)
-    who.fail_revision(SLOT, "too late", "")
-    assert versions(who) == [2]
+def test_passed_revision_cannot_be_marked_failed(folder):
+    """It may pass while its log is being read."""
+    node = baking_agent(folder)
+    node.evaluate_bake([sample()], 0.0)
+    node.evaluate_bake([sample()], 10.0)
+    node.fail_revision(SLOT, "too late", "")
+    assert versions(node) == [2]
 
 
 def proof(*, version: int = 2, is_bad: bool = False) -> list[bytes]:
-    """Return what n5 says of a version, with who it is."""
+    """Return n5's report about a revision, with its membership documents."""
     failure = a.model.Failure(slot=SLOT, deployment="web", version=version)
-    said = a.report(
+    canary_report = a.report(
         CANARY,
         failures=(failure,) if is_bad else (),
         replicas=() if is_bad else (a.status("web/web.5", version, proved=True),),
     )
     voucher = a.voucher("v9", site="elsewhere")
-    chain = (voucher, a.member(CANARY, voucher="v9"), said)
+    chain = (voucher, a.member(CANARY, voucher="v9"), canary_report)
     return [a.signed(each) for each in chain]
 
 
-def test_a_later_wave_changes_on_the_word_of_the_one_before(folder):
-    """It comes beside the assignment, or alone; and it is not kept."""
-    who = on_trial(folder, rollout=LATE)
-    assert versions(who) == [1]
-    assert who.intake.refusals["assignment: out-of-limits"] == 1
-    assert who.receive(envelope.bundle(proof()))
-    assert versions(who) == versions(agent(folder)) == [2]
-    assert CANARY.id not in who.ledger.members
-    assert not who.receive(envelope.bundle(proof()))
+def test_later_wave_updates_on_a_health_proof(folder):
+    node = baking_agent(folder, rollout=LATE)
+    assert versions(node) == [1]
+    assert node.intake.refusals["assignment: out-of-limits"] == 1
+    assert node.receive(envelope.bundle(proof()))
+    assert versions(node) == versions(agent(folder)) == [2]
+    assert CANARY.id not in node.ledger.members
+    assert not node.receive(envelope.bundle(proof()))
 
 
-def test_a_device_goes_back_on_the_word_of_another(folder):
-    """With the hub's assignment and a cause that is signed."""
-    who = on_trial(folder)
-    back = assigned(who, a.place(SLOT, 1), seq=3)
-    who.receive(envelope.bundle([back]))
-    assert versions(who) == [2]
-    who.receive(envelope.bundle([*proof(is_bad=True), back]))
-    assert versions(who) == [1]
-    assert events(who) == ["trial", "went back"]
+def test_rolls_back_on_another_devices_failure_report(folder):
+    node = baking_agent(folder)
+    back = assigned(node, a.place(SLOT, 1), seq=3)
+    node.receive(envelope.bundle([back]))
+    assert versions(node) == [2]
+    node.receive(envelope.bundle([*proof(is_bad=True), back]))
+    assert versions(node) == [1]
+    assert events(node) == ["trial", "went back"]
 
 
-def test_a_device_goes_back_on_the_operators_word_also_after_a_restart(folder):
-    """An abort is kept like everything operators say."""
-    who = on_trial(folder)
-    word = a.control(action="abort", target=2)
-    who.receive(envelope.bundle([a.signed(word)]))
+def test_rolls_back_on_an_abort_even_after_a_restart(folder):
+    node = baking_agent(folder)
+    order = a.control(action="abort", target=2)
+    node.receive(envelope.bundle([a.signed(order)]))
     again = agent(folder)
     assert versions(again) == [2]
     again.receive(envelope.bundle([assigned(again, a.place(SLOT, 1), seq=3)]))
     assert versions(again) == [1]
 
 
-def test_three_starts_in_a_trial_make_a_version_bad(folder):
-    """It may be what takes the device down: the next start runs the one before."""
-    on_trial(folder).rollouts.mark_started(SLOT, 2)
+def test_three_restarts_during_bake_time_fail_the_revision(folder):
+    baking_agent(folder).rollouts.mark_started(SLOT, 2)
     for _ in range(bake_time.STARTS_MAX - 1):
         assert versions(agent(folder)) == [2]
     last = agent(folder)
@@ -229,106 +214,99 @@ def test_three_starts_in_a_trial_make_a_version_bad(folder):
     assert report(last).failures
 
 
-def test_starts_while_it_is_still_fetched_are_not_held_against_a_version(folder):
-    """It may take hours on a thin line, and a device may lose its power meanwhile."""
-    on_trial(folder)
+def test_restarts_during_the_pull_do_not_count(folder):
+    baking_agent(folder)
     for _ in range(bake_time.STARTS_MAX):
         assert versions(agent(folder)) == [2]
 
 
-def test_a_switch_waits_for_its_window_with_its_image_at_hand(folder):
-    """What runs stays until then; preparing does not wait."""
+def test_update_waits_for_its_window_and_prefetches(folder):
     shut = Window(opens="0 3 * * *", lasts=60.0)
-    who = on_trial(folder, rollout=a.rollout(window=shut))
-    assert versions(who) == [1]
-    assert [each.version for each in who.standbys()] == [2]
-    assert not who.apply_due_updates()
-    assert not who.intake.refusals
+    node = baking_agent(folder, rollout=a.rollout(window=shut))
+    assert versions(node) == [1]
+    assert [each.version for each in node.standbys()] == [2]
+    assert not node.apply_due_updates()
+    assert not node.intake.refusals
     open_now = Window(opens="* * * * *", lasts=60.0)
-    who.ledger.deployments["web"] = newest(rollout=a.rollout(window=open_now))
-    assert who.apply_due_updates()
-    assert versions(who) == [2]
-    assert who.standbys() == ()
-    assert not who.apply_due_updates()
+    node.ledger.deployments["web"] = newest(rollout=a.rollout(window=open_now))
+    assert node.apply_due_updates()
+    assert versions(node) == [2]
+    assert node.standbys() == ()
+    assert not node.apply_due_updates()
 
 
-def test_a_clock_behind_what_was_signed_is_in_no_window(folder):
+def test_clock_behind_the_time_floor_counts_as_unset(folder):
     """A board without a battery boots in 1970."""
     open_now = Window(opens="* * * * *", lasts=60.0)
-    who = on_trial(folder, rollout=a.rollout(window=open_now))
-    assert versions(who) == [2]
-    who.ledger.floor = a.NOW + 1
-    assert who.rollouts.gates().at is None
+    node = baking_agent(folder, rollout=a.rollout(window=open_now))
+    assert versions(node) == [2]
+    node.ledger.floor = a.NOW + 1
+    assert node.rollouts.gates().at is None
 
 
-def test_what_cannot_be_put_on_trial_is_not_switched_to(folder):
-    """A full disk: the version before runs on, and it is tried again."""
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(OLD), assigned(who, a.place(SLOT))]))
+def test_no_update_if_the_bake_state_cannot_be_saved(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(OLD), assigned(node, a.place(SLOT))]))
 
     def full(content: bytes) -> None:
         raise StoreError(f"cannot write {len(content)} bytes: no space left")
 
-    who.device.store.write_bake_state = full
-    second = [a.signed(newest()), assigned(who, a.place(SLOT, 2), seq=2)]
-    who.receive(envelope.bundle(second))
-    assert versions(who) == [1]
-    assert not who.rollouts.bake.state.watched
-    del who.device.store.write_bake_state
-    assert who.retry_after_store_error()
-    assert versions(who) == [2]
+    node.device.store.write_bake_state = full
+    second = [a.signed(newest()), assigned(node, a.place(SLOT, 2), seq=2)]
+    node.receive(envelope.bundle(second))
+    assert versions(node) == [1]
+    assert not node.rollouts.bake.state.watched
+    del node.device.store.write_bake_state
+    assert node.retry_after_store_error()
+    assert versions(node) == [2]
 
 
-def test_a_full_disk_does_not_hold_up_going_back(folder):
-    """It may be the bad version that filled it."""
-    who = on_trial(folder)
+def test_full_disk_does_not_block_a_rollback(folder):
+    """The failed revision may have filled it."""
+    node = baking_agent(folder)
     with full_disk():
-        who.fail_revision(SLOT, "unhealthy", "")
-        assert versions(who) == [1]
+        node.fail_revision(SLOT, "unhealthy", "")
+        assert versions(node) == [1]
     assert versions(agent(folder)) == [2]
-    assert who.retry_after_store_error()
+    assert node.retry_after_store_error()
     assert versions(agent(folder)) == [1]
 
 
-def test_a_start_on_a_full_disk_goes_on_watching(folder):
-    """The bad version may have filled it: it is judged, and gone back from."""
-    on_trial(folder)
+def test_restart_on_a_full_disk_keeps_baking(folder):
+    baking_agent(folder)
     with full_disk():
         again = agent(folder)
         assert again.rollouts.bake.state.watched
-        found = again.evaluate_bake([look(is_healthy=False, is_unhealthy=True)], 0.0)
-        assert SLOT in found.failing
-        again.fail_revision(SLOT, found.failing[SLOT], "")
+        result = again.evaluate_bake([sample(is_healthy=False, is_unhealthy=True)], 0.0)
+        assert SLOT in result.failing
+        again.fail_revision(SLOT, result.failing[SLOT], "")
         assert versions(again) == [1]
 
 
-def test_a_version_is_not_blamed_for_the_one_before_it(folder):
-    """Which failed, and was overtaken while its log was read."""
-    who = on_trial(folder)
+def test_failure_of_a_superseded_revision_does_not_affect_the_new_one(folder):
+    node = baking_agent(folder)
     newer = a.deployment(version=3, rollout=a.rollout(), fallback=1)
-    word = assigned(who, a.place(SLOT, 3), seq=3)
-    who.receive(envelope.bundle([a.signed(newer), word]))
-    who.fail_revision(SLOT, "unhealthy", "boom", 2)
-    assert versions(who) == [3]
-    assert report(who).failures == ()
-    who.fail_revision(SLOT, "unhealthy", "boom", 3)
-    assert [each.version for each in report(who).failures] == [3]
+    order = assigned(node, a.place(SLOT, 3), seq=3)
+    node.receive(envelope.bundle([a.signed(newer), order]))
+    node.fail_revision(SLOT, "unhealthy", "boom", 2)
+    assert versions(node) == [3]
+    assert report(node).failures == ()
+    node.fail_revision(SLOT, "unhealthy", "boom", 3)
+    assert [each.version for each in report(node).failures] == [3]
 
 
-def test_a_proof_that_could_not_be_written_counts_until_the_next_start(folder):
-    """Then it is watched once more."""
-    who = on_trial(folder)
-    who.evaluate_bake([look()], 0.0)
+def test_unsaved_pass_counts_until_the_next_restart(folder):
+    node = baking_agent(folder)
+    node.evaluate_bake([sample()], 0.0)
     with full_disk():
-        assert who.evaluate_bake([look()], 10.0).passed
-    assert who.replicas()[0].has_baked
+        assert node.evaluate_bake([sample()], 10.0).passed
+    assert node.replicas()[0].has_baked
     assert agent(folder).rollouts.bake.state.watched
 
 
 @pytest.mark.parametrize("rotten", [b"", b"rotten", b"{}"])
-def test_damaged_trials_are_begun_anew(folder, rotten):
-    """What runs is watched again, and not taken back blindly."""
-    on_trial(folder)
+def test_damaged_bake_state_restarts_the_bake_time(folder, rotten):
+    baking_agent(folder)
     (folder / "trials.json").write_bytes(rotten)
     again = agent(folder)
     assert versions(again) == [2]
@@ -336,25 +314,23 @@ def test_damaged_trials_are_begun_anew(folder, rotten):
     assert not report(again).failures
 
 
-def test_a_lost_share_does_not_stop_what_was_let_in(folder):
-    """Its proof was in memory only."""
-    who = on_trial(folder, rollout=LATE)
-    who.receive(envelope.bundle(proof()))
+def test_admitted_revision_survives_damaged_assigned_slots(folder):
+    """Its health proof was only in memory."""
+    node = baking_agent(folder, rollout=LATE)
+    node.receive(envelope.bundle(proof()))
     (folder / "share.json").write_bytes(b"rotten")
     assert versions(agent(folder)) == [2]
 
 
-def test_a_device_without_rollouts_writes_nothing_of_them(folder):
-    """Its flash is spared."""
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(OLD), assigned(who, a.place(SLOT))]))
+def test_no_bake_state_is_written_without_rollouts(folder):
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(OLD), assigned(node, a.place(SLOT))]))
     assert not (folder / "trials.json").exists()
 
 
-def test_a_damaged_newest_version_forgets_no_failure(folder):
-    """It comes again, and is still bad here."""
-    who = on_trial(folder)
-    who.fail_revision(SLOT, "unhealthy", "")
+def test_failure_survives_a_damaged_newest_revision(folder):
+    node = baking_agent(folder)
+    node.fail_revision(SLOT, "unhealthy", "")
     (folder / "documents" / "deployment+web.2.json").write_bytes(b"rotten")
     again = agent(folder)
     assert versions(again) == [1]
@@ -362,62 +338,59 @@ def test_a_damaged_newest_version_forgets_no_failure(folder):
     assert versions(again) == [1]
 
 
-def settled(**word: Any) -> SiteDecision:
-    """A site that has settled whose the slot is, and lets any copy be stopped."""
-    return SiteDecision(ownership=SlotOwnership(**word), standby={SLOT: 2}, permits=ALONE.permits)
+def site_decision(**order: Any) -> SiteDecision:
+    """Return a site decision with this ownership that permits every update."""
+    return SiteDecision(ownership=SlotOwnership(**order), standby={SLOT: 2}, permits=ALONE.permits)
 
 
-@pytest.mark.parametrize(("had", "runs"), [(1, 1), (2, 2), (0, 2)])
-def test_a_slot_is_taken_over_in_the_version_its_holder_had(folder, had, runs):
-    """And prepared so while the holder lives."""
-    shape = a.workload(failover="available")
-    old = a.deployment(workloads=(shape,))
-    who = agent(folder)
-    who.receive(envelope.bundle([a.signed(old)]))
-    who.receive(envelope.bundle([a.signed(newest(workloads=(shape,)))]))
-    who.site_decision = settled(others=frozenset({SLOT}), versions={SLOT: had})
-    who.decide()
-    assert versions(who) == []
-    assert [each.version for each in who.standbys()] == [runs]
-    who.site_decision = settled(ours={SLOT: 2}, versions={SLOT: had})
-    who.decide()
-    assert versions(who) == [runs]
-    assert who.revision_of(SLOT) == runs
-    assert who.revision_of("web/web.9") == 0
-    assert bool(who.rollouts.bake.state.watched) is (runs == 2)
+@pytest.mark.parametrize(("previous", "runs"), [(1, 1), (2, 2), (0, 2)])
+def test_takeover_and_standby_use_the_previous_owners_revision(folder, previous, runs):
+    workload = a.workload(failover="available")
+    old = a.deployment(workloads=(workload,))
+    node = agent(folder)
+    node.receive(envelope.bundle([a.signed(old)]))
+    node.receive(envelope.bundle([a.signed(newest(workloads=(workload,)))]))
+    node.site_decision = site_decision(others=frozenset({SLOT}), versions={SLOT: previous})
+    node.decide()
+    assert versions(node) == []
+    assert [each.version for each in node.standbys()] == [runs]
+    node.site_decision = site_decision(ours={SLOT: 2}, versions={SLOT: previous})
+    node.decide()
+    assert versions(node) == [runs]
+    assert node.revision_of(SLOT) == runs
+    assert node.revision_of("web/web.9") == 0
+    assert bool(node.rollouts.bake.state.watched) is (runs == 2)
 
 
 WAITS = SiteDecision()
-"""A site that lets no copy be stopped yet."""
+"""A site decision that permits no update."""
 
 
-def asked(folder, site: SiteDecision, **changes: Any) -> Agent:
-    """Return a device that ran version 1 and asked its site whether it may change."""
-    who = agent(folder)
-    who.site_decision = site
-    who.receive(envelope.bundle([a.signed(OLD), assigned(who, a.place(SLOT))]))
+def awaiting_permit(folder, site: SiteDecision, **changes: Any) -> Agent:
+    """Return a device that runs revision 1 and is assigned a stop-first revision 2."""
+    node = agent(folder)
+    node.site_decision = site
+    node.receive(envelope.bundle([a.signed(OLD), assigned(node, a.place(SLOT))]))
     second = newest(**{"rollout": a.rollout(order="stop-first")} | changes)
-    word = assigned(who, a.place(SLOT, 2), seq=2)
-    who.receive(envelope.bundle([a.signed(second), word]))
-    return who
+    order = assigned(node, a.place(SLOT, 2), seq=2)
+    node.receive(envelope.bundle([a.signed(second), order]))
+    return node
 
 
-def test_a_copy_runs_on_until_the_neighbours_let_it_be_stopped(folder):
-    """What replaces it is prepared meanwhile, and no trial begins."""
-    who = asked(folder, WAITS)
-    assert versions(who) == [1]
-    assert [each.version for each in who.standbys()] == [2]
-    assert not who.rollouts.bake.state.watched
-    who.site_decision = ALONE
-    who.decide()
-    assert versions(who) == [2]
-    assert who.standbys() == ()
-    assert events(who) == ["trial"]
+def test_update_waits_for_a_permit_and_prefetches(folder):
+    node = awaiting_permit(folder, WAITS)
+    assert versions(node) == [1]
+    assert [each.version for each in node.standbys()] == [2]
+    assert not node.rollouts.bake.state.watched
+    node.site_decision = ALONE
+    node.decide()
+    assert versions(node) == [2]
+    assert node.standbys() == ()
+    assert events(node) == ["trial"]
 
 
-def test_a_start_asks_before_it_stops_anything(folder):
-    """The daemon ended while its copy waited; the site comes after the documents."""
-    asked(folder, WAITS)
+def test_restarted_daemon_still_waits_for_a_permit(folder):
+    awaiting_permit(folder, WAITS)
     again = agent(folder, WAITS)
     assert versions(again) == [1]
     again.site_decision = ALONE
@@ -425,34 +398,31 @@ def test_a_start_asks_before_it_stops_anything(folder):
     assert versions(again) == [2]
 
 
-def test_what_starts_first_asks_before_it_goes_back(folder):
-    """The newer copy leaves before the older one starts."""
-    who = asked(folder, ALONE, rollout=a.rollout(order="start-first"))
-    assert versions(who) == [2]
-    who.site_decision = WAITS
-    word = a.signed(a.control(action="abort", target=2))
-    who.receive(envelope.bundle([word, assigned(who, a.place(SLOT, 1), seq=3)]))
-    assert versions(who) == [2]
-    who.site_decision = ALONE
-    who.decide()
-    assert versions(who) == [1]
+def test_start_first_rollback_needs_a_permit(folder):
+    """The newer replica stops before the older one starts."""
+    node = awaiting_permit(folder, ALONE, rollout=a.rollout(order="start-first"))
+    assert versions(node) == [2]
+    node.site_decision = WAITS
+    order = a.signed(a.control(action="abort", target=2))
+    node.receive(envelope.bundle([order, assigned(node, a.place(SLOT, 1), seq=3)]))
+    assert versions(node) == [2]
+    node.site_decision = ALONE
+    node.decide()
+    assert versions(node) == [1]
 
 
-def test_what_is_bad_here_goes_without_asking(folder):
-    """It serves nobody."""
-    who = asked(folder, ALONE)
-    who.site_decision = WAITS
-    who.fail_revision(SLOT, "unhealthy", "")
-    assert versions(who) == [1]
+def test_failed_revision_is_rolled_back_without_a_permit(folder):
+    node = awaiting_permit(folder, ALONE)
+    node.site_decision = WAITS
+    node.fail_revision(SLOT, "unhealthy", "")
+    assert versions(node) == [1]
 
 
-def test_without_a_rollout_nobody_is_asked(folder):
-    """The operator limited nothing."""
-    who = asked(folder, WAITS, rollout=None)
-    assert versions(who) == [2]
+def test_no_permit_is_needed_without_a_rollout(folder):
+    node = awaiting_permit(folder, WAITS, rollout=None)
+    assert versions(node) == [2]
 
 
-def test_what_starts_first_stops_nothing_and_asks_nobody(folder):
-    """The old copy serves until the new one does."""
-    who = asked(folder, WAITS, rollout=a.rollout(order="start-first"))
-    assert versions(who) == [2]
+def test_start_first_update_needs_no_permit(folder):
+    node = awaiting_permit(folder, WAITS, rollout=a.rollout(order="start-first"))
+    assert versions(node) == [2]

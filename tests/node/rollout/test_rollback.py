@@ -1,4 +1,4 @@
-"""Which version runs instead of a bad one, and which beside a newer one."""
+"""The choice of the rollback revision."""
 
 from edge.model import Failure
 from node.rollout import failures, rollback
@@ -13,46 +13,42 @@ PLACE = a.place(SLOT, 3)
 
 
 def failed(slot: str, version: int) -> dict[str, Failure]:
-    """A version that failed its trial in this slot."""
     failure = Failure(slot=slot, deployment="web", version=version)
     return {failures.failure_key(slot, version): failure}
 
 
-def known(book: BakeState, **revisions: int) -> RollbackPolicy:
-    """A device that holds these versions, each with what it goes back to."""
-    held = {
+def policy(state: BakeState, **revisions: int) -> RollbackPolicy:
+    """Return the policy for these stored revisions: ``v3=2`` rolls back from 3 to 2."""
+    stored = {
         ("web", int(name[1:])): a.deployment(
             "web", int(name[1:]), fallback=back, rollout=a.rollout()
         )
         for name, back in revisions.items()
     }
-    newest = {"web": held["web", 3]}
+    newest = {"web": stored["web", 3]}
     here = DeviceStatus(name="n1", site="home", labels={})
-    law = SignedLimits(deployments=newest, device=here, revisions=held)
-    return RollbackPolicy(bake=BakeTracker(state=book), controls={}, limits=law)
+    signed_limits = SignedLimits(deployments=newest, device=here, revisions=stored)
+    return RollbackPolicy(bake=BakeTracker(state=state), controls={}, limits=signed_limits)
 
 
-def settled(book: BakeState, **revisions: int) -> int:
-    """The version that runs in a slot that was given version 3."""
-    return known(book, **revisions).apply({SLOT: PLACE}, {})[SLOT].version
+def running_revision(state: BakeState, **revisions: int) -> int:
+    """Return the revision that runs in a slot that was assigned revision 3."""
+    return policy(state, **revisions).apply({SLOT: PLACE}, {})[SLOT].version
 
 
-def test_a_bad_version_gives_way_to_the_one_that_was_signed_for_it():
-    """Or to what ran before, when that one is not here."""
+def test_rolls_back_to_the_signed_target_or_the_previous_revision():
     bad = BakeState(bad=failed(SLOT, 3))
-    assert settled(BakeState(), v3=2, v2=1) == 3
-    assert settled(bad, v3=2, v2=1) == 2
-    assert settled(BakeState(bad=failed(SLOT, 3), before={SLOT: 1}), v3=2, v1=0) == 1
+    assert running_revision(BakeState(), v3=2, v2=1) == 3
+    assert running_revision(bad, v3=2, v2=1) == 2
+    assert running_revision(BakeState(bad=failed(SLOT, 3), before={SLOT: 1}), v3=2, v1=0) == 1
 
 
-def test_without_a_way_back_the_bad_one_stays():
-    """It may recover; nothing else was signed."""
-    assert settled(BakeState(bad=failed(SLOT, 3)), v3=0) == 3
+def test_failed_revision_stays_without_a_rollback_target():
+    assert running_revision(BakeState(bad=failed(SLOT, 3)), v3=0) == 3
 
 
-def test_the_older_set_is_kept_beside_the_version_it_belongs_to():
-    """Another version has another one."""
-    book = BakeState(elders={SLOT: BlueReplica(version=2, beside=3)}, before={SLOT: 1})
-    kept = rollback.rollback_targets({SLOT: PLACE}, book)
-    assert [each.version for each in kept] == [1, 2]
-    assert rollback.blue_slots({SLOT: a.place(SLOT, 4)}, book) == ()
+def test_blue_belongs_to_one_green_revision():
+    state = BakeState(elders={SLOT: BlueReplica(version=2, beside=3)}, before={SLOT: 1})
+    retained = rollback.rollback_targets({SLOT: PLACE}, state)
+    assert [each.version for each in retained] == [1, 2]
+    assert rollback.blue_slots({SLOT: a.place(SLOT, 4)}, state) == ()
