@@ -1,4 +1,4 @@
-"""Asking one address after another: who is no hub of ours does not end the search.
+"""Enrolment against servers that are not the hub, join files and node names.
 
 Enrolment with real hubs: `tests/integration/test_fleet.py`.
 """
@@ -28,17 +28,16 @@ JOIN = joinfile.JoinFile(
     seed=a.JOIN.seed,
     voucher=documents.sign(a.voucher(), a.OPERATOR),
 )
-NOBODY = "https://127.0.0.1:1"
-LASTS = Validity(not_before=a.NOW, not_after=a.NOW + 3600.0)
+CLOSED_PORT = "https://127.0.0.1:1"
+VALIDITY = Validity(not_before=a.NOW, not_after=a.NOW + 3600.0)
 
 
-class Stranger(http.server.BaseHTTPRequestHandler):
-    """Somebody's television, with a web page of its own."""
+class OtherServer(http.server.BaseHTTPRequestHandler):
+    """A web server that is not a hub."""
 
     code, body = 404, b"<html>"
 
     def do_GET(self):
-        """Answer whatever is asked."""
         self.send_response(self.code)
         self.send_header("Content-Length", str(len(self.body)))
         self.end_headers()
@@ -49,16 +48,16 @@ class Stranger(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture(params=[(404, b"<html>"), (500, b""), (200, b"no documents")])
-def stranger(request):
+def other_server(request):
     """Return the address of a web server that is no hub."""
     key = authority.generate_key()
     ca = authority.load(authority.create(key, "other", a.NOW), key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     descriptor = os.memfd_create("server")
-    os.write(descriptor, authority.issue_server(ca, ["127.0.0.1"], key, LASTS) + key)
+    os.write(descriptor, authority.issue_server(ca, ["127.0.0.1"], key, VALIDITY) + key)
     context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     os.close(descriptor)
-    handler = type("Now", (Stranger,), {"code": request.param[0], "body": request.param[1]})
+    handler = type("Now", (OtherServer,), {"code": request.param[0], "body": request.param[1]})
     server = http.server.HTTPServer(("127.0.0.1", 0), handler)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
@@ -69,63 +68,56 @@ def stranger(request):
 
 @pytest.fixture
 def device(tmp_path):
-    """Return a device that is no member yet."""
     settings = Settings(state=tmp_path / "state")
     return devices.open_device(settings, JOIN, os.urandom, lambda: a.NOW)
 
 
-def test_a_stranger_s_no_is_not_the_fleet_s(device, stranger):
-    """Whatever listens at an old address of the hub, the next one is asked."""
+def test_error_from_another_server_does_not_end_the_search(device, other_server):
     asked = []
 
     def hubs():
-        for url in (stranger, NOBODY):
+        for url in (other_server, CLOSED_PORT):
             asked.append(url)
             yield url
 
     with pytest.raises(Unreachable):
         enrol.enrol(device, JOIN, "n1", hubs())
-    assert asked == [stranger, NOBODY]
+    assert asked == [other_server, CLOSED_PORT]
 
 
-def test_a_stranger_alone_is_named(device, stranger):
-    """With its address, and that it is not believed."""
-    with pytest.raises(TrustError, match=f"cannot trust {stranger}"):
-        enrol.enrol(device, JOIN, "n1", iter([stranger]))
+def test_untrusted_server_is_named_in_the_error(device, other_server):
+    with pytest.raises(TrustError, match=f"cannot trust {other_server}"):
+        enrol.enrol(device, JOIN, "n1", iter([other_server]))
 
 
 @pytest.fixture
-def card(tmp_path):
-    """Return the path of a join file."""
+def join_file(tmp_path):
     path = tmp_path / "join.toml"
     path.write_text("key")
     return path
 
 
-def test_a_join_file_is_forgotten_once(device, card):
-    """The second time there is nothing to do."""
-    assert enrol.remove_join_file(card, JOIN, device.ledger)
-    assert not enrol.remove_join_file(card, JOIN, device.ledger)
-    assert not card.exists()
+def test_join_file_is_removed_once(device, join_file):
+    assert enrol.remove_join_file(join_file, JOIN, device.ledger)
+    assert not enrol.remove_join_file(join_file, JOIN, device.ledger)
+    assert not join_file.exists()
 
 
 @pytest.mark.parametrize("other", [{"fleet": "b"}, {"root": "sha256:" + 64 * "0"}])
-def test_another_fleet_s_join_file_stays(device, card, other):
+def test_another_fleets_join_file_is_kept(device, join_file, other):
     """Also when that fleet has the same name, but another root."""
-    enrol.remove_join_file(card, replace(JOIN, **other), device.ledger)
-    assert card.exists()
+    enrol.remove_join_file(join_file, replace(JOIN, **other), device.ledger)
+    assert join_file.exists()
 
 
-def test_behind_a_link_is_the_secret(device, card):
-    """To remove the link alone would only look safe."""
-    link = card.with_name("link.toml")
-    link.symlink_to(card)
+def test_symlinked_join_file_is_removed_at_its_target(device, join_file):
+    link = join_file.with_name("link.toml")
+    link.symlink_to(join_file)
     enrol.remove_join_file(link, JOIN, device.ledger)
-    assert not card.exists()
+    assert not join_file.exists()
 
 
-def test_a_join_file_that_stays_is_said(device):
-    """With its name, the reason and what to do."""
+def test_undeletable_join_file_gives_advice(device):
     with pytest.raises(StoreError) as caught:
         enrol.remove_join_file(Path("/proc/version"), JOIN, device.ledger)
     assert str(caught.value) == (
@@ -134,10 +126,10 @@ def test_a_join_file_that_stays_is_said(device):
     )
 
 
-def test_no_device_is_called_hub(device):
-    """A broker that knows no capital letters would take it for the hub."""
+def test_name_hub_is_reserved(device):
+    """A case-insensitive broker would mistake the device for the hub."""
     with pytest.raises(ConfigError, match="reserved for the hub"):
-        enrol.enrol(device, JOIN, "hub", [NOBODY])
+        enrol.enrol(device, JOIN, "hub", [CLOSED_PORT])
 
 
 @pytest.mark.parametrize(
@@ -153,7 +145,6 @@ def test_no_device_is_called_hub(device):
         ("_", ""),
     ],
 )
-def test_a_machine_gives_its_device_a_name(host, name):
-    """As people call machines; what is a name already stays as it is."""
+def test_node_name_is_derived_from_the_host_name(host, name):
     assert enrol.name_from_host(host) == name
     assert not name or names.is_name(name)

@@ -1,4 +1,4 @@
-"""Calls to a hub end, whatever is at the other end of the wire."""
+"""Timeouts and errors of the hub's HTTPS client."""
 
 import socket
 import threading
@@ -17,17 +17,17 @@ BEGIN = bytes.fromhex("16 0303 4000")
 
 
 @contextmanager
-def dripping() -> Iterator[str]:
-    """Serve a hub that is never silent and never done; yield its URL."""
+def slow_drip_server() -> Iterator[str]:
+    """Yield the URL of a server that keeps sending bytes and never finishes."""
     ended = threading.Event()
 
     def serve() -> None:
-        with suppress(OSError):  # the other side has had enough
-            talking, _ = listening.accept()
-            with talking:
-                talking.sendall(BEGIN)
+        with suppress(OSError):  # the client has disconnected
+            connection, _ = listening.accept()
+            with connection:
+                connection.sendall(BEGIN)
                 while not ended.wait(0.02):
-                    talking.sendall(b"\0")
+                    connection.sendall(b"\0")
 
     with socket.create_server(("127.0.0.1", 0)) as listening:
         thread = threading.Thread(target=serve)
@@ -39,15 +39,13 @@ def dripping() -> Iterator[str]:
             thread.join()
 
 
-def test_a_hub_that_is_never_done_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without an end to the whole call this would not return: no byte is late."""
+def test_slow_drip_response_hits_the_total_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(https, "REQUEST_TIMEOUT", 0.3)
-    with dripping() as url, pytest.raises(Unreachable, match="timed out"):
+    with slow_drip_server() as url, pytest.raises(Unreachable, match="timed out"):
         HubApi(url, tls.unverified_context()).fetch_trust(0)
 
 
-def test_a_hub_that_is_gone_is_named() -> None:
-    """Nothing listens there."""
+def test_unreachable_hub_is_named_in_the_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as once:
         url = f"https://127.0.0.1:{once.getsockname()[1]}"
     with pytest.raises(Unreachable, match=f"cannot reach the hub at {url}"):

@@ -1,4 +1,4 @@
-"""A device hands in what a hub lost: what it holds, in the order it was asked."""
+"""Resending of documents that a hub has lost."""
 
 import msgspec
 import pytest
@@ -11,28 +11,25 @@ from tests.support import builders
 from tests.support.builders import signed
 
 WEB, SHOP = (signed(builders.deployment(name=name)) for name in ("web", "shop"))
-HELD = {"deployment/web": (WEB,), "deployment/shop": (SHOP,)}
+STORED = {"deployment/web": (WEB,), "deployment/shop": (SHOP,)}
 
 
-def handed(*streams: str) -> list[bytes]:
-    """The envelopes of all messages."""
-    found = recovery.pack_bundles(streams, HELD, HELD.__getitem__)
-    return [each for message in found for each in envelope.unbundle(message)]
+def resent(*streams: str) -> list[bytes]:
+    result = recovery.pack_bundles(streams, STORED, STORED.__getitem__)
+    return [each for message in result for each in envelope.unbundle(message)]
 
 
-def test_what_is_asked_for_and_held_is_handed_in():
-    """In the order of the question, which is the order of judging."""
-    assert handed("deployment/shop", "deployment/web") == [SHOP, WEB]
+def test_requested_documents_are_sent_in_request_order():
+    assert resent("deployment/shop", "deployment/web") == [SHOP, WEB]
 
 
-def test_what_is_not_held_is_left_out():
-    """A stream becomes a file's name: only those that are known do."""
-    assert handed("deployment/web", "deployment/till", "../heads") == [WEB]
-    assert handed() == []
+def test_unknown_streams_are_omitted():
+    """A stream name becomes a file name."""
+    assert resent("deployment/web", "deployment/till", "../heads") == [WEB]
+    assert resent() == []
 
 
-def test_much_is_several_messages():
-    """Each of which the hub takes."""
+def test_many_documents_are_split_into_several_bundles():
     many = {f"deployment/w{n}": (WEB * 1,) for n in range(900)}
     messages = list(recovery.pack_bundles(many, many, many.__getitem__))
     assert len(messages) > 1
@@ -52,17 +49,17 @@ def test_much_is_several_messages():
         (b"[" * 10_000, ()),
     ],
 )
-def test_a_question_is_a_list_of_streams(payload, streams):
-    """Anything else asks for nothing."""
+def test_request_is_a_list_of_unique_streams(payload, streams):
     assert recovery.requested_streams(payload) == streams
 
 
 WORDS = st.lists(st.text(max_size=3) | st.integers() | st.none(), max_size=300)
 
 
-@given(st.binary(max_size=200) | WORDS.map(lambda words: msgspec.json.encode({"streams": words})))
-def test_no_question_breaks_it(payload):
-    """Whoever may write at the broker may ask: for streams, each once, not too many."""
+@given(
+    st.binary(max_size=200) | WORDS.map(lambda command: msgspec.json.encode({"streams": command}))
+)
+def test_arbitrary_requests_give_a_bounded_list(payload):
     streams = recovery.requested_streams(payload)
     assert all(isinstance(each, str) for each in streams)
     assert len(streams) == len(set(streams)) <= recovery.STREAMS_MAX
@@ -78,6 +75,6 @@ def test_no_question_breaks_it(payload):
         (b"\xff", 0),
     ],
 )
-def test_a_restored_disk_hears_what_it_forgot(payload: bytes, number: int):
-    """No hub can use up the numbers there are."""
+def test_hub_boot_number_is_accepted_within_limits(payload: bytes, number: int):
+    """A hub must not be able to exhaust the counter."""
     assert recovery.hub_boot_number(payload) == number

@@ -1,4 +1,4 @@
-"""Signed documents pass from device to device while no hub can be reached."""
+"""Document sync between neighbours without a hub."""
 
 from random import Random
 
@@ -15,11 +15,11 @@ from node.uplink.neighbours.exchange import DocumentSync
 from tests.support import builders as a
 
 N1, N2, N3 = (a.Device(f"n{number}") for number in (1, 2, 3))
-LASTS = 1800
-"""Seconds: enough rounds, also where much of what is said gets lost."""
+DURATION = 1800
+"""Seconds; enough rounds even with heavy message loss."""
 MOVED = a.trusted(2, hubs=(a.hub_site(url="https://hub.new:8443"),))
 SLOT = a.plan_slot("web/web.1", N2, version=2)
-NEWS = (
+MISSED = (
     a.signed(MOVED),
     a.signed(a.revocation()),
     a.signed(a.node(N1, 2, scheduling="cordoned")),
@@ -28,11 +28,11 @@ NEWS = (
     a.signed(a.tombstone("old", 2)),
     a.signed(a.plan(N1, N2, N3, seq=9, slots=(SLOT,))),
 )
-"""What happened while n1 was away."""
+"""The documents that n1 missed while it was offline."""
 
 
 def member(device: a.Device, *envelopes: bytes) -> Agent:
-    """A device of the site with these documents on its disk."""
+    """Return a device of the site with these documents stored."""
     ledger, disk = a.empty_ledger(me=device.id, counts_uses=False), SimDisk(Random(1))
     keys = Identity(
         sign=device.sign,
@@ -41,27 +41,27 @@ def member(device: a.Device, *envelopes: bytes) -> Agent:
         tls=device.tls.seed,
         mesh=device.mesh,
     )
-    made = Agent(
+    agent = Agent(
         device=Device(identity=keys, store=disk, ledger=ledger, clock=lambda: a.NOW),
         journal=SimJournal(lambda _: None),
         facts=a.facts(),
     )
     for each in (a.signed(a.trusted()), a.signed(a.voucher()), *envelopes):
-        made.receive(envelope.bundle([each]))
-    return made
+        agent.receive(envelope.bundle([each]))
+    return agent
 
 
 def joined(device: a.Device, *others: bytes) -> Agent:
-    """One that joined beside another, and ran two deployments."""
+    """Return a device that enrolled next to another one and has two deployments."""
     verdicts = [a.trust.judge(a.signed(a.member(device)), _ledger(), a.NOW)]
-    made = member(device)
-    made.ledger.record(verdicts[0])
-    made.device.store.save_documents(verdicts, made.ledger)
+    agent = member(device)
+    agent.ledger.record(verdicts[0])
+    agent.device.store.save_documents(verdicts, agent.ledger)
     neighbour = N2 if device is N1 else N1
     first = (a.member(neighbour), a.deployment("web"), a.deployment("old"))
     known = [*map(a.signed, first), a.signed(a.plan(N1, N2)), *others]
-    assert made.receive(envelope.bundle(known))
-    return made
+    assert agent.receive(envelope.bundle(known))
+    return agent
 
 
 def _ledger():
@@ -69,18 +69,18 @@ def _ledger():
 
 
 class Site:
-    """Some devices, and wires that lose a share of what is said."""
+    """Several devices on a lossy network, in virtual time."""
 
     def __init__(self, *agents: Agent, loss: float = 0.0, seed: int = 0) -> None:
-        self.now, self.loss, self.luck, self.said = 0.0, loss, Random(seed), 0
-        self.deaf: set[str] = set()
-        self.calendar: list[tuple[float, int, object]] = []
-        self.parts = {}
+        self.now, self.loss, self.rng, self.sent = 0.0, loss, Random(seed), 0
+        self.silent: set[str] = set()
+        self.timers: list[tuple[float, int, object]] = []
+        self.syncs = {}
         for each in agents:
             me = each.device.identity.device
-            self.parts[me] = DocumentSync(
+            self.syncs[me] = DocumentSync(
                 agent=each,
-                mesh=Wire(self, me),
+                mesh=FakeMesh(self, me),
                 rng=Random(1),
                 clock=lambda: self.now,
                 call_later=self.later,
@@ -88,50 +88,45 @@ class Site:
             )
 
     def later(self, seconds: float, action: object) -> None:
-        """Put something into the calendar."""
-        self.calendar.append((self.now + seconds, len(self.calendar), action))
+        self.timers.append((self.now + seconds, len(self.timers), action))
 
-    def play(self, who: Agent, *, has_hub: bool = False, lasts: float = LASTS) -> None:
-        """Let a device look every ten seconds, as its daemon does."""
-        part = self.parts[who.device.identity.device]
+    def play(self, node: Agent, *, has_hub: bool = False, lasts: float = DURATION) -> None:
+        """Tick a device every ten seconds, as its daemon does."""
+        sync = self.syncs[node.device.identity.device]
         for second in range(0, lasts, 10):
-            self.later(second, lambda: part.tick(has_hub=has_hub))
-        while self.calendar:
-            self.calendar.sort(reverse=True)
-            self.now, _, action = self.calendar.pop()
+            self.later(second, lambda: sync.tick(has_hub=has_hub))
+        while self.timers:
+            self.timers.sort(reverse=True)
+            self.now, _, action = self.timers.pop()
             action()
 
 
-class Wire:
-    """The mesh as one of them has it."""
+class FakeMesh:
+    """One device's view of the mesh."""
 
     def __init__(self, site: Site, me: str) -> None:
         self.site, self.me = site, me
 
     @property
     def view(self) -> MeshView:
-        """All others are alive."""
-        others = [each for each in self.site.parts if each != self.me]
+        others = [each for each in self.site.syncs if each != self.me]
         return MeshView(at=0.0, peers={e: Peer(device=e, name=e, state="alive") for e in others})
 
     def send_message(self, device: str, body: bytes) -> None:
-        """Bring a message, unless it gets lost."""
-        self.site.said += 1
-        is_lost = self.site.luck.random() < self.site.loss
-        if not is_lost and device not in self.site.deaf:
-            part = self.site.parts[device]
-            self.site.later(0.001, lambda: part.handle_message(self.me, body))
+        self.site.sent += 1
+        is_lost = self.site.rng.random() < self.site.loss
+        if not is_lost and device not in self.site.silent:
+            sync = self.site.syncs[device]
+            self.site.later(0.001, lambda: sync.handle_message(self.me, body))
 
 
-def heads(who: Agent) -> dict[str, tuple[int, ...]]:
-    """What a device believes, by stream."""
-    return {stream: head.counter for stream, head in who.ledger.heads.items()}
+def heads(node: Agent) -> dict[str, tuple[int, ...]]:
+    return {stream: head.counter for stream, head in node.ledger.heads.items()}
 
 
 @given(st.sampled_from((0.0, 0.1, 0.25)), st.integers(0, 2**32))
-def test_who_was_away_believes_in_the_end_what_the_neighbour_does(loss, seed):
-    """Whatever gets lost on the way; what has ended is ended here, too."""
-    behind, ahead = joined(N1), joined(N2, *NEWS)
+def test_outdated_device_converges_despite_message_loss(loss, seed):
+    behind, ahead = joined(N1), joined(N2, *MISSED)
     Site(behind, ahead, loss=loss, seed=seed).play(behind)
     assert heads(behind) == heads(ahead)
     assert behind.ledger.trust == MOVED
@@ -140,25 +135,25 @@ def test_who_was_away_believes_in_the_end_what_the_neighbour_does(loss, seed):
     assert not behind.intake.refusals
 
 
-def test_a_neighbour_that_does_not_answer_is_passed_over():
-    """One of the first release knows no such question."""
-    behind, ahead = joined(N1), joined(N2, *NEWS)
+def test_silent_neighbour_is_skipped():
+    """A device of the first release does not know these messages."""
+    behind, ahead = joined(N1), joined(N2, *MISSED)
     site = Site(behind, ahead, joined(N3))
-    site.deaf.add(N3.id)
+    site.silent.add(N3.id)
     site.play(behind)
     assert behind.ledger.trust == MOVED
 
 
-def test_who_has_all_says_little():
-    """A question and its answer each minute without a hub, each hour with one."""
-    for has_hub, said in ((False, 2 * 60), (True, 2)):
-        site = Site(joined(N1, *NEWS), joined(N2, *NEWS))
-        first = next(iter(site.parts.values())).agent
+def test_up_to_date_device_sends_little():
+    """One request and reply per minute without a hub, or per hour with one."""
+    for has_hub, expected in ((False, 2 * 60), (True, 2)):
+        site = Site(joined(N1, *MISSED), joined(N2, *MISSED))
+        first = next(iter(site.syncs.values())).agent
         site.play(first, has_hub=has_hub, lasts=3600)
-        assert site.said == said
+        assert site.sent == expected
 
 
-def test_other_messages_are_left_to_others():
-    """Leases and permits take the same way."""
+def test_ignores_other_message_types():
+    """Leases and permits use the same channel."""
     site = Site(joined(N1))
-    assert not site.parts[N1.id].handle_message(N2.id, b"\x91\xa1r")
+    assert not site.syncs[N1.id].handle_message(N2.id, b"\x91\xa1r")

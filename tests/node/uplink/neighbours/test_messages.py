@@ -1,4 +1,4 @@
-"""Every message fits into one of the mesh, and older programs pass over it."""
+"""The wire format of document sync."""
 
 import pytest
 
@@ -10,8 +10,8 @@ from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, CompareRep
 
 LARGEST = 2**53 - 1
 STREAM = f"deployment/{'w' * 63}"
-HELD = tuple((f"{number}/{STREAM}", (LARGEST,) * 3) for number in range(200))
-FULL = next(messages.paginate(HELD))
+VERSIONS = tuple((f"{number}/{STREAM}", (LARGEST,) * 3) for number in range(200))
+FULL = next(messages.paginate(VERSIONS))
 ALL = (
     CompareRequest(LARGEST, FULL),
     CompareReply(LARGEST, tuple(stream for stream, _ in FULL)),
@@ -21,7 +21,7 @@ ALL = (
 
 
 @pytest.mark.parametrize("message", ALL, ids=lambda each: type(each).__name__)
-def test_the_longest_message_arrives_and_means_nothing_to_others(message):
+def test_largest_message_fits_and_is_ignored_by_other_decoders(message):
     """Leases and permits are read from the same datagrams."""
     body = messages.encode(message)
     assert len(body) <= wire.BODY_MAX
@@ -30,14 +30,12 @@ def test_the_longest_message_arrives_and_means_nothing_to_others(message):
     assert budget_messages.decode_message(body) is None
 
 
-def test_pages_have_everything_in_its_order():
-    """Whatever is held, however long its name."""
+def test_pagination_keeps_all_streams_in_order():
     short = tuple((f"control/{number}", ()) for number in range(100))
-    for held in (HELD, short, ()):
-        assert tuple(each for page in messages.paginate(held) for each in page) == held
+    for versions in (VERSIONS, short, ()):
+        assert tuple(each for page in messages.paginate(versions) for each in page) == versions
 
 
 @pytest.mark.parametrize("body", [b"", b"\xc1", b"\x91\xa7compare", bytes(601)])
-def test_what_is_no_message_is_none(body):
-    """A neighbour may send anything."""
+def test_invalid_bytes_decode_to_none(body):
     assert messages.decode(body) is None

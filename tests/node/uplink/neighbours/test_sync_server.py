@@ -1,4 +1,4 @@
-"""What a neighbour may have of the documents here, and what we want of its."""
+"""Which documents a neighbour may fetch, and which this device requests."""
 
 import msgspec
 import pytest
@@ -30,7 +30,7 @@ DOCUMENTS = (
     a.plan(N1, N2, N3, slots=(a.plan_slot("moves/web.1", N1),)),
     a.beacon(),
 )
-KEPT = {each.stream: a.signed(each) for each in (a.trusted(), *DOCUMENTS)}
+STORED = {each.stream: a.signed(each) for each in (a.trusted(), *DOCUMENTS)}
 LEDGER = a.ledger_of(
     (a.signed(a.trusted()), *map(a.signed, DOCUMENTS)), me=N1.id, counts_uses=False
 )
@@ -39,7 +39,7 @@ FOR_ALL = {
     "deployment/ended", *(f"member/{each.id}" for each in (N1, N2, N3, FAR)),
     f"node/{N3.id}",
 }  # fmt: skip
-"""What the hub gives every device of the site."""
+"""The streams that the hub sends to every device of the site."""
 
 
 @pytest.mark.parametrize(
@@ -47,43 +47,40 @@ FOR_ALL = {
     [(N2, set()), (N3, {"deployment/tills", "control/tills"}), (FAR, None)],
     ids=["n2", "n3", "far"],
 )
-def test_a_neighbour_gets_what_its_hub_would_give_it(neighbour, more):
-    """A stolen device reads no more of others' than before; another site's nothing."""
+def test_neighbour_gets_only_what_the_hub_would_send_it(neighbour, more):
+    """A stolen device must not learn more than from the broker."""
     asked = tuple((stream, ()) for stream in LEDGER.heads)
-    found = set(sync_server.newer_streams(asked, LEDGER, set(), neighbour.id))
-    assert found == (set() if more is None else FOR_ALL | more)
+    offered = set(sync_server.newer_streams(asked, LEDGER, set(), neighbour.id))
+    assert offered == (set() if more is None else FOR_ALL | more)
 
 
-def test_only_what_is_newer_and_at_hand_is_offered():
-    """A damaged document is known by its number only."""
-    for above, missing, found in (
+def test_offers_only_newer_undamaged_streams():
+    for above, missing, offered in (
         ((1,), set(), ("deployment/ended",)),
         ((2,), set(), ()),
         ((1,), {"deployment/ended"}, ()),
     ):
         asked = (("deployment/ended", above), ("deployment/unknown", ()))
-        assert sync_server.newer_streams(asked, LEDGER, missing, N2.id) == found
+        assert sync_server.newer_streams(asked, LEDGER, missing, N2.id) == offered
 
 
-def test_a_member_comes_with_what_it_is_judged_by():
-    """Its token before it, the operator's word on it behind."""
+def test_member_is_bundled_with_its_voucher_and_node_document():
     fetch = ChunkRequest(1, f"member/{N3.id}", (), 0)
-    kept = lambda stream: (KEPT[stream],) if stream in KEPT else ()  # noqa: E731
-    bundle = envelope.unbundle(sync_server.build_bundle(fetch, LEDGER, kept))
+    read_envelopes = lambda stream: (STORED[stream],) if stream in STORED else ()  # noqa: E731
+    bundle = envelope.unbundle(sync_server.build_bundle(fetch, LEDGER, read_envelopes))
     streams = [a.opened(each)[0].stream for each in bundle]
     assert streams == ["voucher/v1", f"member/{N3.id}", f"node/{N3.id}"]
 
 
-def test_nothing_older_than_what_is_held_is_handed_on():
-    """It would be refused there, and look like an attack. What is damaged is left."""
+def test_bundle_omits_older_and_damaged_documents():
+    """The neighbour would refuse them, which looks like an attack."""
     versions = [a.signed(a.deployment("moves", each)) for each in (1, 2, 3)]
     fetch = ChunkRequest(1, "deployment/moves", (1,), 0)
     bundle = sync_server.build_bundle(fetch, LEDGER, lambda _: (b"{}", *versions))
     assert list(envelope.unbundle(bundle)) == versions[1:]
 
 
-def test_what_a_plan_rests_on_is_asked_for():
-    """A neighbour that joined meanwhile, and work that may have to be taken over."""
+def test_wants_the_dependencies_of_the_site_plan():
     known = [a.signed(each) for each in (a.trusted(), a.voucher(), a.member(N1))]
     slots = (a.plan_slot("moves/web.1", N2),)
     plan = a.signed(a.plan(N1, N2, slots=slots))
@@ -99,8 +96,7 @@ def test_what_a_plan_rests_on_is_asked_for():
     }
 
 
-def test_a_fact_of_the_neighbour_counts_like_a_label():
-    """Work may ask for the architecture of a device."""
+def test_neighbours_facts_count_as_labels():
     works = a.deployment("arm", workloads=(a.workload(every="fact.arch=arm64"),))
     arm = a.site_member(N2, facts=a.facts(architecture="arm64"))
     plan = msgspec.structs.replace(a.plan(N1, N3, seq=2), members=(arm,))
