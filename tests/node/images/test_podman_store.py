@@ -1,4 +1,4 @@
-"""Which layers are here, by Podman's own files."""
+"""The layer list in Podman's storage folder."""
 
 from pathlib import Path
 
@@ -10,15 +10,14 @@ LISTED = b"""[
 ]"""
 
 
-def test_layers_are_known_packed_and_unpacked(tmp_path: Path) -> None:
+def test_lists_compressed_and_uncompressed_digests(tmp_path: Path) -> None:
     """A container's own layer has no digest."""
     (tmp_path / "overlay-layers").mkdir()
     (tmp_path / "overlay-layers/layers.json").write_bytes(LISTED)
     assert podman_store.layer_digests(tmp_path) == {"sha256:plain", "sha256:packed"}
 
 
-def test_what_cannot_be_read_is_not_here(tmp_path: Path) -> None:
-    """After a power cut, or with a Podman elsewhere."""
+def test_unreadable_store_has_no_layers(tmp_path: Path) -> None:
     assert podman_store.layer_digests(tmp_path) == set()
     (tmp_path / "vfs-layers").mkdir()
     (tmp_path / "vfs-layers/layers.json").write_bytes(b"[{")

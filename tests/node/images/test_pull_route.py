@@ -1,4 +1,4 @@
-"""By which road an image comes."""
+"""Whether an image is pulled through the proxy or directly."""
 
 from typing import Any
 
@@ -16,8 +16,7 @@ def setting(prefix: str, **changes: Any) -> dict[str, object]:
     return {prefix: {"Prefix": prefix, "Location": prefix, **usual, **changes}}
 
 
-def test_usual_registry_is_asked_by_us() -> None:
-    """Podman has a list beside its entries, which is none."""
+def test_ordinary_registry_uses_the_proxy() -> None:
     settings = {"search": ["docker.io"], **setting("other.example", Blocked=True)}
     assert pull_route.proxy_access("r.example/web", settings, None) == ANONYMOUS
 
@@ -30,25 +29,22 @@ def test_usual_registry_is_asked_by_us() -> None:
         {"Blocked": True},
     ],
 )
-def test_what_the_device_is_told_of_a_registry_counts(changes: dict[str, Any]) -> None:
-    """A cache on the same network saves the allowance of a whole shop."""
+def test_mirrored_relocated_or_blocked_registry_is_pulled_directly(changes: dict[str, Any]) -> None:
     settings = setting("r.example", **changes)
     assert pull_route.proxy_access("r.example/web", settings, None) is None
     assert pull_route.proxy_access("r.example.org/web", settings, None) == ANONYMOUS
 
 
-def test_word_of_an_operator_comes_first() -> None:
-    """It reached every device."""
+def test_operators_login_overrides_the_host_settings() -> None:
     settings = setting("r.example", Blocked=True)
     assert pull_route.proxy_access("r.example/web", settings, LOGIN) == LOGIN
 
 
-def test_registry_without_tls_is_asked_without() -> None:
-    """The longest prefix decides, as with Podman."""
+def test_insecure_setting_uses_the_longest_prefix() -> None:
     settings = setting("r.example") | setting("r.example/open", Insecure=True)
     settings |= setting("*.lan", Insecure=True)
-    found = {
+    result = {
         each: pull_route.proxy_access(each, settings, None)
         for each in ("r.example/web", "r.example/open/web", "box.lan/web")
     }
-    assert [bool(each and each.is_plain) for each in found.values()] == [False, True, True]
+    assert [bool(each and each.is_plain) for each in result.values()] == [False, True, True]

@@ -1,4 +1,4 @@
-"""What an image takes of a disk."""
+"""Image manifests and the disk space that a pull needs."""
 
 import gzip
 import hashlib
@@ -15,40 +15,36 @@ BODY = b'{"config":{"digest":"c","size":7},"layers":[{"digest":"l","size":9}]}'
 DIGEST = f"sha256:{hashlib.sha256(BODY).hexdigest()}"
 
 
-def test_manifest_is_what_was_signed() -> None:
-    """Any other is refused, whatever it says."""
-    found = manifest.parse_manifest(BODY, DIGEST)
-    assert (found.config.size, found.layers) == (7, (ImageLayer("l", 9),))
+def test_manifest_must_match_the_signed_digest() -> None:
+    result = manifest.parse_manifest(BODY, DIGEST)
+    assert (result.config.size, result.layers) == (7, (ImageLayer("l", 9),))
     with pytest.raises(WireError, match="instead of"):
         manifest.parse_manifest(BODY + b" ", DIGEST)
 
 
-def test_what_is_no_manifest_is_refused() -> None:
-    """An index has no layers of its own."""
+def test_rejects_an_image_index() -> None:
     body = msgspec.json.encode({"manifests": []})
     with pytest.raises(WireError, match="cannot read the manifest"):
         manifest.parse_manifest(body, f"sha256:{hashlib.sha256(body).hexdigest()}")
 
 
-def test_end_of_a_layer_says_what_it_takes_unpacked() -> None:
-    """As gzip writes it."""
+def test_gzip_footer_gives_the_unpacked_size() -> None:
     packed = gzip.compress(bytes(100_000))
     assert manifest.unpacked_size(packed[-4:], len(packed)) == 100_000
 
 
 @pytest.mark.parametrize("tail", [b"", b"\x01\x00\x00\x00"])
-def test_end_that_cannot_be_true_is_not_believed(tail: bytes) -> None:
-    """A layer of several parts, or one that a registry did not show."""
+def test_implausible_footer_uses_the_typical_ratio(tail: bytes) -> None:
     assert manifest.unpacked_size(tail, 1000) == 2000
 
 
-def test_device_and_relay_count_alike() -> None:
-    """One of them does without the imports of the other."""
+def test_daemon_and_proxy_use_the_same_unpack_ratio() -> None:
+    """The constant is duplicated so that the proxy needs fewer imports."""
     assert 1 + manifest.TYPICAL_UNPACK_RATIO == disk_space.UNPACK_FACTOR
 
 
-def test_layers_are_on_the_disk_packed_and_unpacked() -> None:
-    """Podman keeps what it fetched until the last layer is unpacked."""
+def test_disk_needed_includes_packed_and_unpacked_layers() -> None:
+    """Podman keeps all downloads until the last layer is unpacked."""
     layers = (ImageLayer("a", 100), ImageLayer("b", 10))
     assert manifest.disk_needed(layers, {"a": 400}) == 100 + 400 + 10 + 20
     assert manifest.worst_case_disk(layers) > manifest.disk_needed(layers, {"a": 400})

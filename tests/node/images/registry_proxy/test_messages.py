@@ -1,4 +1,4 @@
-"""What the daemon learns of a registry's refusal."""
+"""The messages between the daemon and its registry proxy."""
 
 import pytest
 
@@ -15,14 +15,13 @@ from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import CloseImage, ImageReady, ServeImage
 
 
-def test_each_line_says_what_was_written() -> None:
-    """One message, one line."""
-    order = ServeImage(id="a", registry="r", repository="web", manifest="sha256:b")
-    for told in (order, CloseImage(id="a")):
-        assert messages.decode_request(messages.encode(told)) == told
-    offer = ImageReady(id="a", source="127.0.0.1:1/tutti/a", needed=1)
-    assert messages.decode_message(messages.encode(offer)) == offer
-    assert messages.encode(offer).count(b"\n") == 1
+def test_messages_round_trip_as_one_line() -> None:
+    request = ServeImage(id="a", registry="r", repository="web", manifest="sha256:b")
+    for message in (request, CloseImage(id="a")):
+        assert messages.decode_request(messages.encode(message)) == message
+    ready = ImageReady(id="a", source="127.0.0.1:1/tutti/a", needed=1)
+    assert messages.decode_message(messages.encode(ready)) == ready
+    assert messages.encode(ready).count(b"\n") == 1
 
 
 @pytest.mark.parametrize(
@@ -37,13 +36,12 @@ def test_each_line_says_what_was_written() -> None:
         (RuntimeFailure("the disk is filling up"), False),
     ],
 )
-def test_podman_may_know_a_way_in_where_we_do_not(error: EdgeError, is_locked_out: bool) -> None:
-    """Somebody logged in on the device itself, years ago."""
+def test_access_errors_are_marked_as_locked_out(error: EdgeError, is_locked_out: bool) -> None:
+    """Podman may have a local login that works."""
     assert messages.pull_error("a", error).is_locked_out is is_locked_out
 
 
-def test_only_a_registry_asks_to_be_left_alone() -> None:
-    """What broke may be tried again by our own pace."""
+def test_only_the_registry_sets_retry_after() -> None:
     asked = messages.pull_error("a", TemporaryError("busy", retry_after=60.0))
     broken = messages.pull_error("a", Unreachable("away", retry_after=60.0))
     assert (asked.retry_after, broken.retry_after) == (60.0, 0.0)

@@ -1,4 +1,4 @@
-"""A layer comes whole, whatever its registry does."""
+"""Layer downloads from unreliable registries."""
 
 import hashlib
 import os
@@ -40,37 +40,35 @@ NAME = f"sha256:{hashlib.sha256(MANIFEST).hexdigest()}"
 
 
 class Clock:
-    """Time that passes while somebody sleeps."""
+    """A clock that advances only by sleeping."""
 
     def __init__(self) -> None:
         self.now = 0.0
-        self.told: list[str] = []
+        self.messages: list[str] = []
 
     def sleep(self, seconds: float) -> None:
         self.now += seconds
 
 
-def connect(place: PullSource) -> RegistryClient:
-    """Ask a registry of this machine."""
-    return RegistryClient(place.registry, place.access, {})
+def connect(origin: PullSource) -> RegistryClient:
+    return RegistryClient(origin.registry, origin.access, {})
 
 
 @contextmanager
 def opened(
     rule: Callable[[Asked], Said], clock: Clock, **changes: object
 ) -> Iterator[tuple[ImageSource, Odd]]:
-    """Yield the image of a registry, ready to be read."""
     with odd(rule) as server:
-        order = ServeImage(
+        request = ServeImage(
             id="a",
             registry=server.name,
             repository="web",
             manifest=NAME,
             access=RegistryAccess(is_plain=True),
         )
-        changed = msgspec.structs.replace(order, **changes)
-        now, told = (lambda: clock.now), clock.told.append
-        source = ImageSource(changed, connect, now, clock.sleep, told)
+        changed = msgspec.structs.replace(request, **changes)
+        now, on_progress = (lambda: clock.now), clock.messages.append
+        source = ImageSource(changed, connect, now, clock.sleep, on_progress)
         try:
             source.open()
             yield source, server
@@ -78,8 +76,8 @@ def opened(
             source.close()
 
 
-def answering(blob: Callable[[int], Said]) -> Callable[[Asked], Said]:
-    """Return a registry that answers for its layer by where reading begins."""
+def registry_with(blob: Callable[[int], Said]) -> Callable[[Asked], Said]:
+    """Return a registry whose layer response depends on the start offset."""
 
     def rule(asked: Asked) -> Said:
         if "/manifests/" in asked.path:
@@ -90,7 +88,7 @@ def answering(blob: Callable[[int], Said]) -> Callable[[Asked], Said]:
     return rule
 
 
-def breaking(at: int) -> Said:
+def truncated_response(at: int) -> Said:
     """Send 30,000 bytes, though all that is left was promised."""
     left = len(LAYER) - at
     headers = [("Content-Length", str(left)), ("Connection", "close")]
@@ -99,49 +97,44 @@ def breaking(at: int) -> Said:
     return Said(206 if at else 200, LAYER[at : at + 30_000], tuple(headers))
 
 
-def test_reading_goes_on_where_a_line_broke() -> None:
-    """No byte comes twice."""
-    with opened(answering(breaking), Clock()) as (source, _):
+def test_download_resumes_after_a_broken_connection() -> None:
+    with opened(registry_with(truncated_response), Clock()) as (source, _):
         assert b"".join(source.read(DIGEST, 0)) == LAYER
         assert b"".join(source.read(DIGEST, 150_000)) == LAYER[150_000:]
 
 
-def test_registry_that_goes_away_is_given_up_after_a_while() -> None:
-    """And not before: a router restarts in less."""
+def test_unavailable_registry_is_given_up_after_the_timeout() -> None:
     clock = Clock()
     with (
-        opened(answering(lambda _: Said(503)), clock) as (source, _),
+        opened(registry_with(lambda _: Said(503)), clock) as (source, _),
         pytest.raises(TemporaryError, match="503"),
     ):
         list(source.read(DIGEST, 0))
     assert 0 < clock.now <= SILENCE_MAX
-    assert "waiting for the registry" in clock.told[0]
+    assert "waiting for the registry" in clock.messages[0]
 
 
-def test_registry_that_refuses_is_not_asked_again() -> None:
-    """It has no such layer any more."""
+def test_missing_layer_is_not_retried() -> None:
     with (
-        opened(answering(lambda _: Said(404)), Clock()) as (source, server),
-        pytest.raises(EdgeError, match="no such"),
+        opened(registry_with(lambda _: Said(404)), Clock()) as (source, server),
+        pytest.raises(EdgeError, match="does not exist in the registry"),
     ):
         list(source.read(DIGEST, 0))
     assert len(server.asked) == 2
 
 
-def test_disk_is_never_filled(tmp_path: Path) -> None:
-    """Others write to it as well, while a layer comes."""
+def test_download_stops_before_the_disk_reserve(tmp_path: Path) -> None:
     short = {"store": str(tmp_path), "reserve": 2**60}
     with (
-        opened(answering(breaking), Clock(), **short) as (source, _),
+        opened(registry_with(truncated_response), Clock(), **short) as (source, _),
         pytest.raises(RuntimeFailure, match="reserved"),
     ):
         list(source.read(DIGEST, 0))
 
 
-def test_layer_that_ends_too_early_is_asked_for_again() -> None:
-    """A proxy cut it, and says that this was all."""
+def test_short_layer_is_an_unreachable_error() -> None:
     with (
-        opened(answering(lambda _: Said(body=LAYER[:10])), Clock()) as (source, _),
+        opened(registry_with(lambda _: Said(body=LAYER[:10])), Clock()) as (source, _),
         pytest.raises(Unreachable),
     ):
         list(source.read(DIGEST, 0))
@@ -158,96 +151,94 @@ LONG_MANIFEST = msgspec.json.encode(
 LONG_NAME = f"sha256:{hashlib.sha256(LONG_MANIFEST).hexdigest()}"
 
 
-def long(content: bytes, begins: list[int]) -> Callable[[Asked], Said]:
-    """Return a registry with a long layer; note where it was read from."""
+def large_registry(content: bytes, offsets: list[int]) -> Callable[[Asked], Said]:
+    """Return a registry with a large layer, which records the requested offsets."""
 
     def rule(asked: Asked) -> Said:
         if "/manifests/" in asked.path:
             return Said(body=LONG_MANIFEST)
-        said = (asked.headers.get("Range") or "bytes=0-").removeprefix("bytes=")
-        at = int(said.removesuffix("-"))
-        begins.append(at)
+        header = (asked.headers.get("Range") or "bytes=0-").removeprefix("bytes=")
+        at = int(header.removesuffix("-"))
+        offsets.append(at)
         where = ("Content-Range", f"bytes {at}-{len(content) - 1}/{len(content)}")
         return Said(206, content[at:], (where,)) if at else Said(body=content)
 
     return rule
 
 
-def came(folder: Path, begins: list[int], content: bytes = LONG, most: int = 2**60) -> bytes:
-    """Return what a device gets over a slow line until its power goes."""
-    clock, found = Clock(), b""
-    kept = {"manifest": LONG_NAME, "partial": str(folder)}
-    with opened(long(content, begins), clock, **kept) as (source, _):
+def download(folder: Path, offsets: list[int], content: bytes = LONG, most: int = 2**60) -> bytes:
+    """Download slowly, and stop after ``most`` bytes as if the power failed."""
+    clock, received = Clock(), b""
+    retained = {"manifest": LONG_NAME, "partial": str(folder)}
+    with opened(large_registry(content, offsets), clock, **retained) as (source, _):
         for part in source.read(LONG_DIGEST, 0):
-            found += part
+            received += part
             clock.now += SAVE_PARTIAL_AFTER / 10
-            if len(found) >= most:
+            if len(received) >= most:
                 break
-    return found
+    return received
 
 
-def test_slow_layer_goes_on_after_a_power_cut(tmp_path: Path) -> None:
-    """Only what came in the first seconds comes twice."""
-    begins: list[int] = []
-    came(tmp_path, begins, most=2_500_000)
-    assert came(tmp_path, begins) == LONG
-    first, again, rest = begins
+def test_slow_download_resumes_after_a_power_cut(tmp_path: Path) -> None:
+    offsets: list[int] = []
+    download(tmp_path, offsets, most=2_500_000)
+    assert download(tmp_path, offsets) == LONG
+    first, again, rest = offsets
     assert (first, again) == (0, 0)
     assert rest > 2_000_000
 
 
-def test_quick_layer_is_never_written_down(tmp_path: Path) -> None:
-    """Flash wears out, and it would come again as quickly."""
-    with opened(long(LONG, []), Clock(), manifest=LONG_NAME, partial=str(tmp_path)) as (source, _):
+def test_fast_download_is_not_saved(tmp_path: Path) -> None:
+    """That limits flash wear."""
+    with opened(large_registry(LONG, []), Clock(), manifest=LONG_NAME, partial=str(tmp_path)) as (
+        source,
+        _,
+    ):
         assert b"".join(source.read(LONG_DIGEST, 0)) == LONG
     assert list(tmp_path.iterdir()) == []
 
 
-def test_wrong_bytes_that_were_kept_are_found_and_fetched_anew(tmp_path: Path) -> None:
-    """A registry, or its mirror, was damaged when they came."""
-    came(tmp_path, [], bytes(len(LONG)), most=2_500_000)
+def test_corrupt_saved_chunks_are_downloaded_again(tmp_path: Path) -> None:
+    download(tmp_path, [], bytes(len(LONG)), most=2_500_000)
     with pytest.raises(TemporaryError, match="digest mismatch"):
-        came(tmp_path, [])
-    assert came(tmp_path, []) == LONG
+        download(tmp_path, [])
+    assert download(tmp_path, []) == LONG
 
 
-def test_nothing_is_kept_where_the_disk_has_no_room_to_spare(tmp_path: Path) -> None:
-    """What an earlier pull left goes as well."""
-    came(tmp_path, [], most=2_500_000)
+def test_saved_chunks_are_dropped_if_the_disk_is_tight(tmp_path: Path) -> None:
+    download(tmp_path, [], most=2_500_000)
     assert list(tmp_path.iterdir())
     short = {"store": str(tmp_path), "reserve": 2**60, "manifest": LONG_NAME}
-    with opened(long(LONG, []), Clock(), partial=str(tmp_path), **short):
+    with opened(large_registry(LONG, []), Clock(), partial=str(tmp_path), **short):
         assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("lacks", ["manifests", "blobs", "nothing"])
-def test_mirror_is_asked_first_and_the_registry_for_what_it_lacks(lacks: str) -> None:
-    """What comes is what was signed, from wherever it comes."""
-    whole = answering(lambda at: Said(206 if at else 200, LAYER[at:]))
+def test_mirror_is_tried_first_with_fallback_to_the_registry(lacks: str) -> None:
+    whole = registry_with(lambda at: Said(206 if at else 200, LAYER[at:]))
 
     def mirror(asked: Asked) -> Said:
         return Said(404) if f"/{lacks}/" in asked.path else whole(asked)
 
     with odd(mirror) as cache:
-        there = RegistryAccess(registry=f"{cache.name}/hub", is_plain=True)
-        access = RegistryAccess(is_plain=True, mirror=there)
+        mirror_access = RegistryAccess(registry=f"{cache.name}/hub", is_plain=True)
+        access = RegistryAccess(is_plain=True, mirror=mirror_access)
         with opened(whole, Clock(), access=access) as (source, server):
             assert b"".join(source.read(DIGEST, 0)) == LAYER
         assert cache.paths()[0] == f"/v2/hub/web/manifests/{NAME}"
         assert bool(server.paths()) is (lacks != "nothing")
 
 
-def test_mirror_that_goes_away_is_given_up_sooner() -> None:
-    """The registry has the rest."""
-    whole = answering(lambda at: Said(206 if at else 200, LAYER[at:]))
+def test_unavailable_mirror_is_given_up_sooner() -> None:
+    whole = registry_with(lambda at: Said(206 if at else 200, LAYER[at:]))
 
     def mirror(asked: Asked) -> Said:
         return whole(asked) if "/manifests/" in asked.path else Said(503)
 
     clock = Clock()
     with odd(mirror) as cache:
-        there = RegistryAccess(registry=cache.name, is_plain=True)
-        access = RegistryAccess(is_plain=True, mirror=there)
+        mirror_access = RegistryAccess(registry=cache.name, is_plain=True)
+        access = RegistryAccess(is_plain=True, mirror=mirror_access)
         with opened(whole, clock, access=access) as (source, _):
             assert b"".join(source.read(DIGEST, 0)) == LAYER
     assert clock.now <= MIRROR_SILENCE_MAX
@@ -255,13 +246,13 @@ def test_mirror_that_goes_away_is_given_up_sooner() -> None:
 
 @pytest.mark.parametrize("is_confined", [False, True])
 @pytest.mark.parametrize("status", [307, 401], ids=["redirect", "token service"])
-def test_a_confined_pull_is_not_sent_to_another_port_of_the_device(status, is_confined):
-    """Podman must not try on its own then: it would follow."""
+def test_confined_pull_is_not_redirected_to_another_local_port(status, is_confined):
+    """Podman must not retry directly, because it would follow the redirect."""
     with odd(lambda _: Said(404)) as private:
         url = f"http://{private.name}/do"
         headers = (("Location", url), ("WWW-Authenticate", f'Bearer realm="{url}"'))
         with odd(lambda _: Said(status, headers=headers)) as registry:
-            order = ServeImage(
+            request = ServeImage(
                 id="a/b",
                 registry=registry.name,
                 repository="web",
@@ -270,60 +261,53 @@ def test_a_confined_pull_is_not_sent_to_another_port_of_the_device(status, is_co
                 is_confined=is_confined,
             )
             answers: SimpleQueue = SimpleQueue()
-            with RegistryProxyServer() as relay:
-                relay.send = answers.put
-                relay.handle_line(msgspec.json.encode(order))
+            with RegistryProxyServer() as proxy:
+                proxy.send = answers.put
+                proxy.handle_line(msgspec.json.encode(request))
                 assert not answers.get(timeout=30).is_locked_out
         assert bool(private.asked) is not is_confined
 
 
-def test_broken_line_is_taken_up_at_once_and_then_less_often() -> None:
-    """Whoever is away is not asked without end."""
-    patience = DownloadBackoff(0.0)
-    pauses = [patience.next_delay(0.0) for _ in range(8)]
+def test_retry_is_immediate_and_then_backs_off() -> None:
+    backoff = DownloadBackoff(0.0)
+    pauses = [backoff.next_delay(0.0) for _ in range(8)]
     assert pauses == [0.0, 1.0, 3.0, 7.0, 15.0, PAUSE_MAX, PAUSE_MAX, PAUSE_MAX]
 
 
-def test_slow_line_is_never_given_up() -> None:
-    """A byte now and then for a month."""
-    patience, now = DownloadBackoff(0.0), 0.0
+def test_slow_connection_is_never_given_up() -> None:
+    backoff, now = DownloadBackoff(0.0), 0.0
     while now < 30 * 86400.0:
         now += SILENCE_MAX - PAUSE_MAX
-        assert patience.next_delay(now) is not None
-        patience.record_bytes(1, now)
+        assert backoff.next_delay(now) is not None
+        backoff.record_bytes(1, now)
 
 
-def test_silence_is_given_up() -> None:
-    """So that somebody is told."""
-    patience = DownloadBackoff(100.0)
-    assert patience.next_delay(100.0 + SILENCE_MAX) is not None
-    assert patience.next_delay(101.0 + SILENCE_MAX) is None
+def test_silent_connection_is_given_up() -> None:
+    backoff = DownloadBackoff(100.0)
+    assert backoff.next_delay(100.0 + SILENCE_MAX) is not None
+    assert backoff.next_delay(101.0 + SILENCE_MAX) is None
 
 
-def test_line_that_breaks_at_every_word_is_not_asked_without_pause() -> None:
-    """Only what brings something is worth a new question at once."""
-    patience = DownloadBackoff(0.0)
-    patience.next_delay(0.0)
-    patience.record_bytes(1, 0.0)
-    assert patience.next_delay(0.0)
-    patience.record_bytes(BACKOFF_RESET_BYTES, 0.0)
-    assert patience.next_delay(0.0) == 0.0
+def test_backoff_resets_only_after_enough_data() -> None:
+    backoff = DownloadBackoff(0.0)
+    backoff.next_delay(0.0)
+    backoff.record_bytes(1, 0.0)
+    assert backoff.next_delay(0.0)
+    backoff.record_bytes(BACKOFF_RESET_BYTES, 0.0)
+    assert backoff.next_delay(0.0) == 0.0
 
 
-def test_registry_that_asks_for_hours_is_given_up_for_now() -> None:
-    """Podman need not wait for it."""
+def test_long_retry_after_gives_up() -> None:
     assert DownloadBackoff(0.0).next_delay(0.0, 21600.0) is None
     assert DownloadBackoff(0.0).next_delay(0.0, 20.0) == 20.0
 
 
-def test_quick_pull_says_nothing() -> None:
-    """It is over before anybody looks."""
+def test_fast_pull_reports_no_progress() -> None:
     progress = ProgressReporter(50 * MIB, 0.0)
     assert progress.add(49 * MIB, PROGRESS_INTERVAL - 1) == ""
 
 
-def test_pull_that_goes_on_says_so() -> None:
-    """The last word was that nothing came."""
+def test_progress_is_reported_at_once_after_a_wait() -> None:
     progress = ProgressReporter(50 * MIB, 0.0)
     assert progress.add(10 * MIB, 60.0)
     progress.report_next()
@@ -331,11 +315,11 @@ def test_pull_that_goes_on_says_so() -> None:
     assert progress.add(1, 60.0) == ""
 
 
-def test_slow_pull_says_ten_words_at_most() -> None:
-    """A metered line pays for each."""
+def test_slow_pull_reports_at_most_ten_times() -> None:
+    """Each report costs data on a metered uplink."""
     progress = ProgressReporter(50 * MIB, 0.0)
-    said = [progress.add(MIB // 2, 60.0 * minute) for minute in range(100)]
-    words = [each for each in said if each]
-    assert len(words) <= 10
-    assert words[0] == "5 of 50 MiB"
-    assert words[-1] == "50 of 50 MiB"
+    header = [progress.add(MIB // 2, 60.0 * minute) for minute in range(100)]
+    messages = [each for each in header if each]
+    assert len(messages) <= 10
+    assert messages[0] == "5 of 50 MiB"
+    assert messages[-1] == "50 of 50 MiB"
