@@ -1,4 +1,4 @@
-"""Messages that wait for a function."""
+"""A function's message queue."""
 
 import pytest
 
@@ -7,8 +7,7 @@ from node.runs import inbox
 from node.runs.inbox import FunctionInbox, QueuedMessage
 
 
-def test_messages_wait_in_order_also_over_a_restart(tmp_path):
-    """And none has the number of another one."""
+def test_messages_keep_their_order_and_numbers_across_restarts(tmp_path):
     first = FunctionInbox(tmp_path)
     assert [first.put("a/b", b"one\ntwo"), first.put("", b"")] == [1, 2]
     again = FunctionInbox(tmp_path)
@@ -21,8 +20,7 @@ def test_messages_wait_in_order_also_over_a_restart(tmp_path):
     assert FunctionInbox(tmp_path).put("", b"three") == 3
 
 
-def test_what_failed_is_kept_aside(tmp_path, monkeypatch):
-    """The newest of them."""
+def test_newest_failed_messages_are_kept(tmp_path, monkeypatch):
     monkeypatch.setattr(inbox, "FAILED_MAX", 2)
     box = FunctionInbox(tmp_path)
     for number in range(1, 5):
@@ -33,8 +31,7 @@ def test_what_failed_is_kept_aside(tmp_path, monkeypatch):
     assert box.read(4) is not None
 
 
-def test_a_full_inbox_takes_no_more(tmp_path, monkeypatch):
-    """Whoever sends keeps them."""
+def test_full_inbox_rejects_messages(tmp_path, monkeypatch):
     monkeypatch.setattr(inbox, "WAITING_MAX", 2)
     box = FunctionInbox(tmp_path)
     box.put("", b"1")

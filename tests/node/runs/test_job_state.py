@@ -1,11 +1,10 @@
-"""What people are told of a job."""
+"""The reported state of a job."""
 
 import pytest
 from msgspec.structs import replace
 
 from edge.model import Run
-from node.runs import job_state as stands
-from node.runs.job_state import JobState, derive_state
+from node.runs.job_state import CLOCK_POLL_INTERVAL, JobState, derive_state
 from node.runs.record import JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobObservation
 from tests.support.replicas import a_container, a_replica
@@ -16,13 +15,11 @@ ONCE = JobConfig(name="a/b", node="n1", version=1, run=Run(retries=2))
 DAILY = replace(ONCE, run=Run(at="0 2 * * *", zone="Europe/Berlin"))
 
 
-def of(job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW) -> JobState:
-    """Return how a job with this one run stands."""
+def state_of(job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW) -> JobState:
     return derive_state(JobRecord(runs=(run,) if run else ()), job, now)
 
 
-def past(**changes) -> JobRun:
-    """Return a run of the first version."""
+def past_run(**changes) -> JobRun:
     return JobRun(**({"name": "a/b@r1", "version": 1, "attempts": 1} | changes))
 
 
@@ -30,84 +27,77 @@ def past(**changes) -> JobRun:
     ("job", "run", "state", "is_healthy", "reason"),
     [
         (DAILY, None, "ready", True, "next 02:00"),
-        (DAILY, past(state="done", took=240.0), "ready", True,
+        (DAILY, past_run(state="done", took=240.0), "ready", True,
          "next 02:00 · last done in 4 m"),
-        (DAILY, past(state="failed", reason="no disk"), "failed", False,
+        (DAILY, past_run(state="failed", reason="no disk"), "failed", False,
          "next 02:00 · no disk"),
-        (DAILY, past(state="failed", version=0), "ready", True, "next 02:00 · failed"),
-        (ONCE, past(state="done", took=5.0), "done", True, "done in 5 s"),
-        (ONCE, past(state="interrupted"), "failed", False, "interrupted"),
-        (ONCE, past(state="running"), "running", False, ""),
-        (ONCE, past(state="running", attempts=2), "running", False, "attempt 2 of 3"),
-        (ONCE, past(since=995.0, reason="no disk"), "backing-off", False,
+        (DAILY, past_run(state="failed", version=0), "ready", True, "next 02:00 · failed"),
+        (ONCE, past_run(state="done", took=5.0), "done", True, "done in 5 s"),
+        (ONCE, past_run(state="interrupted"), "failed", False, "interrupted"),
+        (ONCE, past_run(state="running"), "running", False, ""),
+        (ONCE, past_run(state="running", attempts=2), "running", False, "attempt 2 of 3"),
+        (ONCE, past_run(since=995.0, reason="no disk"), "backing-off", False,
          "attempt 1 of 3: no disk; retrying after 10 s"),
     ],
 )  # fmt: skip
-def test_a_job_is_told_in_a_word_and_a_sentence(job, run, state, is_healthy, reason):
-    """Its next time, and how it went."""
-    found = of(job, run)
-    assert (found.state, found.is_healthy, found.reason) == (state, is_healthy, reason)
+def test_reports_state_health_and_reason(job, run, state, is_healthy, reason):
+    result = state_of(job, run)
+    assert (result.state, result.is_healthy, result.reason) == (state, is_healthy, reason)
 
 
-def test_a_deploy_waits_for_steps_of_each_version():
-    """Not for those of a schedule."""
+def test_deploy_waits_only_for_steps_of_run_once_workflows():
     step = replace(ONCE, step="waiting")
-    assert (of(step).state, of(step).is_healthy) == ("waiting", False)
+    assert (state_of(step).state, state_of(step).is_healthy) == ("waiting", False)
     nightly = replace(step, first=DAILY.run)
-    assert (of(nightly).state, of(nightly).is_healthy) == ("ready", True)
-    assert of(replace(ONCE, step="passed over")).is_healthy
+    assert (state_of(nightly).state, state_of(nightly).is_healthy) == ("ready", True)
+    assert state_of(replace(ONCE, step="passed over")).is_healthy
 
 
-def test_nothing_is_called_done_that_nobody_ran():
-    """A disk that refuses, or voters that were not heard yet."""
-    assert (of(ONCE).state, of(ONCE).is_healthy) == ("waiting", False)
+def test_job_is_not_done_without_a_run_or_the_voters_note():
+    assert (state_of(ONCE).state, state_of(ONCE).is_healthy) == ("waiting", False)
     strict = replace(ONCE, is_strict=True)
-    assert of(strict, past(state="done")).state == "waiting"
+    assert state_of(strict, past_run(state="done")).state == "waiting"
     assert derive_state(JobRecord(ended=1), ONCE, NOW).state == "done"
 
 
-def test_a_job_without_a_clock_waits_for_one():
-    """It is asked for again soon."""
-    found = of(DAILY, now=replace(NOW, has_clock=False))
-    assert (found.state, found.reason) == ("waiting", "waiting for clock sync")
-    assert found.wake_at == NOW.since_boot + stands.CLOCK_POLL_INTERVAL
+def test_scheduled_job_waits_for_clock_sync():
+    result = state_of(DAILY, now=replace(NOW, has_clock=False))
+    assert (result.state, result.reason) == ("waiting", "waiting for clock sync")
+    assert result.wake_at == NOW.since_boot + CLOCK_POLL_INTERVAL
 
 
-def test_a_job_is_looked_at_when_something_is_due():
-    """The next time, the end of a pause, the time-out, or how a process ended."""
-    assert of(DAILY).wake_at == 1000.0 + 17 * 3600
-    assert of(ONCE, past(since=995.0, reason="x")).wake_at == 1005.0
-    assert of(ONCE, past(state="running", since=900.0)).wake_at == 1000.25
+def test_wakes_for_the_schedule_backoff_or_exit():
+    assert state_of(DAILY).wake_at == 1000.0 + 17 * 3600
+    assert state_of(ONCE, past_run(since=995.0, reason="x")).wake_at == 1005.0
+    assert state_of(ONCE, past_run(state="running", since=900.0)).wake_at == 1000.25
 
 
-def test_what_takes_too_long_is_to_be_stopped():
-    """With its reason."""
-    late = past(state="running", reason="not done within 60 s")
-    assert of(ONCE, late).stop_reason == "not done within 60 s"
+def test_timed_out_run_has_a_stop_reason():
+    late = past_run(state="running", reason="not done within 60 s")
+    assert state_of(ONCE, late).stop_reason == "not done within 60 s"
 
 
-def test_nobody_is_woken_for_what_others_have_to_do():
-    """A program that is being stopped, and voters that do not answer."""
-    late = past(state="running", since=0.0, reason="not done within 60 s")
+def test_no_wake_up_while_stopping_or_awaiting_voters():
+    late = past_run(state="running", since=0.0, reason="not done within 60 s")
     seen = replace(NOW, container=a_container(a_replica()))
     assert derive_state(JobRecord(runs=(late,)), ONCE, seen).wake_at is None
-    unheard = replace(ONCE, is_strict=True)
-    assert of(unheard, past(state="running")).wake_at is None
+    awaiting_voters = replace(ONCE, is_strict=True)
+    assert state_of(awaiting_voters, past_run(state="running")).wake_at is None
 
 
-def test_a_zone_that_the_device_lacks_is_a_failure():
-    """The operator's machine may still know it; here the job would never be due."""
-    found = of(replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New")))
-    assert (found.state, found.is_healthy) == ("failed", False)
-    assert "US/Pacific-New is not installed" in found.reason
+def test_missing_time_zone_is_a_failure():
+    """The operator's machine may have the zone although the device lacks it."""
+    result = state_of(replace(DAILY, run=Run(at="0 2 * * *", zone="US/Pacific-New")))
+    assert (result.state, result.is_healthy) == ("failed", False)
+    assert "US/Pacific-New is not installed" in result.reason
 
 
-def test_programs_are_told_the_next_run_and_the_last_that_is_over():
-    """The same from moment to moment, or each look would be a report."""
-    runs = (past(state="failed", ended_at=WALL - 5), past(name="a/b@r2"))
+def test_status_has_the_next_and_last_run_and_is_stable():
+    """Otherwise every pass would cause a report."""
+    runs = (past_run(state="failed", ended_at=WALL - 5), past_run(name="a/b@r2"))
     record = JobRecord(runs=runs, done_at=WALL - 99)
-    found = derive_state(record, DAILY, NOW).status
-    assert (found.next_at, found.done_at) == (WALL + 17 * 3600, WALL - 99)
-    assert (found.run, found.outcome) == ("a/b@r1", "failed")
-    assert derive_state(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == found
+    result = derive_state(record, DAILY, NOW).status
+    assert (result.next_at, result.done_at) == (WALL + 17 * 3600, WALL - 99)
+    assert (result.run, result.outcome) == ("a/b@r1", "failed")
+    assert derive_state(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == result
     assert not derive_state(record, DAILY, replace(NOW, has_clock=False)).status.next_at

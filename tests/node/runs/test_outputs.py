@@ -1,4 +1,4 @@
-"""Counting what jobs hand on, while they write."""
+"""The size limit on job outputs."""
 
 import asyncio
 
@@ -6,8 +6,7 @@ from node.containers.config.run_mounts import MAX_OUTPUT_BYTES
 from node.runs.outputs import JobOutputs
 
 
-def test_too_much_is_said_once_and_forgotten_with_its_attempt(tmp_path):
-    """The next attempt writes to the same folder."""
+def test_oversized_output_is_reported_once_per_attempt(tmp_path):
     outputs = JobOutputs()
     outputs.watch([str(tmp_path)])
     with (tmp_path / "dump").open("wb") as file:
@@ -16,10 +15,10 @@ def test_too_much_is_said_once_and_forgotten_with_its_attempt(tmp_path):
         file.truncate(MAX_OUTPUT_BYTES + 1)
 
     async def noticed() -> None:
-        said = asyncio.Event()
+        notified = asyncio.Event()
         async with asyncio.timeout(10), asyncio.TaskGroup() as group:
-            counting = group.create_task(outputs.run(said.set))
-            await said.wait()
+            counting = group.create_task(outputs.run(notified.set))
+            await notified.wait()
             counting.cancel()
 
     asyncio.run(noticed())

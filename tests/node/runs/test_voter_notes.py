@@ -1,4 +1,4 @@
-"""What voters write down of a job."""
+"""The voters' note about a strict job."""
 
 import pytest
 
@@ -8,8 +8,7 @@ from node.runs.voter_notes import VoterNote
 RUN = "night/backup@2026-12-18T02:00Z"
 
 
-def test_a_note_is_read_as_it_was_written():
-    """Begun, or over for good."""
+def test_note_round_trips():
     assert voter_notes.parse_note(voter_notes.started_note(RUN, 2)) == VoterNote(
         RUN, 2, is_over=False
     )
@@ -19,6 +18,5 @@ def test_a_note_is_read_as_it_was_written():
 
 
 @pytest.mark.parametrize("text", ["", "!", "#1", "a", "a#", "a#b", "a#²"])
-def test_other_words_are_no_note(text):
-    """Voters of another release, or none at all."""
+def test_invalid_text_is_no_note(text):
     assert voter_notes.parse_note(text) is None
