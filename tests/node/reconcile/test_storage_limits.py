@@ -55,7 +55,7 @@ class Device:
         """Let the container write up to 1 MiB."""
         self.limits = StorageLimiter(
             runtime=self.runtime,
-            free=lambda: self.room,
+            free=lambda: self.space,
             clock=lambda: self.now,
             on_excess=self.wake,
         )
@@ -66,7 +66,7 @@ class Device:
 
     def write(self, size: int) -> None:
         self.runtime.size += size
-        self.room -= size
+        self.space -= size
 
     def check(self) -> None:
         asyncio.run(self.limits.check())
