@@ -62,7 +62,7 @@ def sent(agent: Agent, *sealed: bytes) -> dict[str, int]:
 def token(agent: Agent) -> bytes:
     """Return the secret as the device would hand it to its container."""
     web = next(each for each in agent.replicas() if each.slot == "web/web.1")
-    return agent.open_secrets(web)["token"]
+    return agent.device.open_secrets(web.deployment, web.workload.secrets)["token"]
 
 
 def test_a_replay_of_what_is_known_changes_nothing(agent, fleet):

@@ -234,7 +234,9 @@ class DeviceWatch:
             return
         if (replica.slot, replica.secrets) in self.opened:
             return
-        for short, value in agent.open_secrets(replica).items():
+        for short, value in agent.device.open_secrets(
+            replica.deployment, replica.workload.secrets
+        ).items():
             name = f"{replica.deployment}/{short}"
             version = agent.device.secret_versions()[name]
             assert value == self.fleet.values[name, version, VICTIM_ID]

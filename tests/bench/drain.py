@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from edge import envelope, names, topics
 from edge.mqtt.client import MqttClient
 from edge.telemetry import aggregation
+from node.desired.report import build_report
 from node.telemetry import backlog, backlog_file, loop
 from node.telemetry.backlog import BacklogEntry
 from node.telemetry.loop import MetricsReporter
@@ -138,8 +139,8 @@ async def _report(link: HubConnection) -> None:
         await link.report_due.wait()
         link.report_due.clear()
         seq += 1
-        report = link.agent.build_report(
-            counter=(1, seq), instance="bench", address=HOST, replicas=()
+        report = build_report(
+            link.agent, counter=(1, seq), instance="bench", address=HOST, replicas=()
         )
         await link.send_report(report)
 

@@ -33,7 +33,7 @@ class FakeRuntime:
         self.asked.append(("perform", action))
         return self.warnings
 
-    async def owner(self, container):
+    async def process_owner(self, container):
         self.asked.append(("owner", container))
         return self.user
 
@@ -55,7 +55,7 @@ class FakeRuntime:
         self.asked.append(("log", container, lines))
         return self.wrote
 
-    async def written(self, container):
+    async def writable_layer_bytes(self, container):
         self.asked.append(("written", container))
         return self.size
 
@@ -63,13 +63,13 @@ class FakeRuntime:
         self.asked.append(("has_image", image_id))
         return image_id in self.images
 
-    async def discard(self, image_id, repositories):
+    async def remove_image(self, image_id, repositories):
         self.asked.append(("discard", image_id, tuple(repositories)))
         if image_id in self.sighting.used:
             raise RuntimeFailure("cannot remove it: a container uses it")
         return image_id not in self.shared
 
-    async def store(self):
+    async def image_folder(self):
         self.asked.append(("store",))
         return Path("/")
 

@@ -14,6 +14,7 @@ from edge.sim import fleet
 from edge.sim.broker import MessageHandler, MqttSession
 from edge.sim.device.context import DaemonContext
 from node.desired.agent import Agent
+from node.desired.report import build_report
 
 
 @dataclass(slots=True, kw_only=True)
@@ -46,7 +47,8 @@ class SimUplink:
         if not self._count_boot():
             return False
         self._seq += 1
-        report = self.agent.build_report(
+        report = build_report(
+            self.agent,
             counter=(self._boot, self._seq),
             instance=self.context.instance.replace(" ", "-"),
             address=self.context.address(),
