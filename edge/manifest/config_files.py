@@ -38,14 +38,16 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
 def read_reload_signal(table: TomlTable) -> str:
     """Return the signal that makes the workload reload its files, or ""."""
     if "reload" in table and "files" not in table:
-        problem = "cannot use `reload` without `files`"
+        problem = "cannot reload anything: `reload` is for `files`, and there are none"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")
 
 
 def _check_target(target: str, taken: Mapping[str, str], folders: set[str], place: Place) -> None:
     if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
-        problem = f"cannot put a file at {target}: it is a system path"
+        problem = (
+            f"cannot put a file at the system path {target}: the container needs what is there"
+        )
         raise place.error(problem)
     if target in taken:
         raise place.error(f"cannot put a file at {target}: {taken[target]} is there")
@@ -99,6 +101,6 @@ def _read_text(file: FileDraft, read: FileReader) -> str:
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        problem = f"cannot sign {file.source}: it is not UTF-8 text"
-        raise file.place.error(f"{problem}; put it into an image")
+        problem = f"cannot sign {file.source}: it is no text in UTF-8"
+        raise file.place.error(f"{problem}; convert it, or put it into an image")
     return text

@@ -101,7 +101,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
         for index, item in enumerate(expect_list(value, place)):
             converted_item = convert_at(item, convert, place.at(index))
             if converted_item in items:
-                raise place.at(index).error(f"cannot list {quote_value(item)} twice")
+                raise place.at(index).error(f"cannot have {quote_value(item)} twice")
             items.append(converted_item)
         return tuple(items)
 

@@ -64,7 +64,7 @@ def parse_sysctl_name(value: object) -> str:
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if not re.fullmatch(_SYSCTL, text):
         advice = "containers can set only net.…, fs.mqueue.…, kernel.shm…, msg…, sem"
-        raise invalid_value(text, f"{advice}; set other sysctls on the device")
+        raise invalid_value(text, f"{advice}; others are set on the device")
     return text
 
 

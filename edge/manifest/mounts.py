@@ -33,7 +33,7 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
         if target in targets[:index]:
             raise place.error(f"cannot mount two volumes at {target}")
         if _is_kernel_path(target):
-            raise place.error(f"cannot mount over {target}: reserved by the kernel")
+            raise place.error(f"cannot mount over {target}: it holds the kernel's own files")
     return mounts
 
 
@@ -46,10 +46,10 @@ def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
         if mount.target == SHM_PATH:
             raise place.error(f"cannot mount over {SHM_PATH}: write `shm_size`")
         if _is_kernel_path(mount.target):
-            problem = f"cannot mount over {mount.target}: reserved by the kernel"
+            problem = f"cannot mount over {mount.target}: it holds the kernel's own files"
             raise place.error(problem)
         if mount.target in taken:
-            raise place.error(f"cannot have two mounts at {mount.target}")
+            raise place.error(f"cannot mount two things at {mount.target}")
         taken.append(mount.target)
     return mounts
 

@@ -46,7 +46,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     name = root.read("name", converters.parse_name, "")
     tables = list(root.read_entries("workload", WORKLOADS_MAX))
     if not tables:
-        raise place.error("cannot deploy without a workload: write [workload.NAME]")
+        raise place.error("cannot deploy with no workload at all: write [workload.NAME]")
     tables.sort(key=lambda table: table[0])
     drafts = [
         workloads.read_workload(
@@ -94,7 +94,7 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
             raise at.at("every").error(problem)
         if template.require.get(NODE_LABEL, node) != node:
             required = f"{NODE_LABEL}={template.require[NODE_LABEL]}"
-            problem = f"cannot pin it to {node}: it requires {required}"
+            problem = f"cannot pin it to {node}: it asks for {required}"
             raise at.at("require").error(problem)
         require = {**template.require, NODE_LABEL: node}
         template = msgspec.structs.replace(template, require=require)
@@ -127,7 +127,7 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
             known |= {draft.name, *draft.template.aliases}
     problem = f"cannot subscribe to {host}"
     if host in known:
-        advice = 'with network = "none"; remove `network`'
+        advice = 'with network = "none"; leave `network` out'
         return f"{problem} {advice}" if function.network == "none" else ""
     if any(draft.name == host for draft in drafts):
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
@@ -165,10 +165,10 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
             has, wants = (scalars.quote_value(first_value), scalars.quote_value(other_value))
             return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
-        return "sites", f"cannot run without a site in common with {first.name}"
+        return "sites", f"cannot run at other sites than {first.name}"
     for key, value in other.require.items():
         if first.require.get(key, value) != value:
-            labels = f"{key}={value}, where {first.name} requires {first.require[key]}"
+            labels = f"{key}={value}, where {first.name} asks for {first.require[key]}"
             return "require", f"cannot require {labels}"
     for port in other.ports:
         if any(ports.conflicts(port, each) for each in first.ports):
@@ -200,7 +200,7 @@ def load_toml(place: Place) -> dict[str, object]:
     try:
         size = len(place.source.text.encode())
         if size > MAX_MANIFEST_BYTES:
-            raise place.error(f"cannot read {size} bytes: the limit is {MAX_MANIFEST_BYTES}")
+            raise place.error(f"cannot read {size} bytes: at most {MAX_MANIFEST_BYTES}")
         return dict(tomli.loads(place.source.text))
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error

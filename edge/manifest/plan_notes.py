@@ -37,7 +37,7 @@ def _host_access(workload: Workload) -> list[str]:
     warnings = [f"uses the device's {device}" for device in workload.devices]
     warnings += [_host_path(volume) for volume in workload.volumes if _is_host_path(volume)]
     if workload.network == "host":
-        warnings.append("uses the host network, with all its interfaces and ports")
+        warnings.append("uses the device's network directly, with all its interfaces and ports")
     return warnings
 
 
@@ -47,7 +47,7 @@ def _process(workload: Workload) -> list[str]:
         pids = workload.resources.pids
         warnings.append(f"may start {pids} processes and threads (default: {DEFAULT_PIDS})")
     warnings += [
-        f"may raise its own CPU priority (ulimits.{name})"
+        f"may raise its own priority on the CPU (ulimits.{name})"
         for name in sorted(PRIORITY_ULIMITS & workload.ulimits.keys())
     ]
     if not workload.init:
@@ -55,8 +55,8 @@ def _process(workload: Workload) -> list[str]:
     if workload.user.partition(":")[0] in ROOT_USERS:
         warnings.append("runs as root in the container, overriding the image's user")
     if workload.secrets and workload.takers > DEFAULT_STANDBYS:
-        takers = workload.takers
-        warnings.append(f"up to {takers} standbys hold its secrets (default: {DEFAULT_STANDBYS})")
+        standbys = f"{workload.takers} stand-ins (standby devices)"
+        warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBYS})")
     return warnings
 
 
@@ -74,15 +74,15 @@ def notes(workload: Workload) -> tuple[str, ...]:
     texts = []
     volumes = sorted({volume.source for volume in workload.volumes})
     if workload.failover != "none" and volumes:
-        texts.append(f"data in {', '.join(volumes)} does not move on failover")
+        texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
     if not workload.every and not workload.replicas:
         texts.append("has replicas = 0 and runs nowhere")
     if workload.scale:
         load = f"CPU use is above {workload.scale.cpu} % of `cpus`"
         texts.append(f"scales up to {workload.scale.max} replicas while {load}")
     if _probes_device(workload):
-        advice = 'to probe the container, omit "localhost": "http://:80/", ":80"'
-        texts.append(f"its health check probes the device itself; {advice}")
+        advice = 'omit "localhost": "http://:80/", ":80"'
+        texts.append(f"its health check asks the device, not the container; {advice}")
     return tuple(texts)
 
 

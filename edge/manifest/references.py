@@ -45,7 +45,9 @@ def reference(value: object) -> Reference:
     first = text.partition("/")[0]
     match = _REFERENCE.fullmatch(text)
     if "/" not in text or not (match is None or _is_registry(first)):
-        raise invalid_value(text, f"the registry is missing; {_docker_hub_hint(text)}")
+        raise invalid_value(
+            text, f"it does not say which registry to use; {_docker_hub_hint(text)}"
+        )
     if match is None:
         raise invalid_value(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""

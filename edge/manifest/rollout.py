@@ -98,7 +98,7 @@ def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
         return table.read("keep_for", scalars.duration_parser(*KEEP_FOR_RANGE), DEFAULT_KEEP_FOR)
     if "keep_for" in table:
-        problem = "cannot keep old replicas: only a blue-green rollout does that"
+        problem = "cannot keep an old set of replicas: only a blue-green rollout has one"
         raise table.error("keep_for", f"{problem}; remove it")
     return DEFAULT_ROLLOUT.keep_for
 
@@ -108,7 +108,7 @@ def _limit(table: TomlTable, strategy: Strategy) -> Limit:
         return table.read("max_unavailable", parse_limit, DEFAULT_ROLLOUT.max_unavailable)
     subject = "an all-at-once rollout"
     if strategy.has_two_sets:
-        subject = "a blue-green rollout, whose old replicas serve until promotion"
+        subject = "a blue-green rollout, where the old set serves until the promote"
     for key in ("max_unavailable", "group_by"):
         if key in table:
             problem = f"cannot limit {subject}: remove it, or write"
@@ -132,12 +132,12 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
     if len(waves) > WAVES_MAX:
         raise table.error("waves", f"cannot have {len(waves)} waves: at most 32")
     if not waves or not waves[-1].is_whole:
-        problem = "cannot skip devices: the last wave must cover the whole fleet"
-        raise table.error("waves", f'{problem}, end with "100%"')
+        advice = 'end with "100%", so that the last wave is the whole fleet'
+        raise table.error("waves", f"cannot skip devices: {advice}")
     if len(waves) > 1 and not strategy.is_limited:
         raise table.error("waves", _waves_unsupported(strategy))
     if len(waves) == 1 < len(strategy.waves):
-        problem = "cannot run a canary rollout with only one wave"
+        problem = "cannot try it on a canary: there is no wave before the whole fleet"
         raise table.error("waves", f'{problem}; write waves = ["1", "100%"]')
     _check_waves_grow(table, waves)
     return tuple(
@@ -147,8 +147,9 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
 
 def _waves_unsupported(strategy: Strategy) -> str:
     if strategy.has_two_sets:
-        problem = "cannot use waves with blue-green: promotion switches all replicas"
-        return f'{problem} at once; remove them, or write strategy = "canary"'
+        problem = "cannot use waves with blue-green: it starts a complete new set of replicas"
+        why = "one promote switches to all of it"
+        return f'{problem}, and {why}; remove them, or write strategy = "canary"'
     problem = "cannot use waves with all-at-once: remove them"
     return f'{problem}, or write strategy = "rolling"'
 
@@ -172,7 +173,7 @@ def _share(text: str) -> int:
     assert match is not None  # noqa: S101 - checked by the callers
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise invalid_value(text, "a share must be from 0.01% to 100%")
+        raise invalid_value(text, "a share is from 0.01% to 100%")
     return share
 
 
@@ -235,7 +236,7 @@ def _check_consistency(table: TomlTable, template: Rollout) -> None:
         advice = "write a longer progress_deadline or a shorter healthy_for"
         raise table.error(key, f"{problem} {template.progress_deadline:g} s: {advice}")
     if template.order == "stop-first" and template.max_unavailable == Limit():
-        problem = "cannot stop the old replica first with max_unavailable = 0"
+        problem = "cannot stop the old copy first with max_unavailable = 0"
         advice = 'write order = "start-first", or a max_unavailable of 1'
         raise table.error("max_unavailable", f"{problem}: {advice}")
 
@@ -244,13 +245,13 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
     """Raise if old and new replicas must run side by side but would conflict."""
     for workload in workloads:
         if workload.reload and strategies.get_strategy(template.strategy).has_two_sets:
-            problem = f"cannot reload files of {workload.name} with blue-green: the old"
+            problem = f"cannot reload files of {workload.name} in two sets (blue-green): the old"
             advice = 'replicas would get them too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
         if workload.disk and workload.volumes and template.order == "start-first":
             problem = f"cannot start a new guest of {workload.name} beside the old one"
-            why = f"both would use disk {workload.volumes[0].source}"
-            raise table.error("order", f'{problem}: {why}; write order = "auto"')
+            why = f"that has disk {workload.volumes[0].source} attached"
+            raise table.error("order", f'{problem} {why}; write order = "auto"')
         why = order.clash(workload, template)
         if why and strategies.get_strategy(template.strategy).has_two_sets:
             raise table.error(*_blue_green_error(workload, template, why))
@@ -258,18 +259,18 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             problem = f"cannot start a new replica of {workload.name} beside the old one"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         if why and template.max_unavailable == Limit():
-            problem = f"cannot replace {workload.name} with max_unavailable = 0"
+            problem = f"cannot replace {workload.name} when none may be unavailable"
             advice = "so the old replica stops first; write max_unavailable = 1"
             raise table.error("max_unavailable", f"{problem}: {why}, {advice}")
 
 
 def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:
     """Return the key and message for a workload that cannot run blue-green."""
-    problem = f"cannot use blue-green for {workload.name}: {why}"
+    problem = f"cannot run two sets of {workload.name}: {why}"
     if template.order == "stop-first":
-        advice = 'remove it, or write strategy = "rolling"'
+        advice = 'blue-green needs both at once: remove "stop-first", or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"
-    advice = 'write strategy = "canary" or "rolling"'
+    advice = 'write strategy = "canary" or "rolling" instead of "blue-green"'
     if workload.failover != "strict" and not (workload.disk and workload.volumes):
         advice += ', or order = "start-first" if two replicas can share that'
     return "strategy", f"{problem}; {advice}"

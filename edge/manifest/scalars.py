@@ -54,7 +54,7 @@ def invalid_value(value: object, advice: str) -> ValueError:
 def parse_text(value: object, max_length: int = TEXT_MAX) -> str:
     """Return a string that is short enough and has no NUL, which would truncate it."""
     if not isinstance(value, str):
-        raise invalid_value(value, "write a string in quotes")
+        raise invalid_value(value, "write text in quotes")
     if len(value) > max_length:
         raise invalid_value(value, f"the limit is {max_length} characters")
     if "\0" in value:

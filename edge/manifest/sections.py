@@ -273,7 +273,7 @@ def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     if len(names) > ALIASES_MAX:
         raise table.error("aliases", f"cannot have more than {ALIASES_MAX} aliases")
     if name in names:
-        raise table.error("aliases", f"cannot use the workload's name {name} as an alias")
+        raise table.error("aliases", f"cannot use {name} as an alias: it is the workload's name")
     return names
 
 
@@ -344,7 +344,7 @@ def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ..
     refs = table.read_list(key, converters.parse_workload_ref)
     for index, ref in enumerate(refs):
         if deployment_of(ref) == deployment:
-            problem = f"cannot list {ref} here: workloads of the same deployment"
+            problem = f"cannot list {ref} here: all workloads of this deployment"
             advice = "can always call each other; remove it"
             raise table.place.at(key, index).error(f"{problem} {advice}")
     return refs

@@ -240,7 +240,7 @@ def _failover(table: TomlTable) -> Failover:
 
 def _rejoin(table: TomlTable) -> Rejoin:
     if "rejoin" in table and _failover(table) == "none":
-        problem = "cannot use `rejoin` for a workload that never fails over"
+        problem = "cannot use `rejoin` for a workload that never moves to another device"
         advice = 'remove it, or write failover = "available" or "strict"'
         raise table.error("rejoin", f"{problem}: {advice}")
     return table.read("rejoin", scalars.choice_parser(REJOIN_CHOICES), DEFAULT_WORKLOAD.rejoin)
@@ -261,7 +261,7 @@ def _require(table: TomlTable) -> dict[str, str]:
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = f"cannot require {key}={labels[key]} with every = {quote_value(every)}"
+        problem = f"cannot ask for {key}={labels[key]} where every = {quote_value(every)}"
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
@@ -315,7 +315,7 @@ def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
 
 def _sysctls(table: TomlTable) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
-        problem = "cannot set sysctls for a container on the host network"
+        problem = "cannot set sysctls: they would change the kernel's network for the whole device"
         raise table.error("sysctls", f'{problem}: remove network = "host"')
     return {
         convert_at(name, kernel.parse_sysctl_name, place): convert_at(
@@ -336,7 +336,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     if network != "bridge" and not all(ports.is_function_port(each, http) for each in published):
         why = "all ports are already open" if network == "host" else "there is none"
         advice = f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
-        raise table.error("ports", f"{advice}; remove `ports`")
+        raise table.error("ports", f"{advice}; leave `ports` out")
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
@@ -360,8 +360,8 @@ def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
     for key, labels in (("every", [workload.every]), ("require", workload.require)):
         for label in labels:
             if label.startswith(FACT_PREFIX):
-                problem = "cannot select devices for a secret by a fact. label: devices"
-                advice = "report those themselves; use a label that you set"
+                problem = "cannot select a device for a secret by a fact. label: the device"
+                advice = "reports those itself; use a label you gave it"
                 raise table.error(key, f"{problem} {advice}")
 
 
@@ -370,9 +370,9 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     for name, target in workload.secrets.items():
         variable = target.removeprefix(mounts.VARIABLE_PREFIX)
         if variable != target and variable in RESERVED_ENV | workload.env.keys():
-            problem = f"cannot keep a secret in {variable}: that variable is already set"
+            problem = f"cannot keep a secret in {variable}: it has another value already"
             place = table.place.at("secrets", name)
-            raise place.error(f"{problem}; remove it from `env`, or rename it")
+            raise place.error(f"{problem}; take it out of `env`, or rename it")
 
 
 def _round_trip(table: TomlTable, template: Workload) -> Workload:

@@ -88,7 +88,7 @@ def _numbers(word: str, name: str, low: int, high: int) -> Iterator[int]:
             raise ValueError(f"cannot read the {name} {part!r}: {advice}")
         first, last = _range(match, low, high)
         if not low <= first <= last <= high:
-            problem = f"must be from {low} to {high}, in ascending order"
+            problem = f"must rise from {low} to {high}; stay within that, lowest number first"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         step = int(match["step"] or 1)
         if not step or (match["step"] and first == last):

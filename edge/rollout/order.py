@@ -21,9 +21,9 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 def never_beside(workload: Workload, order: Order = "auto") -> str:
     """Return why old and new containers cannot run side by side, ports aside, or ""."""
     if workload.failover == "strict":
-        return "a strict replica never runs twice"
+        return "strict work never runs twice"
     if order == "stop-first":
-        return "the manifest sets stop-first"
+        return "the manifest says so"
     return "" if order == "start-first" else _shared_resource(workload)
 
 
@@ -35,7 +35,7 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """
     holds_ports = workload.network == "bridge" and workload.ports
     if holds_ports and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is held by the old container"
+        return f"host port {workload.ports[0].host} is held by the one that runs"
     return never_beside(workload, order)
 
 

@@ -88,7 +88,8 @@ def problem(window: Window) -> str:
     if reason := malformed(window):
         return reason
     if not is_zone(window.zone):
-        return f"unknown time zone {window.zone!r}; write one such as Europe/Berlin"
+        advice = "write an IANA time zone such as Europe/Berlin"
+        return f"nobody here knows the zone {window.zone!r}; {advice}"
     return ""
 
 
@@ -104,7 +105,7 @@ def malformed(window: Window) -> str:
         return f"a window lasts from 60 s to 31 days, not {window.lasts:g} s"
     if window.spread >= window.lasts:
         return (
-            f"spread ({window.spread:g} s) must be shorter than the window "
+            f"spread ({window.spread:g} s) must be shorter than what the window lasts "
             f"({window.lasts:g} s), or some devices never start"
         )
     return ""

@@ -37,7 +37,7 @@ def test_resolving_fills_in_the_image_and_nothing_else() -> None:
 
 def test_an_image_nobody_resolved_is_an_error() -> None:
     """With the line where the manifest names it."""
-    with pytest.raises(ManifestError, match="was not resolved") as caught:
+    with pytest.raises(ManifestError, match="nobody resolved it") as caught:
         manifest.resolve(SHOP, {"h:1/app:1": APP})
     error = caught.value
     assert (error.path, error.file, error.line) == ("workload.web.image", "shop.toml", 5)

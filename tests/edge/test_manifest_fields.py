@@ -21,7 +21,7 @@ def test_a_wrong_value_is_an_error_with_its_place() -> None:
     """The whole sentence as a person sees it."""
     with pytest.raises(ManifestError) as caught:
         ROOT.read("name", scalars.parse_text, "")
-    assert str(caught.value) == "f.toml:1: name: cannot use 1: write a string in quotes"
+    assert str(caught.value) == "f.toml:1: name: cannot use 1: write text in quotes"
 
 
 def test_a_missing_key_has_its_default() -> None:

@@ -55,7 +55,7 @@ def test_a_machine_has_room_for_qemu_and_time_to_shut_down():
         ('health = { tcp = ":22" }', "write http"),
         ('health = { command = ["true"] }', "write http"),
         ('secrets = { card = "$CARD" }', "/run/secrets/card"),
-        ('qemu = "qemu"', "registry is missing"),
+        ('qemu = "qemu"', "which registry"),
     ],
 )
 def test_what_a_guest_cannot_have_is_refused_at_its_line(line, advice):
@@ -109,7 +109,7 @@ BOUND = 'require = ["node=n1"]\n'
         (TOGETHER + KEPT + OTHER, "share disk data with till"),
         (KEPT + EVERY + OTHER + EVERY, "share disk data with till"),
         (KEPT + BOUND + OTHER + BOUND, "share disk data with till"),
-        (KEPT + '[rollout]\norder = "start-first"', "both would use disk data"),
+        (KEPT + '[rollout]\norder = "start-first"', "that has disk data"),
     ],
 )
 def test_two_guests_of_a_device_never_have_one_disk(text, problem):

@@ -27,9 +27,9 @@ def refusal(fields: str) -> ManifestError:
     ("fields", "advice"),
     [
         ('tmpfs = ["/dev/shm"]', "write `shm_size`"),
-        ('tmpfs = ["/proc/x"]', "reserved by the kernel"),
-        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "two mounts at /data"),
-        ('tmpfs = ["/a", "/a:exec"]', "two mounts at /a"),
+        ('tmpfs = ["/proc/x"]', "the kernel's own files"),
+        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "two things at /data"),
+        ('tmpfs = ["/a", "/a:exec"]', "two things at /a"),
     ],
 )
 def test_a_folder_in_memory_has_a_place_of_its_own(fields: str, advice: str) -> None:
@@ -55,7 +55,7 @@ def test_a_guests_secret_in_a_system_folder_is_refused(file: str) -> None:
 @pytest.mark.parametrize("file", ["token", "/run/secrets/", "/run/../x/y", ""])
 def test_a_secret_needs_a_whole_path(file: str) -> None:
     """Relative to what, nobody could say."""
-    assert "absolute" in refusal(f'secrets = {{ token = "{file}" }}').problem
+    assert "whole path" in refusal(f'secrets = {{ token = "{file}" }}').problem
 
 
 def test_two_secrets_in_one_file_are_refused() -> None:
@@ -101,7 +101,7 @@ def test_two_volumes_at_one_place_are_refused() -> None:
 @pytest.mark.parametrize("target", ["/proc", "/sys/fs", "/dev"])
 def test_nothing_is_mounted_over_the_kernels_files(target: str) -> None:
     """The container could not start, on every device."""
-    assert "reserved by the kernel" in refusal(f'volumes = ["v:{target}"]').problem
+    assert "the kernel's own files" in refusal(f'volumes = ["v:{target}"]').problem
 
 
 def test_a_secrets_name_is_a_name() -> None:
@@ -121,8 +121,8 @@ def test_a_secret_may_be_a_variable() -> None:
         ('secrets = { pw = "$1" }', "write a variable such as"),
         ('secrets = { pw = "$A-B" }', "write a variable such as"),
         ('secrets = { a = "$A", b = "$A" }', "two secrets in $A"),
-        ('secrets = { a = "$A" }\nenv = { A = "1" }', "remove it from `env`"),
-        ('secrets = { a = "$EDGE_NODE" }', "that variable is already set"),
+        ('secrets = { a = "$A" }\nenv = { A = "1" }', "take it out of `env`"),
+        ('secrets = { a = "$EDGE_NODE" }', "it has another value"),
     ],
 )
 def test_a_variable_has_one_value(fields: str, problem: str) -> None:

@@ -50,7 +50,7 @@ def test_a_name_is_needed() -> None:
 @pytest.mark.parametrize("text", ['name = "web"', 'name = "web"\nworkload = {}'])
 def test_a_workload_is_needed(text: str) -> None:
     """An empty deployment is ended by deleting it."""
-    assert "without a workload" in refusal(text).problem
+    assert "no workload at all" in refusal(text).problem
 
 
 def test_a_bad_name_is_refused() -> None:
@@ -107,7 +107,7 @@ def test_hostile_text_is_an_error_like_any_other(text: str) -> None:
 
 def test_a_file_too_long_is_not_read() -> None:
     """Before anything else is tried."""
-    assert "the limit is 65536" in refusal("#" * 65537).problem
+    assert "at most 65536" in refusal("#" * 65537).problem
 
 
 def test_too_many_workloads_are_refused() -> None:
@@ -153,8 +153,8 @@ def test_workloads_may_share_a_device() -> None:
         ('every = "site"', "", "every", '"", where db has "site"'),
         ('failover = "none"', "", "failover", '"available", where db has "none"'),
         ('rejoin = "keep_taker"', "", "rejoin", "keep_longest"),
-        ('sites = ["a"]', 'sites = ["b"]', "sites", "site in common with db"),
-        ('require = ["d=1"]', 'require = ["d=2"]', "require", "where db requires 1"),
+        ('sites = ["a"]', 'sites = ["b"]', "sites", "other sites than db"),
+        ('require = ["d=1"]', 'require = ["d=2"]', "require", "where db asks for 1"),
         ('ports = ["80:80"]', 'ports = ["80:81"]', "ports", "port 80/tcp as db does"),
     ],
 )
@@ -192,7 +192,7 @@ def test_a_device_is_chosen_by_its_label() -> None:
     ("field", "path", "said"),
     [
         ('every = "site"', "workload.web.every", "it is one for each site"),
-        ('require = ["node=n2"]', "workload.web.require", "it requires node=n2"),
+        ('require = ["node=n2"]', "workload.web.require", "it asks for node=n2"),
     ],
 )
 def test_what_is_meant_for_others_has_no_device_of_its_own(
@@ -236,7 +236,7 @@ def test_a_broker_is_an_address_or_may_be_called(host: str, more: str) -> None:
     [
         ("nobody", 'calls = ["site/broker"]', 'calls = ["DEPLOYMENT/nobody"]'),
         ("broker", BROKER, "serves = [1883] in [workload.broker]"),
-        ("broker", f'network = "none"\n{BROKER}serves = [1883]', "remove `network`"),
+        ("broker", f'network = "none"\n{BROKER}serves = [1883]', "leave `network` out"),
     ],
 )
 def test_another_broker_is_refused(host: str, more: str, advice: str) -> None:

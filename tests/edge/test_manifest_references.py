@@ -29,7 +29,7 @@ def test_a_reference_is_taken_apart(text: str, parts: tuple[str, ...]) -> None:
 @pytest.mark.parametrize("text", ["web:1", "library/web", f"web@{DIGEST}", ""])
 def test_a_reference_without_registry_is_refused(text: str) -> None:
     """Whoever owned the default registry would choose what runs."""
-    with pytest.raises(ValueError, match="the registry is missing"):
+    with pytest.raises(ValueError, match="does not say which registry"):
         references.reference(text)
 
 

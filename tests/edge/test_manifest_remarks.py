@@ -13,15 +13,15 @@ WEAKER: dict[str, dict[str, Any]] = {
     "capability NET_ADMIN": {"security": Security(capabilities=("NET_ADMIN",))},
     "gain privileges": {"security": Security(privileges=True)},
     "seccomp is off": {"security": Security(seccomp=False)},
-    "the host network": {"network": "host"},
+    "the device's network": {"network": "host"},
     "uses the device's /dev/video0": {"devices": ("/dev/video0",)},
     "reads and writes /srv": {"volumes": (Volume(source="/srv", target="/x"),)},
     "reads /srv": {"volumes": (Volume(source="/srv", target="/x", read_only=True),)},
     "may start 999": {"resources": Resources(pids=999)},
     "without an init": {"init": False},
-    "raise its own CPU priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
+    "raise its own priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
     "runs as root": {"user": "0:0"},
-    "9 standbys": {"takers": 9, "secrets": {"a": "/run/s/a"}},
+    "9 stand-ins": {"takers": 9, "secrets": {"a": "/run/s/a"}},
 }
 
 
@@ -75,7 +75,7 @@ def test_data_that_stays_behind_is_noted() -> None:
     """A volume does not travel with its workload."""
     volumes = (Volume(source="data", target="/x"),)
     moving = builders.workload(failover="available", volumes=volumes)
-    assert "data in data does not move" in manifest.notes(moving)[-1]
+    assert "what is in data stays" in manifest.notes(moving)[-1]
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_data_that_stays_behind_is_noted() -> None:
 def test_a_probe_of_localhost_is_noted(health: Health, is_noted: bool) -> None:
     """Elsewhere that is the container; here it may be answered by somebody else."""
     notes = manifest.notes(builders.workload(health=health))
-    assert ["probes the device" in each for each in notes] == [True] * is_noted
+    assert ["asks the device" in each for each in notes] == [True] * is_noted
     beside = builders.workload(health=health, network="host")
     assert not manifest.notes(beside)
 

@@ -88,19 +88,19 @@ def test_every_field_is_read() -> None:
 @pytest.mark.parametrize(
     ("waves", "path", "problem"),
     [
-        ("[]", "waves", "must cover the whole fleet"),
+        ("[]", "waves", "the last wave is the whole fleet"),
         ('["1", "50%"]', "waves", 'end with "100%"'),
         ('["100%", "1"]', "waves", 'end with "100%"'),
         ('["2", "1", "100%"]', "waves[1]", "cannot shrink"),
         ('["site=a", "20%", "10%", "100%"]', "waves[2]", "cannot shrink"),
         ('["10%", "3", "100%"]', "waves[1]", "write counts first"),
-        ('["1", "1", "100%"]', "waves[1]", 'cannot list "1" twice'),
+        ('["1", "1", "100%"]', "waves[1]", 'cannot have "1" twice'),
         ('["0", "100%"]', "waves[0]", 'write a count "1", a share "10%"'),
         ('["half", "100%"]', "waves[0]", 'a label "site=lab"'),
-        ('["0%", "100%"]', "waves[0]", "a share must be from 0.01% to 100%"),
-        ('["101%", "100%"]', "waves[0]", "a share must be from 0.01% to 100%"),
+        ('["0%", "100%"]', "waves[0]", "a share is from 0.01% to 100%"),
+        ('["101%", "100%"]', "waves[0]", "a share is from 0.01% to 100%"),
         ('["Site lab=1", "100%"]', "waves[0]", "write a label such as"),
-        ("[true]", "waves[0]", "write a string in quotes"),
+        ("[true]", "waves[0]", "write text in quotes"),
         ('"100%"', "waves", "write a list"),
         (str([*range(1, 33), "100%"]), "waves", "at most 32"),
     ],
@@ -116,7 +116,7 @@ def test_waves_that_make_no_sense_are_refused(waves: str, path: str, problem: st
     ("field", "key", "problem"),
     [
         ('strategy = "waves"', "strategy", "write one of"),
-        ('keep_for = "1h"', "keep_for", "only a blue-green rollout does that"),
+        ('keep_for = "1h"', "keep_for", "only a blue-green rollout has one"),
         ("max_unavailable = -1", "max_unavailable", "must be from 0 to 10000"),
         ('max_unavailable = "1"', "max_unavailable", "write a count, 1, or a share"),
         ('max_unavailable = "0%"', "max_unavailable", "from 0.01% to 100%"),
@@ -164,11 +164,11 @@ def test_blue_green_brings_up_a_whole_set_and_keeps_the_old_one() -> None:
 @pytest.mark.parametrize(
     ("field", "key", "problem"),
     [
-        ('waves = ["1", "100%"]', "waves", "promotion switches all replicas"),
-        ("max_unavailable = 1", "max_unavailable", "old replicas serve until"),
-        ('group_by = "site"', "group_by", "old replicas serve until promotion"),
+        ('waves = ["1", "100%"]', "waves", "one promote switches to all of it"),
+        ("max_unavailable = 1", "max_unavailable", "the old set serves until"),
+        ('group_by = "site"', "group_by", "the old set serves until the promote"),
         ('keep_for = "-1s"', "keep_for", "cannot "),
-        ('order = "stop-first"', "order", "the manifest sets stop-first"),
+        ('order = "stop-first"', "order", "the manifest says so"),
     ],
 )
 def test_two_sets_take_no_limits(field: str, key: str, problem: str) -> None:
@@ -181,7 +181,7 @@ def test_two_sets_take_no_limits(field: str, key: str, problem: str) -> None:
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('failover = "strict"\n', "a strict replica never runs twice"),
+        ('failover = "strict"\n', "strict work never runs twice"),
         ('network = "host"\n', "both would listen on the host's network"),
         ('volumes = ["files:/data"]\n', "both would write to volume files"),
         ('devices = ["/dev/video0"]\n', "both would use /dev/video0"),
@@ -191,7 +191,7 @@ def test_what_can_never_be_in_two_sets_is_refused(workload: str, problem: str) -
     """Before anybody knows what runs."""
     error = refusal('strategy = "blue-green"', workload=workload)
     assert (error.path, error.line) == ("rollout.strategy", LINE + 1)
-    assert f"cannot use blue-green for web: {problem}; write strategy" in error.problem
+    assert f"cannot run two sets of web: {problem}; write strategy" in error.problem
     vouched = ('strategy = "blue-green"', 'order = "start-first"')
     if "strict" in workload:
         assert "strict" in refusal(*vouched, workload=workload).problem
@@ -203,7 +203,8 @@ def test_a_canary_needs_a_wave_of_its_own() -> None:
     """Or it is no canary."""
     error = refusal('strategy = "canary"', 'waves = ["100%"]')
     assert error.problem == (
-        'cannot run a canary rollout with only one wave; write waves = ["1", "100%"]'
+        "cannot try it on a canary: there is no wave before the whole fleet; write"
+        ' waves = ["1", "100%"]'
     )
 
 
@@ -211,15 +212,15 @@ def test_a_limit_under_which_nothing_changes_is_refused() -> None:
     """None may stop, and each must."""
     error = refusal('order = "stop-first"', "max_unavailable = 0")
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
-    assert "cannot stop the old replica first" in error.problem
+    assert "cannot stop the old copy first" in error.problem
     assert rollout("max_unavailable = 0").template.max_unavailable == Limit()
 
 
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('ports = ["8080:80"]\n', "host port 8080 is held by the old container"),
-        ('failover = "strict"\n', "a strict replica never runs twice"),
+        ('ports = ["8080:80"]\n', "host port 8080 is held by the one that runs"),
+        ('failover = "strict"\n', "strict work never runs twice"),
     ],
 )
 def test_two_copies_that_exclude_each_other_are_refused(workload: str, problem: str) -> None:
@@ -235,8 +236,8 @@ def test_a_copy_that_must_stop_while_none_may_is_refused() -> None:
     port = 'ports = ["8080:80"]\n'
     error = refusal("max_unavailable = 0", workload=port)
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
-    assert "cannot replace web with max_unavailable = 0" in error.problem
-    assert "host port 8080 is held by the old container" in error.problem
+    assert "cannot replace web when none may be unavailable" in error.problem
+    assert "host port 8080 is held by the one that runs" in error.problem
 
 
 def test_a_window_needs_no_more_than_two_fields() -> None:
@@ -259,7 +260,7 @@ def test_a_window_needs_no_more_than_two_fields() -> None:
         (
             'opens = "0 2 * * *", lasts = "1h", spread = "1h"',
             ".spread",
-            "must be shorter than the window",
+            "must be shorter than what the window lasts",
         ),
         ('cron = "0 2 * * *"', ".cron", "write opens"),
     ],

@@ -156,8 +156,8 @@ def test_a_workload_says_what_it_serves_and_to_whom() -> None:
     [
         ('serves = [80, "80/tcp"]', "serves[1]", '"80/tcp" twice'),
         ('calls = ["shop/db", "shop/db"]', "calls[1]", '"shop/db" twice'),
-        ('calls = ["shop/db", "app/db"]', "calls[1]", "workloads of the same"),
-        ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "workloads of the same"),
+        ('calls = ["shop/db", "app/db"]', "calls[1]", "all workloads of this"),
+        ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "all workloads of this"),
         ('accepts = ["shop/db"]', "accepts", "write serves"),
         ('serves = [80]\nnetwork = "host"', "serves", "no address of its own"),
         ('serves = [80]\nnetwork = "none"', "serves", 'with network = "none"'),
@@ -210,12 +210,12 @@ def test_the_ports_of_an_image_may_be_served() -> None:
     [
         ('aliases = ["db"]', "write serves"),
         ('serves = [1]\naliases = ["app"]', "the workload's name"),
-        ('serves = [1]\naliases = ["a b"]', "write a host name"),
-        ('serves = [1]\naliases = ["17"]', "write a host name"),
+        ('serves = [1]\naliases = ["a b"]', "a name that programs look up"),
+        ('serves = [1]\naliases = ["17"]', "a name that programs look up"),
         ('hosts = { "till" = "till.example" }', 'an address such as "192.0.2.10"'),
-        ('sysctls = { "vm.swappiness" = 1 }', "set other sysctls on the device"),
+        ('sysctls = { "vm.swappiness" = 1 }', "others are set on the device"),
         ('sysctls = { "net.core.somaxconn" = "1\\n2" }', 'such as 1 or "1024 65535"'),
-        ('network = "host"\nsysctls = { "net.a" = 1 }', "on the host network"),
+        ('network = "host"\nsysctls = { "net.a" = 1 }', "kernel's network"),
     ],
 )
 def test_names_and_settings_of_the_kernel_are_checked(fields: str, problem: str) -> None:

@@ -96,7 +96,7 @@ def test_what_never_moves_has_no_policy(failover: str) -> None:
     """Two copies of one slot can never meet."""
     error = refusal(f'{failover}\nrejoin = "keep_taker"')
     assert (error.path, error.line) == ("workload.app.rejoin", 5)
-    assert "never fails over" in error.problem
+    assert "never moves" in error.problem
 
 
 def test_a_wrong_policy_names_the_right_ones() -> None:
@@ -158,7 +158,7 @@ def test_every_and_require_ask_for_one_value(require, path, line) -> None:
     """No device could meet both; the error stands where the second one does."""
     error = refusal(f'every = "a=1"\nrequire = {require}')
     assert (error.path, error.line) == (path, line)
-    assert 'cannot require a=2 with every = "a=1"' in error.problem
+    assert 'cannot ask for a=2 where every = "a=1"' in error.problem
 
 
 @pytest.mark.parametrize("every", ["a=1", "*"])
@@ -232,7 +232,7 @@ def test_more_ports_than_fit_are_refused() -> None:
 def test_ports_need_a_network_of_their_own(network: str) -> None:
     """With the device's network, its ports are the device's."""
     error = refusal(f'network = "{network}"\nports = [80]')
-    assert "remove `ports`" in error.problem
+    assert "leave `ports` out" in error.problem
 
 
 @pytest.mark.parametrize("second", ["8080:81", "10.0.0.1:8080:80"])
@@ -253,7 +253,7 @@ def test_one_number_may_be_udp_and_tcp() -> None:
 def test_what_a_device_says_of_itself_selects_no_secret(choice: str) -> None:
     """A thief's device would say it too."""
     error = refusal(f'{choice}\nsecrets = {{ token = "/run/secrets/token" }}')
-    assert "use a label that you set" in error.problem
+    assert "use a label you gave it" in error.problem
 
 
 def test_a_preferred_fact_is_no_selection() -> None:

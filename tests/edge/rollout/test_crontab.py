@@ -61,7 +61,7 @@ def test_a_day_that_no_year_has_is_known() -> None:
     [
         ("0 2 * *", "it has 4 fields, write five: minute hour day month weekday"),
         ("@daily", "it has 1 fields"),
-        ("60 2 * * *", "cannot use the minute '60': must be from 0 to 59"),
+        ("60 2 * * *", "cannot use the minute '60': must rise from 0 to 59"),
         ("0 24 * * *", "cannot use the hour '24'"),
         ("0 0 0 * *", "cannot use the day '0'"),
         ("0 0 * 13 *", "cannot use the month '13'"),

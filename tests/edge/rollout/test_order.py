@@ -19,8 +19,8 @@ def test_a_workload_that_shares_nothing_starts_first():
 @pytest.mark.parametrize(
     ("workload", "why"),
     [
-        (a.workload(failover="strict"), "a strict replica never runs twice"),
-        (a.workload(ports=PORTS), "host port 8080 is held by the old container"),
+        (a.workload(failover="strict"), "strict work never runs twice"),
+        (a.workload(ports=PORTS), "host port 8080 is held by the one that runs"),
         (a.workload(network="host"), "both would listen on the host's network"),
         (a.workload(volumes=WRITTEN), "both would write to volume files"),
         (a.workload(devices=("/dev/video0",)), "both would use /dev/video0"),
@@ -38,7 +38,7 @@ def test_a_port_without_a_bridge_is_only_a_word():
 
 def test_the_operator_may_say_stop_first():
     """Then it does not matter what could be."""
-    assert stops_first(a.workload(), "stop-first") == "the manifest sets stop-first"
+    assert stops_first(a.workload(), "stop-first") == "the manifest says so"
 
 
 @pytest.mark.parametrize("workload", [a.workload(volumes=WRITTEN), a.workload(network="host")])

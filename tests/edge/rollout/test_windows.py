@@ -112,7 +112,7 @@ def test_an_unknown_zone_is_closed() -> None:
         lost = window(zone=name)
         assert not is_open(lost, at("2027-03-01 02:30"), "n1")
         assert opens_next(lost, at("2027-03-01")) is None
-        assert problem(lost).startswith(f"unknown time zone {name!r}")
+        assert problem(lost).startswith(f"nobody here knows the zone {name!r}")
         assert malformed(lost) == ""
 
 
@@ -123,7 +123,7 @@ def test_an_unknown_zone_is_closed() -> None:
         ({"opens": "0 0 30 2 *"}, "'0 0 30 2 *' never opens: no year has such a day"),
         ({"lasts": 0.0}, "a window lasts from 60 s to 31 days, not 0 s"),
         ({"lasts": 40 * DAY}, "a window lasts from 60 s to 31 days"),
-        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than the window"),
+        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than what the window lasts"),
     ],
 )
 def test_a_window_that_cannot_be_used_says_why(changes: dict[str, Any], expected: str) -> None:

@@ -141,7 +141,7 @@ def test_stop_first_says_who_serves_meanwhile_and_for_how_long():
     plan = stays(ground(OLD, after, *THREE), 3)
     (said,) = plan.losses
     assert said == (
-        "web: stop-first, because host port 80 is held by the old container: each is"
+        "web: stop-first, because host port 80 is held by the one that runs: each is"
         " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
         " 2 of 3 serve meanwhile"
     )
@@ -281,7 +281,7 @@ def test_the_plan_says_what_the_devices_do(changes):
 
 def test_the_manifest_may_choose():
     """As far as there is a choice."""
-    said = "the manifest sets stop-first"
+    said = "the manifest says so"
     assert order({"order": "stop-first"}) == ("stop-first", said)
     written = (Volume(source="data", target="/x"),)
     assert order({"order": "start-first"}, volumes=written) == (
