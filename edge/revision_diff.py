@@ -7,7 +7,6 @@ alike, both are shown exactly as signed.
 
 import hashlib
 from collections.abc import Callable, Iterator, Mapping
-from types import MappingProxyType
 from typing import Any, Literal
 
 import msgspec
@@ -17,6 +16,7 @@ from edge.documents import Deployment
 from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import join_some, pluralise
+from edge.units import exact_duration
 
 DiffKind = Literal["added", "removed", "changed"]
 DIGEST_CHARS = 12  # enough to compare by eye
@@ -79,7 +79,7 @@ def format_image(image: Image) -> str:
     """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
     name = image.reference.rpartition("/")[2]
     tag = f":{image.tag}" if image.tag else ""
-    return f"{name}{tag} ({_short(image.digest)})"
+    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS]})"
 
 
 def format_port(port: Port) -> str:
@@ -200,10 +200,6 @@ def _file(text: str) -> str:
     return f"{pluralise(text.count(chr(10)), 'line')} ({digest})"
 
 
-def _short(digest: str) -> str:
-    return digest.partition(":")[2][:DIGEST_CHARS]
-
-
 def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
     """Wrap the formatter of a limit for which 0 means unlimited."""
     return lambda value: formatter(value) if value else ""
@@ -211,35 +207,22 @@ def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
 
 KEY_VALUE_TABLES = frozenset({"env", "require", "prefer", "secrets"})
 """Tables in which an empty string is a real value, not an unset one."""
-FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = MappingProxyType(
-    {
-        Image: format_image,
-        Port: format_port,
-        Serve: format_served_port,
-        Volume: format_volume,
-        Tmpfs: format_tmpfs,
-        Ulimit: format_ulimit,
-        Wave: format_wave,
-        Limit: format_limit,
-    }
-)
-FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = MappingProxyType(
-    {
-        "resources.memory": _unless_zero(units.exact_size),
-        "resources.ephemeral_storage": _unless_zero(units.exact_size),
-        "shm_size": _unless_zero(units.exact_size),
-        "log.size": _unless_zero(units.exact_size),
-        "resources.cpus": _unless_zero(units.format_number),
-        "scale.cpu": "{}%".format,
-        "lease": units.exact_duration,
-        "stop_after": units.exact_duration,
-        "health.every": units.exact_duration,
-        "health.timeout": units.exact_duration,
-        "health.start_period": units.exact_duration,
-        "healthy_for": units.exact_duration,
-        "progress_deadline": units.exact_duration,
-        "keep_for": units.exact_duration,
-        "window.lasts": units.exact_duration,
-        "window.spread": units.exact_duration,
-    }
-)
+FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
+    Image: format_image,
+    Port: format_port,
+    Serve: format_served_port,
+    Volume: format_volume,
+    Tmpfs: format_tmpfs,
+    Ulimit: format_ulimit,
+    Wave: format_wave,
+    Limit: format_limit,
+}
+SIZE_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
+FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
+    **dict.fromkeys(SIZE_PATHS, _unless_zero(units.exact_size)),
+    "resources.cpus": _unless_zero(units.format_number),
+    "scale.cpu": "{}%".format,
+    **dict.fromkeys(("lease", "stop_after", "window.lasts", "window.spread"), exact_duration),
+    **dict.fromkeys(("health.every", "health.timeout", "health.start_period"), exact_duration),
+    **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), exact_duration),
+}

@@ -80,10 +80,8 @@ def _with_files(draft: Draft, read: FileReader) -> Draft:
     if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
         problem = f"cannot sign {size} bytes of files for a workload"
         raise place.error(f"{problem}: at most {FILES_MAX}; put them into an image")
-    label_keys = {*draft.template.values, *placeholder_labels(contents, place)}
-    template = msgspec.structs.replace(
-        draft.template, files=contents, values=tuple(sorted(label_keys))
-    )
+    label_keys = tuple(sorted({*draft.template.values, *placeholder_labels(contents, place)}))
+    template = msgspec.structs.replace(draft.template, files=contents, values=label_keys)
     return replace(draft, template=template)
 
 

@@ -8,7 +8,7 @@ import re
 
 from edge import names
 from edge.manifest import scalars
-from edge.manifest.scalars import invalid_value
+from edge.manifest.scalars import invalid_value, quote_value
 from edge.model import Port, Serve, Tmpfs, Volume
 from edge.placement import device_files, slot_kinds
 
@@ -133,10 +133,8 @@ def parse_workload_ref(value: object) -> str:
         raise invalid_value(text, advice)
     for part in (deployment, workload):
         if not names.is_name(part):
-            rule = f"a name is {names.NAME_RULE}"
-            raise invalid_value(
-                text, f'{scalars.quote_value(part)} is invalid, {rule}; write "shop/db"'
-            )
+            problem = f"{quote_value(part)} is invalid, a name is {names.NAME_RULE}"
+            raise invalid_value(text, f'{problem}; write "shop/db"')
     return text
 
 
@@ -264,7 +262,7 @@ def parse_secret_variable(value: object) -> str:
 def parse_env_value(value: object) -> str:
     """Return an environment variable's value; numbers must be quoted."""
     if isinstance(value, (bool, int, float)):
-        advice = f'environment values must be strings, write "{scalars.quote_value(value)}"'
+        advice = f'environment values must be strings, write "{quote_value(value)}"'
         raise invalid_value(value, advice)
     return scalars.parse_text(value)
 
@@ -272,9 +270,7 @@ def parse_env_value(value: object) -> str:
 def parse_argument(value: object) -> str:
     """Return one argument of a command."""
     if isinstance(value, (bool, int, float)):
-        raise invalid_value(
-            value, f'arguments must be strings, write "{scalars.quote_value(value)}"'
-        )
+        raise invalid_value(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)
 
 

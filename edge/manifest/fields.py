@@ -15,13 +15,14 @@ import msgspec
 from edge.errors import ManifestError
 from edge.manifest import line_numbers
 from edge.manifest.line_numbers import KeyPath
-from edge.manifest.scalars import quote_value
+from edge.manifest.scalars import duration_parser, quote_value
 from edge.text_utils import closest_match
 
 T = TypeVar("T")
 Converter = Callable[[object], T]
 
 ENTRIES_MAX = 256  # the longest list or table of `edge.model.Workload`
+MAX_ERRORS_SHOWN = 10
 
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
@@ -93,12 +94,15 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
             return default
         return convert_at(self.content[key], convert, self.place.at(key))
 
+    def read_seconds(self, key: str, limits: tuple[float, float], default: float = 0.0) -> float:
+        """Return the duration at ``key``, which must be within ``limits``."""
+        return self.read(key, duration_parser(*limits), default)
+
     def read_list(self, key: str, convert: Converter[T]) -> tuple[T, ...]:
         """Return the converted items of a list, () if absent; reject duplicates."""
-        value = self.content.get(key, [])
         place = self.place.at(key)
         items: list[T] = []
-        for index, item in enumerate(expect_list(value, place)):
+        for index, item in enumerate(expect_list(self.content.get(key, []), place)):
             converted_item = convert_at(item, convert, place.at(index))
             if converted_item in items:
                 raise place.at(index).error(f"cannot have {quote_value(item)} twice")
@@ -109,18 +113,23 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
         self, key: str, max_entries: int = ENTRIES_MAX
     ) -> Iterator[tuple[str, object, Place]]:
         """Yield key, value and position of each entry of a free-form table."""
-        value = self.content.get(key, {})
         place = self.place.at(key)
-        entries = expect_table(value, place)
+        entries = expect_table(self.content.get(key, {}), place)
         _check_length(len(entries), max_entries, place)
         for name, item in entries.items():
             yield name, item, place.at(name)
 
+    def read_map(
+        self, key: str, convert_name: Converter[str], convert: Converter[str], max_entries: int
+    ) -> dict[str, str]:
+        """Return a free-form table with its names and values converted."""
+        entries = self.read_entries(key, max_entries)
+        return {convert_at(k, convert_name, at): convert_at(v, convert, at) for k, v, at in entries}
+
     def subtable(self, key: str, known: Mapping[str, str]) -> "TomlTable":
         """Return the nested table at ``key``, empty if it is absent."""
-        value = self.content.get(key, {})
         place = self.place.at(key)
-        table = TomlTable(content=expect_table(value, place), place=place)
+        table = TomlTable(content=expect_table(self.content.get(key, {}), place), place=place)
         table.check_keys(known)
         return table
 
@@ -136,6 +145,18 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
                 advice = _key_hint(key, [name for name in known if not known[name]])
             if advice:
                 raise self.error(key, f"cannot use the key {quote_value(key)}: {advice}")
+
+
+def combined_error(messages: list[str]) -> ManifestError:
+    """Return one error that lists the first messages and counts the rest."""
+    rest = len(messages) - MAX_ERRORS_SHOWN
+    more = [f"and {rest} more"] if rest > 0 else []
+    return ManifestError("\n".join([*messages[:MAX_ERRORS_SHOWN], *more]))
+
+
+def field_keys(struct: type[msgspec.Struct]) -> dict[str, str]:
+    """Return a struct's field names as the valid keys of its TOML table."""
+    return {field.name: "" for field in msgspec.structs.fields(struct)}
 
 
 def convert_at(value: object, convert: Converter[T], place: Place) -> T:

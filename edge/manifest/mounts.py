@@ -135,6 +135,4 @@ def is_system_path(path: str) -> bool:
 
 
 def _is_kernel_path(path: str) -> bool:
-    return path in KERNEL_FOLDERS or path.startswith(
-        tuple(f"{folder}/" for folder in KERNEL_FOLDERS)
-    )
+    return any(path == folder or _is_inside(path, folder) for folder in KERNEL_FOLDERS)

@@ -4,6 +4,7 @@ The size limit is checked before anything is parsed.
 """
 
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 
 import msgspec
@@ -18,8 +19,9 @@ from edge.model import Workload
 from edge.names import DeploymentName
 from edge.placement import ports, slot_kinds
 from edge.placement.substitution import NODE_LABEL
+from edge.units import KIB
 
-MAX_MANIFEST_BYTES = 64 * 1024  # bytes; a quarter of the largest document it may become
+MAX_MANIFEST_BYTES = 64 * KIB  # a quarter of the largest document it may become
 WORKLOADS_MAX = 64  # `edge.documents.Deployment.workloads`
 TOP_LEVEL_KEYS = {
     "name": "",
@@ -38,16 +40,14 @@ def parse(text: str, *, file: str = "") -> Manifest:
 
     Raises `ManifestError`, with path and line, for the first problem.
     """
-    place = Place(source=Source(text=text, file=file))
-    root = TomlTable(content=load_toml(place), place=place)
-    root.check_keys(TOP_LEVEL_KEYS)
+    root = load_table(text, file, TOP_LEVEL_KEYS)
+    place = root.place
     if "name" not in root:
         raise place.error('cannot deploy without a name: write name = "…" at the top')
     name = root.read("name", converters.parse_name, "")
-    tables = list(root.read_entries("workload", WORKLOADS_MAX))
+    tables = sorted(root.read_entries("workload", WORKLOADS_MAX), key=lambda table: table[0])
     if not tables:
         raise place.error("cannot deploy with no workload at all: write [workload.NAME]")
-    tables.sort(key=lambda table: table[0])
     drafts = [
         workloads.read_workload(
             fields.convert_at(key, converters.parse_name, at),
@@ -63,8 +63,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
     if is_together:
-        places = [at for _, _, at in tables]
-        _check_colocation([*zip(drafts, places, strict=True)])
+        _check_colocation(drafts, place)
     _check_shared_disks(drafts, place, is_together=is_together)
     return Manifest(
         name=DeploymentName(name),
@@ -135,9 +134,9 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
     return f"{problem}: {function.name} may call no such workload; {advice}"
 
 
-def _check_colocation(drafts: list[tuple[Draft, Place]]) -> None:
+def _check_colocation(drafts: list[Draft], top: Place) -> None:
     """Raise if ``together`` workloads cannot share a device or fail over as a group."""
-    active = [(each.template, at) for each, at in drafts]
+    active = [(each.template, top.at("workload", each.name)) for each in drafts]
     active = [(each, at) for each, at in active if each.every or each.replicas]
     for index, (workload, place) in enumerate(active):
         if workload.failover == "strict":
@@ -186,26 +185,27 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
         for name, each in written.items()
         if isinstance(each, dict) and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
     ]
-    workloads = dependencies.inherit_placement(
-        {each.name: each.template for each in drafts}, unplaced
-    )
+    workloads = dependencies.inherit_placement({d.name: d.template for d in drafts}, unplaced)
     if fault := dependencies.find_problem(workloads, is_together=is_together):
         at = root.place.at("workload", fault.workload, "needs", fault.position)
         raise at.error(fault.problem)
     return [replace(each, template=workloads[each.name]) for each in drafts]
 
 
-def load_toml(place: Place) -> dict[str, object]:
-    """Return the TOML document; raise `ManifestError` if it is invalid or too large."""
+def load_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable:
+    """Return a TOML document; raise `ManifestError` if it is invalid or too large."""
+    place = Place(source=Source(text=text, file=file))
     try:
-        size = len(place.source.text.encode())
+        size = len(text.encode())
         if size > MAX_MANIFEST_BYTES:
             raise place.error(f"cannot read {size} bytes: at most {MAX_MANIFEST_BYTES}")
-        return dict(tomli.loads(place.source.text))
+        root = TomlTable(content=tomli.loads(text), place=place)
     except tomli.TOMLDecodeError as error:
         raise _syntax_error(error, place.source) from error
     except (ValueError, RecursionError) as error:
         raise place.error(f"cannot read this as TOML: {error}") from error
+    root.check_keys(known)
+    return root
 
 
 def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError:

@@ -7,7 +7,7 @@ capability NET_ADMIN".
 
 from urllib.parse import urlsplit
 
-from edge.model import Resources, Volume, Workload
+from edge.model import Resources, Workload
 
 DEFAULT_PIDS = Resources().pids
 DEFAULT_STANDBYS = 2  # `edge.model.Workload.takers`
@@ -35,7 +35,10 @@ def _security(workload: Workload) -> list[str]:
 
 def _host_access(workload: Workload) -> list[str]:
     warnings = [f"uses the device's {device}" for device in workload.devices]
-    warnings += [_host_path(volume) for volume in workload.volumes if _is_host_path(volume)]
+    for volume in workload.volumes:
+        if volume.source.startswith("/"):
+            verb = "reads" if volume.read_only else "reads and writes"
+            warnings.append(f"{verb} {volume.source} on the device")
     if workload.network == "host":
         warnings.append("uses the device's network directly, with all its interfaces and ports")
     return warnings
@@ -58,15 +61,6 @@ def _process(workload: Workload) -> list[str]:
         standbys = f"{workload.takers} stand-ins (standby devices)"
         warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBYS})")
     return warnings
-
-
-def _is_host_path(volume: Volume) -> bool:
-    return volume.source.startswith("/")
-
-
-def _host_path(volume: Volume) -> str:
-    verb = "reads" if volume.read_only else "reads and writes"
-    return f"{verb} {volume.source} on the device"
 
 
 def notes(workload: Workload) -> tuple[str, ...]:

@@ -10,24 +10,23 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import get_args
 
-import msgspec
-
 from edge.manifest import converters, scalars
 from edge.manifest.drafts import RolloutDraft, WaveDraft
-from edge.manifest.fields import TomlTable
+from edge.manifest.fields import TomlTable, field_keys
 from edge.manifest.scalars import invalid_value
 from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
 from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
 from edge.rollout.strategies import Strategy, StrategyName
+from edge.units import DAY
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
 COUNT_MAX = 10_000
-HEALTHY_FOR_RANGE = (0.0, 86_400.0)
-PROGRESS_DEADLINE_RANGE = (1.0, 7 * 86_400.0)
+HEALTHY_FOR_RANGE = (0.0, DAY)
+PROGRESS_DEADLINE_RANGE = (1.0, 7 * DAY)
 LASTS_RANGE = (windows.LASTS_MIN, windows.LASTS_MAX)
 ROLLOUT_KEYS = {
-    **{field.name: "" for field in msgspec.structs.fields(Rollout)},
+    **field_keys(Rollout),
     "auto_promote": "waves advance automatically; on_failure sets what stops them",
     "batch_size": "write max_unavailable",
     "canary": 'write strategy = "canary" and waves = ["1", "100%"]',
@@ -39,7 +38,7 @@ ROLLOUT_KEYS = {
 MACHINE_LOCAL_ZONES = frozenset({"localtime", "posixrules"})
 """Entries of the time zone database that differ from machine to machine."""
 WINDOW_KEYS = {
-    **{field.name: "" for field in msgspec.structs.fields(Window)},
+    **field_keys(Window),
     "cron": "write opens",
     "duration": "write lasts",
     "schedule": "write opens",
@@ -49,11 +48,11 @@ WINDOW_KEYS = {
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
 ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
-KEEP_FOR_RANGE = (0.0, 7 * 86_400.0)
+KEEP_FOR_RANGE = (0.0, 7 * DAY)
 DEFAULT_KEEP_FOR = 600.0
 """Seconds for which the old (blue) replicas are kept by default."""
 
-DEFAULT_ROLLOUT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
+DEFAULTS = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
 
 _COUNT = re.compile(r"\d{1,5}", re.ASCII)
 _SHARE = re.compile(r"(\d{1,3})(?:\.(\d{1,2}))?%", re.ASCII)
@@ -66,20 +65,16 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
     if "rollout" not in root:
         return None
     table = root.subtable("rollout", ROLLOUT_KEYS)
-    name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULT_ROLLOUT.strategy)
+    name = table.read("strategy", scalars.choice_parser(STRATEGIES), DEFAULTS.strategy)
     strategy = strategies.get_strategy(name)
     template = Rollout(
         strategy=name,
-        waves=DEFAULT_ROLLOUT.waves,
+        waves=DEFAULTS.waves,
         max_unavailable=_limit(table, strategy),
-        group_by="site" if table.read("group_by", _SITE, "") else "",
-        healthy_for=table.read(
-            "healthy_for", scalars.duration_parser(*HEALTHY_FOR_RANGE), DEFAULT_ROLLOUT.healthy_for
-        ),
-        progress_deadline=table.read(
-            "progress_deadline",
-            scalars.duration_parser(*PROGRESS_DEADLINE_RANGE),
-            DEFAULT_ROLLOUT.progress_deadline,
+        group_by="site" if table.read("group_by", scalars.choice_parser(("site",)), "") else "",
+        healthy_for=table.read_seconds("healthy_for", HEALTHY_FOR_RANGE, DEFAULTS.healthy_for),
+        progress_deadline=table.read_seconds(
+            "progress_deadline", PROGRESS_DEADLINE_RANGE, DEFAULTS.progress_deadline
         ),
         on_failure=table.read("on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"),
         order=table.read("order", scalars.choice_parser(ORDER_CHOICES), "auto"),
@@ -91,21 +86,18 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
     return RolloutDraft(template=template, waves=_waves(table, strategy), line=table.place.line)
 
 
-_SITE = scalars.choice_parser(("site",))
-
-
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
-        return table.read("keep_for", scalars.duration_parser(*KEEP_FOR_RANGE), DEFAULT_KEEP_FOR)
+        return table.read_seconds("keep_for", KEEP_FOR_RANGE, DEFAULT_KEEP_FOR)
     if "keep_for" in table:
         problem = "cannot keep an old set of replicas: only a blue-green rollout has one"
         raise table.error("keep_for", f"{problem}; remove it")
-    return DEFAULT_ROLLOUT.keep_for
+    return DEFAULTS.keep_for
 
 
 def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
-        return table.read("max_unavailable", parse_limit, DEFAULT_ROLLOUT.max_unavailable)
+        return table.read("max_unavailable", parse_limit, DEFAULTS.max_unavailable)
     subject = "an all-at-once rollout"
     if strategy.has_two_sets:
         subject = "a blue-green rollout, where the old set serves until the promote"
@@ -118,8 +110,8 @@ def _limit(table: TomlTable, strategy: Strategy) -> Limit:
 
 def parse_limit(value: object) -> Limit:
     """Parse ``max_unavailable``: a replica count, or a share such as ``"25%"``."""
-    if isinstance(value, str) and _SHARE.fullmatch(value):
-        return Limit(share=_share(value))
+    if isinstance(value, str) and (match := _SHARE.fullmatch(value)):
+        return Limit(share=_share(match))
     if isinstance(value, str):
         raise invalid_value(value, _LIMIT_ADVICE)
     return Limit(count=scalars.int_parser(0, COUNT_MAX)(value))
@@ -161,19 +153,17 @@ def parse_wave(value: object) -> WaveDraft:
     text = scalars.parse_text(value, scalars.SHORT_TEXT_MAX)
     if _COUNT.fullmatch(text) and int(text):
         return WaveDraft(count=scalars.int_parser(1, COUNT_MAX)(int(text)))
-    if _SHARE.fullmatch(text):
-        return WaveDraft(share=_share(text))
+    if match := _SHARE.fullmatch(text):
+        return WaveDraft(share=_share(match))
     if "=" not in text:
         raise invalid_value(text, _WAVE_ADVICE)
     return WaveDraft(label=converters.parse_label(text))
 
 
-def _share(text: str) -> int:
-    match = _SHARE.fullmatch(text)
-    assert match is not None  # noqa: S101 - checked by the callers
+def _share(match: re.Match[str]) -> int:
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise invalid_value(text, "a share is from 0.01% to 100%")
+        raise invalid_value(match[0], "a share is from 0.01% to 100%")
     return share
 
 
@@ -201,9 +191,9 @@ def _window(table: TomlTable) -> Window | None:
             raise inner.place.error(f"{problem}: write {key} = {example}")
     window = Window(
         opens=inner.read("opens", _opens, ""),
-        lasts=inner.read("lasts", scalars.duration_parser(*LASTS_RANGE), 0.0),
+        lasts=inner.read_seconds("lasts", LASTS_RANGE),
         zone=inner.read("zone", parse_time_zone, "UTC"),
-        spread=inner.read("spread", scalars.duration_parser(0.0, windows.LASTS_MAX), 0.0),
+        spread=inner.read_seconds("spread", (0.0, windows.LASTS_MAX)),
     )
     if reason := windows.problem(window):
         raise inner.error("spread", f"cannot use this window: {reason}")
@@ -243,8 +233,9 @@ def _check_consistency(table: TomlTable, template: Rollout) -> None:
 
 def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable[Workload]) -> None:
     """Raise if old and new replicas must run side by side but would conflict."""
+    is_blue_green = strategies.get_strategy(template.strategy).has_two_sets
     for workload in workloads:
-        if workload.reload and strategies.get_strategy(template.strategy).has_two_sets:
+        if workload.reload and is_blue_green:
             problem = f"cannot reload files of {workload.name} in two sets (blue-green): the old"
             advice = 'replicas would get them too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem} {advice}")
@@ -253,7 +244,7 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             why = f"that has disk {workload.volumes[0].source} attached"
             raise table.error("order", f'{problem} {why}; write order = "auto"')
         why = order.clash(workload, template)
-        if why and strategies.get_strategy(template.strategy).has_two_sets:
+        if why and is_blue_green:
             raise table.error(*_blue_green_error(workload, template, why))
         if why and template.order == "start-first":
             problem = f"cannot start a new replica of {workload.name} beside the old one"

@@ -12,6 +12,7 @@ from decimal import Decimal
 from typing import TypeVar
 
 from edge.text_utils import closest_match
+from edge.units import GIB, KIB, MIB
 
 L = TypeVar("L", bound=str)
 
@@ -23,7 +24,7 @@ MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
 _DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h)", re.ASCII)
-_BYTES = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "KB": 10**3, "MB": 10**6, "GB": 10**9}
+_BYTES = {"KiB": KIB, "MiB": MIB, "GiB": GIB, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 
 

@@ -2,34 +2,33 @@
 
 import re
 
-import msgspec
-
 from edge import virtual_machines
 from edge.manifest import converters, kernel, rollout, scalars
-from edge.manifest.fields import TomlTable, convert_at, expect_list
+from edge.manifest.fields import TomlTable, convert_at, expect_list, field_keys
 from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.rollout import crontab
+from edge.units import DAY, GIB, HOUR, KIB, MIB
 
-MEMORY_MIN = 1024 * 1024  # bytes; less means a missing unit, as no program fits
+MEMORY_MIN = MIB  # less means a missing unit, as no program fits
 CPUS_MIN = 0.01  # the kernel's smallest quota: 1 ms in a period of 100 ms
 CPUS_MAX = 4096.0
 PIDS_MAX = 2**22  # Linux's own limit, PID_MAX_LIMIT
-DISK_MIN = 1024 * 1024  # bytes; less means a missing unit, or no disk use at all
+DISK_MIN = MIB  # less means a missing unit, or no disk use at all
 STORAGE_KEY_HINTS = dict.fromkeys(
     ("disk", "ephemeral-storage", "ephemeral_disk", "size", "storage"), "write `ephemeral_storage`"
 )
 """Names that other tools use for ``ephemeral_storage``."""
-LOG_MIN = 64 * 1024  # bytes; less means a missing unit, or fits no stack trace
-LOG_MAX = 1024**3  # bytes; more is never read, and would fill the disk
-LOG_IN_MEMORY_MAX = 64 * 1024**2  # bytes; secrets and sockets share that tmpfs
+LOG_MIN = 64 * KIB  # less means a missing unit, or fits no stack trace
+LOG_MAX = GIB  # more is never read, and would fill the disk
+LOG_IN_MEMORY_MAX = 64 * MIB  # secrets and sockets share that tmpfs
 LOG_KEEP_CHOICES: tuple[LogPlace, ...] = ("disk", "memory")
 PUBLISH_CHOICES: tuple[Publish, ...] = ("node", "site")
 REACH_CHOICES: tuple[Reach, ...] = ("site", "fleet")
-PROBE_INTERVAL_RANGE = (0.1, 86400.0)
-PROBE_TIMEOUT_RANGE = (0.1, 3600.0)
-START_PERIOD_RANGE = (0.0, 86400.0)  # longer would in effect disable the check
+PROBE_INTERVAL_RANGE = (0.1, DAY)
+PROBE_TIMEOUT_RANGE = (0.1, HOUR)
+START_PERIOD_RANGE = (0.0, DAY)  # longer would in effect disable the check
 PROBE_KINDS = ("http", "tcp", "command")
 HEALTH_KEY_HINTS = {
     "interval": "write `every`",
@@ -37,7 +36,6 @@ HEALTH_KEY_HINTS = {
     "test": "write `command`",
 }
 """Hints for Compose's names of the health check keys."""
-DAY = 86_400.0
 LATE_MAX = 31 * DAY
 RETRIES_MAX = 100
 RUN_TIMEOUT_RANGE = (1.0, 7 * DAY)
@@ -80,7 +78,7 @@ def read_command(table: TomlTable, key: str) -> tuple[str, ...]:
 def read_resources(table: TomlTable) -> Resources:
     """Return a workload's resource limits."""
     default = Resources()
-    inner = table.subtable("resources", _field_keys(Resources) | STORAGE_KEY_HINTS)
+    inner = table.subtable("resources", field_keys(Resources) | STORAGE_KEY_HINTS)
     return Resources(
         memory=inner.read("memory", scalars.size_parser(MEMORY_MIN), default.memory),
         cpus=inner.read("cpus", scalars.number_parser(CPUS_MIN, CPUS_MAX), default.cpus),
@@ -91,7 +89,7 @@ def read_resources(table: TomlTable) -> Resources:
 
 def read_security(table: TomlTable) -> Security:
     """Return a workload's security settings; seccomp also accepts "unconfined"."""
-    inner = table.subtable("security", _field_keys(Security))
+    inner = table.subtable("security", field_keys(Security))
     return Security(
         capabilities=tuple(sorted(inner.read_list("capabilities", kernel.parse_capability))),
         privileges=inner.read("privileges", scalars.parse_bool, default=False),
@@ -111,7 +109,7 @@ def read_health(table: TomlTable) -> Health | None:
     if "health" not in table:
         return None
     default = Health()
-    inner = table.subtable("health", _field_keys(Health) | HEALTH_KEY_HINTS)
+    inner = table.subtable("health", field_keys(Health) | HEALTH_KEY_HINTS)
     probes = [probe for probe in PROBE_KINDS if probe in inner]
     if len(probes) != 1 or inner.content[probes[0]] in ("", []):
         problem = "cannot use this probe: write exactly one of http, tcp, command"
@@ -119,15 +117,14 @@ def read_health(table: TomlTable) -> Health | None:
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
         raise inner.error(probes[0], f"{problem}: write health = {{ command = [ … ] }}")
-    seconds = scalars.duration_parser
     default_start = virtual_machines.START_PERIOD if "disk" in table else 0.0
     return Health(
         http=inner.read("http", converters.parse_http_probe, ""),
         tcp=inner.read("tcp", converters.parse_tcp_probe, ""),
         command=read_command(inner, "command"),
-        every=inner.read("every", seconds(*PROBE_INTERVAL_RANGE), default.every),
-        timeout=inner.read("timeout", seconds(*PROBE_TIMEOUT_RANGE), default.timeout),
-        start_period=inner.read("start_period", seconds(*START_PERIOD_RANGE), default_start),
+        every=inner.read_seconds("every", PROBE_INTERVAL_RANGE, default.every),
+        timeout=inner.read_seconds("timeout", PROBE_TIMEOUT_RANGE, default.timeout),
+        start_period=inner.read_seconds("start_period", START_PERIOD_RANGE, default_start),
         fail_after=inner.read("fail_after", scalars.int_parser(1, 1000), default.fail_after),
     )
 
@@ -137,7 +134,7 @@ def read_run(table: TomlTable) -> Run | None:
     if "run" not in table:
         return None
     default = Run()
-    inner = table.subtable("run", _field_keys(Run) | RUN_KEY_HINTS)
+    inner = table.subtable("run", field_keys(Run) | RUN_KEY_HINTS)
     for key in ("zone", "spread", "late"):
         if key in inner and "at" not in inner:
             problem = f"cannot have `{key}` without a schedule"
@@ -150,14 +147,14 @@ def read_run(table: TomlTable) -> Run | None:
     job = Run(
         at=inner.read("at", _parse_cron, ""),
         zone=inner.read("zone", rollout.parse_time_zone, default.zone),
-        spread=inner.read("spread", scalars.duration_parser(0.0, DAY), 0.0),
-        late=inner.read("late", scalars.duration_parser(0.0, LATE_MAX), default.late),
+        spread=inner.read_seconds("spread", (0.0, DAY)),
+        late=inner.read_seconds("late", (0.0, LATE_MAX), default.late),
         called=inner.read("called", scalars.parse_bool, default=False),
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
         http_private="http" in inner,
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
-        timeout=inner.read("timeout", scalars.duration_parser(*RUN_TIMEOUT_RANGE), default.timeout),
+        timeout=inner.read_seconds("timeout", RUN_TIMEOUT_RANGE, default.timeout),
     )
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
@@ -176,14 +173,14 @@ def read_hours(table: TomlTable) -> Hours | None:
     """Return the hours during which a workload runs, None for always."""
     if "hours" not in table:
         return None
-    inner = table.subtable("hours", _field_keys(Hours) | {"closes": "write `lasts`"})
+    inner = table.subtable("hours", field_keys(Hours) | {"closes": "write `lasts`"})
     for key, example in (("opens", '"0 8 * * 1-6"'), ("lasts", '"12h"')):
         if key not in inner:
             problem = f"cannot use `hours` without `{key}`: write {key} = {example}"
             raise inner.place.error(problem)
     opening_hours = Hours(
         opens=inner.read("opens", _parse_cron, ""),
-        lasts=inner.read("lasts", scalars.duration_parser(*rollout.LASTS_RANGE), 0.0),
+        lasts=inner.read_seconds("lasts", rollout.LASTS_RANGE),
         zone=inner.read("zone", rollout.parse_time_zone, "UTC"),
     )
     if "run" in table:
@@ -228,7 +225,7 @@ def _parse_cron(value: object) -> str:
 def read_log(table: TomlTable) -> Log | None:
     """Return a workload's log retention settings, None if they are the defaults."""
     default = Log()
-    inner = table.subtable("log", _field_keys(Log))
+    inner = table.subtable("log", field_keys(Log))
     keep = inner.read("keep", scalars.choice_parser(LOG_KEEP_CHOICES), default.keep)
     size = inner.read("size", scalars.size_parser(LOG_MIN), default.size)
     limit = LOG_IN_MEMORY_MAX if keep == "memory" else LOG_MAX
@@ -279,12 +276,7 @@ def read_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
 
 def read_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
-    return {
-        convert_at(name, converters.parse_alias, place): convert_at(
-            value, converters.parse_ip_address, place
-        )
-        for name, value, place in table.read_entries("hosts", HOSTS_MAX)
-    }
+    return table.read_map("hosts", converters.parse_alias, converters.parse_ip_address, HOSTS_MAX)
 
 
 def read_calls(table: TomlTable, deployment: str) -> tuple[str, ...]:
@@ -348,8 +340,3 @@ def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ..
             advice = "can always call each other; remove it"
             raise table.place.at(key, index).error(f"{problem} {advice}")
     return refs
-
-
-def _field_keys(struct: type[msgspec.Struct]) -> dict[str, str]:
-    """Return a struct's field names as the valid keys of its TOML table."""
-    return {field.name: "" for field in msgspec.structs.fields(struct)}

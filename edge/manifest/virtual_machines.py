@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from edge import names
 from edge.manifest import references, scalars, sections
 from edge.manifest.fields import Place, TomlTable
-from edge.model import MIB, Volume, Workload
+from edge.model import Volume, Workload
 from edge.placement import slot_kinds
 from edge.placement.substitution import NODE_LABEL
+from edge.units import MIB
 from edge.virtual_machines import DISKS_FOLDER, QEMU_IMAGE
 
 MEMORY_MIN = 16 * MIB  # anything less is a unit mistake

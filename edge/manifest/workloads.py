@@ -12,31 +12,30 @@ import msgspec
 from edge import virtual_machines
 from edge.manifest import config_files, converters, kernel, mounts, references, scalars, sections
 from edge.manifest.drafts import UNRESOLVED_IMAGE, Draft
-from edge.manifest.fields import Place, TomlTable, convert_at
+from edge.manifest.fields import Place, TomlTable, convert_at, field_keys
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Network, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import FACT_PREFIX
 from edge.placement import ports, slot_kinds
+from edge.units import HOUR, MIB
 
 REPLICAS_MAX = 10_000
 AUTOSCALE_KEYS = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}
 DEFAULT_CPU_TARGET = 70  # percent; leaves headroom while a new replica starts
 STANDBYS_MAX = 100
-SHM_MIN = 1024 * 1024  # bytes; less means a missing unit
-STOP_AFTER_RANGE = (0.0, 3600.0)
-LEASE_RANGE = (3.0, 3600.0)
+SHM_MIN = MIB  # less means a missing unit
+STOP_AFTER_RANGE = (0.0, HOUR)
+LEASE_RANGE = (3.0, HOUR)
 """Below 3 s one late packet loses the lease, as the guard expires it a bit early."""
 FAILOVER_CHOICES: tuple[Failover, ...] = ("available", "strict", "none")
 REJOIN_CHOICES: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
 NETWORK_CHOICES: tuple[Network, ...] = ("bridge", "host", "none")
-RESERVED_ENV = frozenset(
-    {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "EDGE_SLOT"}
-)
+RESERVED_ENV = {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "EDGE_SLOT"}
 """Environment variables that the device sets in every container."""
 RESERVED_JOB_ENV = RESERVED_ENV | {"EDGE_ATTEMPT", "EDGE_RUN"}
 # A valid key maps to "". A key known from other tools maps to a hint.
 WORKLOAD_KEYS = {
-    **{field.name: "" for field in msgspec.structs.fields(Workload)},
+    **field_keys(Workload),
     "qemu": "",
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or in a file; labels give the value",
@@ -161,7 +160,7 @@ def _images(table: TomlTable) -> tuple[str, str]:
 
 def _stop_after(table: TomlTable) -> float:
     default = virtual_machines.STOP_TIMEOUT if "disk" in table else DEFAULT_WORKLOAD.stop_after
-    return table.read("stop_after", scalars.duration_parser(*STOP_AFTER_RANGE), default)
+    return table.read_seconds("stop_after", STOP_AFTER_RANGE, default)
 
 
 def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
@@ -209,16 +208,14 @@ def _scale(table: TomlTable) -> Scale | None:
     maximum = inner.read("max", scalars.int_parser(1, REPLICAS_MAX), minimum)
     if minimum > maximum:
         raise inner.error("min", f"cannot be above `max`: write {maximum} or less")
-    for is_refused, why in (
-        ("run" in table, "for a job: write a number"),
-        (_failover(table) == "strict", 'with failover = "strict": write a number'),
-        (
-            not sections.read_resources(table).cpus,
-            "without a CPU limit: write resources = { cpus = 0.5 }",
-        ),
-    ):
-        if is_refused:
-            raise inner.place.error(f"cannot autoscale {why}")
+    problem = "cannot autoscale"
+    if "run" in table:
+        raise inner.place.error(f"{problem} for a job: write a number")
+    if _failover(table) == "strict":
+        raise inner.place.error(f'{problem} with failover = "strict": write a number')
+    if not sections.read_resources(table).cpus:
+        advice = "write resources = { cpus = 0.5 }"
+        raise inner.place.error(f"{problem} without a CPU limit: {advice}")
     return Scale(max=maximum, cpu=inner.read("cpu", _percent, DEFAULT_CPU_TARGET))
 
 
@@ -250,7 +247,7 @@ def _lease(table: TomlTable) -> float:
     if "lease" in table and _failover(table) != "strict":
         problem = 'cannot hold a lease unless failover = "strict"'
         raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
-    return table.read("lease", scalars.duration_parser(*LEASE_RANGE), DEFAULT_WORKLOAD.lease)
+    return table.read_seconds("lease", LEASE_RANGE, DEFAULT_WORKLOAD.lease)
 
 
 def _require(table: TomlTable) -> dict[str, str]:
@@ -317,12 +314,7 @@ def _sysctls(table: TomlTable) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
         problem = "cannot set sysctls: they would change the kernel's network for the whole device"
         raise table.error("sysctls", f'{problem}: remove network = "host"')
-    return {
-        convert_at(name, kernel.parse_sysctl_name, place): convert_at(
-            value, kernel.parse_sysctl_value, place
-        )
-        for name, value, place in table.read_entries("sysctls", 32)
-    }
+    return table.read_map("sysctls", kernel.parse_sysctl_name, kernel.parse_sysctl_value, 32)
 
 
 def _ports(table: TomlTable) -> tuple[Port, ...]:
@@ -341,8 +333,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     for index, item in enumerate(items):
         for port in item:
             if any(ports.conflicts(port, other) for other in earlier):
-                twice = f"port {ports.format_port(port)} of the device twice"
-                problem = f"cannot publish {twice}"
+                problem = f"cannot publish port {ports.format_port(port)} of the device twice"
                 raise table.place.at("ports", index).error(problem)
             if ports.is_function_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
                 problem = f"cannot open port {port.host} of a device for a function"

@@ -1,7 +1,6 @@
 """The rollout strategies and their properties. Add a new strategy here."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Literal
 
 from msgspec import Struct
@@ -20,14 +19,12 @@ class Strategy(Struct, frozen=True, kw_only=True):
     """Whether old replicas serve beside the new ones until the operator promotes."""
 
 
-STRATEGIES: Mapping[str, Strategy] = MappingProxyType(
-    {
-        "rolling": Strategy(),
-        "canary": Strategy(waves=("1", "100%")),
-        "blue-green": Strategy(is_limited=False, has_two_sets=True),
-        "all-at-once": Strategy(is_limited=False),
-    }
-)
+STRATEGIES: Mapping[str, Strategy] = {
+    "rolling": Strategy(),
+    "canary": Strategy(waves=("1", "100%")),
+    "blue-green": Strategy(is_limited=False, has_two_sets=True),
+    "all-at-once": Strategy(is_limited=False),
+}
 
 
 def get_strategy(name: str) -> Strategy:

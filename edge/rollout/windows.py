@@ -18,8 +18,8 @@ from functools import lru_cache
 from edge.rollout import crontab
 from edge.rollout.shapes import WHOLE, Window
 from edge.rollout.waves import lot
+from edge.units import DAY
 
-DAY = 86_400.0
 LASTS_MIN = 60.0  # crontab counts minutes
 LASTS_MAX = 31 * DAY
 YEARS_MAX = 41

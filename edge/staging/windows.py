@@ -1,7 +1,6 @@
 """The former import path of `edge.rollout.windows`."""
 
 from edge.rollout.windows import (
-    DAY,
     LASTS_MAX,
     LASTS_MIN,
     YEARS_MAX,
@@ -13,6 +12,7 @@ from edge.rollout.windows import (
     own_delay,
     problem,
 )
+from edge.units import DAY
 
 __all__ = [
     "DAY",

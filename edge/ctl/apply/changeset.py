@@ -17,9 +17,9 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import images, manifests, planner, watch
+from edge.ctl.deploy import images, manifests, planner, submission, watch
 from edge.ctl.deploy.planner import DeployDraft
-from edge.ctl.failover import initial_voters
+from edge.ctl.failover.initial_voters import next_voters_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -42,21 +42,13 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     @property
     def changed_drafts(self) -> tuple[DeployDraft, ...]:
         """Return the drafts that change something."""
-        return tuple(
-            each
-            for each in self.drafts
-            if each.plan.is_new_version or each.voters or each.changed_secrets
-        )
+        drafts = self.drafts
+        return tuple(d for d in drafts if d.plan.is_new_version or d.voters or d.changed_secrets)
 
     @property
     def count(self) -> int:
         """Return the total number of changes."""
-        return (
-            len(self.changed_drafts)
-            + len(self.nodes)
-            + len(self.voter_changes)
-            + len(self.deletions)
-        )
+        return sum(map(len, (self.changed_drafts, self.nodes, self.voter_changes, self.deletions)))
 
 
 def compute_changes(
@@ -81,19 +73,19 @@ def compute_changes(
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     nodes = approval_prompt.label_documents(opened, rows, is_yes=is_yes or is_dry)
-    elections = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
+    new_voters = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
     resolved = [each.resolve_workloads(rows.nodes) for each in lookups]
     set_name = folder.fleet.set
     drafts = []
-    for written, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
-        content = manifests.build_request(written, workloads, lookup.declared_volumes, set_name)
+    for parsed, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
+        request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
         drafts.append(
-            manifests.draft_from_request(opened, content, rows, is_dry=is_dry, is_yes=is_yes)
+            manifests.draft_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
         )
     return ChangeSet(
         drafts=tuple(drafts),
         nodes=nodes,
-        voter_changes=elections,
+        voter_changes=new_voters,
         deletions=_pruned(opened, folder) if is_pruned else (),
     )
 
@@ -127,9 +119,9 @@ def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
 def setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
     """Return the changes caused by ``fleet.toml`` as (object, setting, value) rows."""
     rows = [(f"node/{e.name}", "label", tables.format_labels(e.labels)) for e in change.nodes]
-    for election in change.voter_changes:
-        before, after = ", ".join(election.before) or "none", ", ".join(election.after)
-        rows.append((f"site/{election.site}", "voters", f"{before} → {after}"))
+    for voter_change in change.voter_changes:
+        before, after = ", ".join(voter_change.before) or "none", ", ".join(voter_change.after)
+        rows.append((f"site/{voter_change.site}", "voters", f"{before} → {after}"))
     return rows
 
 
@@ -138,13 +130,10 @@ def format_changes(change: ChangeSet) -> str:
     if not change.count:
         return f"{pluralise(len(change.drafts), 'manifest')}: nothing to change"
     rows = setting_changes(change)
-    rows += [(e.plan.name, _verb(e), _details(e)) for e in change.changed_drafts]
+    for draft in change.changed_drafts:
+        rows.append((draft.plan.name, "update" if draft.before else "create", _details(draft)))
     rows += [(each.name, "delete", "no longer in the folder") for each in change.deletions]
     return tables.format_table(("NAME", "CHANGE", "DETAILS"), rows)
-
-
-def _verb(draft: DeployDraft) -> str:
-    return "create" if draft.before is None else "update"
 
 
 def _details(draft: DeployDraft) -> str:
@@ -176,21 +165,15 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     """
     time_limit = watch.DEFAULT_TIMEOUT if timeout is None else timeout
     documents: list[Document] = [*change.nodes]
-    for election in change.voter_changes:
-        voter_changes.wait_for_majority(opened, election.site, time_limit)
-        documents.append(
-            initial_voters.next_voters_document(opened, election.site, election.steps[0])
-        )
+    for voter_change in change.voter_changes:
+        voter_changes.wait_for_majority(opened, voter_change.site, time_limit)
+        documents.append(next_voters_document(opened, voter_change.site, voter_change.steps[0]))
     for draft in change.drafts:
         documents += [*draft.secret_changes.documents, *draft.voters]
         documents += [draft.deployment] if draft.plan.is_new_version else []
-    by_stream: dict[str, Document] = {}
-    for document in (*documents, *change.deletions):
-        by_stream.setdefault(document.stream, document)
-    if by_stream:
-        opened.submit(*by_stream.values())
-    for election in change.voter_changes:
-        voter_changes.submit_remaining_steps(opened, election, time_limit)
+    submission.submit_once(opened, (*documents, *change.deletions))
+    for voter_change in change.voter_changes:
+        voter_changes.submit_remaining_steps(opened, voter_change, time_limit)
 
 
 def watch_deployments(

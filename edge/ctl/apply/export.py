@@ -13,10 +13,11 @@ from msgspec import Struct
 from edge import revision_diff
 from edge.ctl.output import toml
 from edge.documents import Deployment
-from edge.model import MIB, Image, Port, Tmpfs, Workload
+from edge.model import Image, Port, Tmpfs, Workload
 from edge.placement import ports, slot_kinds
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
+from edge.units import MIB
 
 LEADING_KEYS = ("image", "disk", "qemu", "replicas", "every", "failover")
 """Keys that are written first; the rest follow in the order of the reference."""

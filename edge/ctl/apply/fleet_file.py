@@ -7,7 +7,7 @@ from msgspec import Struct, field
 from edge.ctl.failover.voters import VOTERS_MAX
 from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
-from edge.manifest.fields import Place, Source, TomlTable, convert_at, expect_table
+from edge.manifest.fields import Place, TomlTable, convert_at, expect_table
 from edge.names import FACT_PREFIX
 
 FILE_NAME = "fleet.toml"
@@ -33,9 +33,7 @@ class FleetFile(Struct, frozen=True, kw_only=True):
 
 def parse_fleet_file(text: str, *, file: str = FILE_NAME) -> FleetFile:
     """Parse ``fleet.toml``; raise `ManifestError` with a line number."""
-    place = Place(source=Source(text=text, file=file))
-    root = TomlTable(content=parser.load_toml(place), place=place)
-    root.check_keys(TOP_LEVEL_KEYS)
+    root = parser.load_table(text, file, TOP_LEVEL_KEYS)
     labels = {
         convert_at(name, converters.parse_name, at): _labels(expect_table(value, at), at)
         for name, value, at in root.read_entries("node", NODES_MAX)

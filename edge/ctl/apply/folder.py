@@ -14,10 +14,10 @@ from edge.ctl.deploy import manifests
 from edge.ctl.home import contexts
 from edge.errors import ManifestError
 from edge.manifest import Manifest
+from edge.manifest.fields import combined_error
 
 MANIFESTS_MAX = 1000
 WORKLOAD_HEADER = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
-MAX_ERRORS_SHOWN = 10
 
 
 class ManifestFolder(Struct, frozen=True, kw_only=True):
@@ -36,27 +36,21 @@ def read_folder(path: Path) -> ManifestFolder:
     folder, file = read_unpinned(path), path / pins.FILE_NAME
     if not folder.fleet.images_from:
         return folder
-    text = (
-        contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError) if file.exists() else ""
-    )
-    digests = pins.parse_lock_file(text, file=str(file))
+    digests = pins.parse_lock_file(_read(file) if file.exists() else "", file=str(file))
     return replace(folder, manifests=tuple(pins.apply_pins(e, digests) for e in folder.manifests))
 
 
 def check_single_deploy(file: Path, fleet: str) -> None:
     """Raise if deploying one file would bypass its folder's ``fleet.toml``."""
-    text = contexts.read_text(
-        file.with_name(fleet_file.FILE_NAME), manifests.MAX_FILE_BYTES, ManifestError
-    )
+    text = _read(file.with_name(fleet_file.FILE_NAME))
     if WORKLOAD_HEADER.search(text):  # a manifest that happens to have that file name
         return
     settings = _fleet(file.parent)
     fleet_file.check_fleet(settings, fleet, file=str(file))
     if settings.images_from:
         problem = "cannot deploy it alone: the images of its folder are pinned"
-        raise ManifestError(
-            f"{problem}; run `edgectl apply {shlex.quote(str(file.parent))}`", file=str(file)
-        )
+        advice = f"run `edgectl apply {shlex.quote(str(file.parent))}`"
+        raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
 def read_unpinned(path: Path) -> ManifestFolder:
@@ -70,9 +64,8 @@ def read_unpinned(path: Path) -> ManifestFolder:
         raise ManifestError(f"{problem}; use several folders", file=str(path))
     if not paths:
         problem = "cannot use this folder: there is no manifest in it"
-        raise ManifestError(
-            f"{problem} (*.toml or Compose files; subfolders are not read)", file=str(path)
-        )
+        hint = "*.toml or Compose files; subfolders are not read"
+        raise ManifestError(f"{problem} ({hint})", file=str(path))
     parsed: list[Manifest] = []
     failed: dict[Path, str] = {}
     for file in paths:
@@ -86,10 +79,7 @@ def read_unpinned(path: Path) -> ManifestFolder:
     errors = [why for file, why in failed.items() if file not in others]
     errors += _duplicate_names(parsed)
     if errors:
-        more = (
-            [f"and {len(errors) - MAX_ERRORS_SHOWN} more"] if len(errors) > MAX_ERRORS_SHOWN else []
-        )
-        raise ManifestError("\n".join([*errors[:MAX_ERRORS_SHOWN], *more]))
+        raise combined_error(errors)
     return ManifestFolder(
         manifests=tuple(parsed),
         fleet=_fleet(path),
@@ -104,11 +94,8 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
         return [], []
     from edge.ctl.compose import detection  # imports the YAML parser: 50 ms
 
-    texts = {
-        each: contexts.read_text(each, manifests.MAX_FILE_BYTES, ManifestError)
-        for each in files
-        if not each.stem.endswith(".override")  # Compose override files are not deployments
-    }
+    # Compose override files are not deployments.
+    texts = {each: _read(each) for each in files if not each.stem.endswith(".override")}
     compose = {e.name: e for e, text in texts.items() if detection.is_compose(text, e.name)}
     composed = []
     for name, each in compose.items():
@@ -126,8 +113,11 @@ def _fleet(path: Path) -> FleetFile:
     file = path / fleet_file.FILE_NAME
     if not file.exists():
         return FleetFile()
-    text = contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
-    return fleet_file.parse_fleet_file(text, file=str(file))
+    return fleet_file.parse_fleet_file(_read(file), file=str(file))
+
+
+def _read(file: Path) -> str:
+    return contexts.read_text(file, manifests.MAX_FILE_BYTES, ManifestError)
 
 
 def _duplicate_names(parsed: list[Manifest]) -> Iterator[str]:

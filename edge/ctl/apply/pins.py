@@ -11,7 +11,7 @@ from edge import manifest
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import Manifest, parser, scalars
-from edge.manifest.fields import Place, Source, TomlTable, convert_at
+from edge.manifest.fields import convert_at
 from edge.registry import access
 
 FILE_NAME = "images.lock"
@@ -22,9 +22,7 @@ ImagePins = Mapping[str, str]
 
 def parse_lock_file(text: str, *, file: str = FILE_NAME) -> ImagePins:
     """Parse ``images.lock``; raise `ManifestError` with a line number."""
-    place = Place(source=Source(text=text, file=file))
-    root = TomlTable(content=parser.load_toml(place), place=place)
-    root.check_keys({"images": ""})
+    root = parser.load_table(text, file, {"images": ""})
     digests = {}
     for name, value, at in root.read_entries("images", IMAGES_MAX):
         reference = f"{name}@{convert_at(value, scalars.parse_text, at)}"
@@ -33,9 +31,7 @@ def parse_lock_file(text: str, *, file: str = FILE_NAME) -> ImagePins:
 
 
 def format_lock_file(pins: ImagePins) -> str:
-    lines = (
-        f"{toml.format_value(name)} = {toml.format_value(pins[name])}" for name in sorted(pins)
-    )
+    lines = (" = ".join(map(toml.format_value, pin)) for pin in sorted(pins.items()))
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
@@ -46,18 +42,18 @@ def pins_from_deployments(wanted: Iterable[Manifest], staged: Iterable[Deploymen
     for image in (image for each in workloads for image in each.images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     digests_by_tag = {}
-    for written in wanted:
-        for name in filter(_tag, manifest.images(written)):
+    for parsed in wanted:
+        for name in filter(_tag, manifest.images(parsed)):
             digests = known.get(_tag(name), set())
             if len(digests) != 1:
                 how = "runs it with several digests" if digests else "does not run it"
                 problem = f"cannot pin {name}: the folder of `images_from` {how}"
-                raise manifest.image_error(written, name, f"{problem}; apply it there")
+                raise manifest.image_error(parsed, name, f"{problem}; apply it there")
             (digests_by_tag[_tag(name)],) = digests
     return digests_by_tag
 
 
-def apply_pins(written: Manifest, pins: ImagePins) -> Manifest:
+def apply_pins(parsed: Manifest, pins: ImagePins) -> Manifest:
     """Return the manifest with a digest added to each tag; raise if one is unpinned."""
 
     def pin(name: str) -> str:
@@ -65,14 +61,14 @@ def apply_pins(written: Manifest, pins: ImagePins) -> Manifest:
             return name
         if tag not in pins:
             problem = f"cannot use {tag}: it is not in {FILE_NAME}; run `edgectl pin` first"
-            raise manifest.image_error(written, name, problem)
+            raise manifest.image_error(parsed, name, problem)
         return f"{tag}@{pins[tag]}"
 
     drafts = (
         dataclasses.replace(each, image=pin(each.image), disk=pin(each.disk))
-        for each in written.workloads
+        for each in parsed.workloads
     )
-    return dataclasses.replace(written, workloads=tuple(drafts))
+    return dataclasses.replace(parsed, workloads=tuple(drafts))
 
 
 def _tag(image: str) -> str:

@@ -75,11 +75,10 @@ def wait_for_majority(opened: Fleet, site: str, timeout: float) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def submit_remaining_steps(opened: Fleet, election: VoterChange, timeout: float) -> None:
+def submit_remaining_steps(opened: Fleet, voter_change: VoterChange, timeout: float) -> None:
     """Submit the steps after the first, each once a majority holds the previous one."""
-    for step in election.steps[1:]:
-        wait_for_majority(opened, election.site, timeout)
-        opened.submit(initial_voters.next_voters_document(opened, election.site, step))
-    terminal.print_message(
-        voter_status.describe_quorum(voter_status.site_voter_status(opened.ledger, election.site))
-    )
+    for step in voter_change.steps[1:]:
+        wait_for_majority(opened, voter_change.site, timeout)
+        opened.submit(initial_voters.next_voters_document(opened, voter_change.site, step))
+    status = voter_status.site_voter_status(opened.ledger, voter_change.site)
+    terminal.print_message(voter_status.describe_quorum(status))

@@ -7,8 +7,8 @@ from edge.ctl.compose.document.nodes import ScalarNode, UnsetVariable, YamlCurso
 from edge.ctl.compose.models import ComposeNotice, IgnoredKey, TranslationOutcome, VolumeMapping
 from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
+from edge.manifest.fields import combined_error
 
-MAX_ERRORS_SHOWN = 10
 MAX_SCANNED_NODES = 10_000
 NOT_COLOCATED_NOTICE = (
     "the services differ in replicas or failover, so they may run on different"
@@ -33,7 +33,7 @@ def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[Manife
             for node in field.walk(MAX_SCANNED_NODES):
                 unset = node.node.unset_variables if isinstance(node.node, ScalarNode) else ()
                 yield from (_unset_error(node, e) for e in unset if e.name not in seen)
-                seen |= {lack.name for lack in unset}
+                seen |= {variable.name for variable in unset}
 
 
 def _unset_error(at: YamlCursor, variable: UnsetVariable) -> ManifestError:
@@ -55,9 +55,7 @@ def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
     """Return one error that lists all the given errors."""
     if len(errors) == 1:
         return errors[0]
-    lines = list(dict.fromkeys(str(each) for each in errors))
-    more = [f"and {len(lines) - MAX_ERRORS_SHOWN} more"] if len(lines) > MAX_ERRORS_SHOWN else []
-    return ManifestError("\n".join([*lines[:MAX_ERRORS_SHOWN], *more]))
+    return combined_error(list(dict.fromkeys(map(str, errors))))
 
 
 def format_notices(outcomes: Iterable[tuple[str, TranslationOutcome]]) -> tuple[str, ...]:

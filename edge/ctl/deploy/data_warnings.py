@@ -1,6 +1,7 @@
 """Warnings about data that a deploy would leave behind, expose or take over."""
 
 from collections.abc import Collection, Iterable, Iterator
+from itertools import combinations
 
 from msgspec.structs import replace
 
@@ -50,14 +51,12 @@ def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
-    before = inputs.before.workloads if inputs.before else ()
+    old, workloads = inputs.old_workloads, inputs.new_workloads
     current = {
-        change.slot: Held(node=NodeName(change.before), workload=workload)
+        change.slot: Held(node=NodeName(change.before), workload=old[change.workload])
         for change in changes
-        for workload in before
-        if change.before and workload.name == change.workload
+        if change.before and change.workload in old
     }
-    workloads = {each.name: each for each in inputs.after.workloads}
     index = locality.VolumeIndex(inputs.nodes, current, {inputs.after.name: workloads})
     for change in placed:
         workload = workloads[change.workload]
@@ -73,13 +72,8 @@ def _moved(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str
 
 def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[str]:
     """Warn of the image volumes of workloads that are renamed or removed."""
-    remaining = {each.name for each in inputs.after.workloads}
-    mounted = {name for each in inputs.after.workloads for name in volumes.named_volumes(each)}
-    gone = {
-        change.slot: change.before
-        for change in changes
-        if change.before and change.workload not in remaining
-    }
+    remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
+    gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
     for node in inputs.nodes.values() if gone or has_new else ():
         for volume in node.volumes or ():
@@ -105,9 +99,9 @@ def _removed(inputs: ImpactInput, changes: Collection[SlotChange]) -> Iterator[s
 
 def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn where a workload mounts another named volume at a path that had data."""
-    mounted = {name for each in inputs.after.workloads for name in volumes.named_volumes(each)}
+    mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
-    for workload in inputs.before.workloads if inputs.before else ():
+    for workload in inputs.old_workloads.values():
         dropped = volumes.named_volumes(workload) - mounted
         for volume in workload.volumes:
             if volume.source in dropped and volume.target in targets:
@@ -131,8 +125,7 @@ def _nested(inputs: ImpactInput) -> Iterator[str]:
 
 def _unsealed(inputs: ImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
-    before = inputs.before.workloads if inputs.before else ()
-    sealed = {each.name: set(each.secrets.values()) for each in before}
+    sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
     for workload in inputs.after.workloads:
         plain = {*workload.files, *(f"${name}" for name in workload.env)}
         if exposed := sorted(plain & sealed.get(workload.name, set())):
@@ -149,14 +142,13 @@ def _split(deployment: Deployment, changes: Collection[SlotChange]) -> Iterator[
         if change.node:
             hosts.setdefault(change.workload, set()).add(change.node)
     services: list[Workload] = [e for e in deployment.workloads if e.name in hosts]
-    for position, first in enumerate(services):
-        for other in services[position + 1 :]:
-            shared = sorted(volumes.named_volumes(first) & volumes.named_volumes(other))
-            if shared and hosts[first.name].isdisjoint(hosts[other.name]):
-                yield (
-                    f"{first.name} and {other.name} run on different devices, so each"
-                    f" has its own {join_some(shared)}; `together = true` co-locates them"
-                )
+    for first, other in combinations(services, 2):
+        shared = sorted(volumes.named_volumes(first) & volumes.named_volumes(other))
+        if shared and hosts[first.name].isdisjoint(hosts[other.name]):
+            yield (
+                f"{first.name} and {other.name} run on different devices, so each"
+                f" has its own {join_some(shared)}; `together = true` co-locates them"
+            )
 
 
 def replacement_warning(before: Deployment | None, after: Deployment) -> str:

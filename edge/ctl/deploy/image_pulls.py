@@ -45,10 +45,10 @@ def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: LayersByManifes
     """
     present: dict[str, set[str]] = {}
     changes = tuple(_with_size(inputs, each, sizes, present) for each in plan.changes)
-    priced = msgspec.structs.replace(plan, changes=changes)
-    short = first_few(_disk_shortages(priced, inputs))
+    sized = msgspec.structs.replace(plan, changes=changes)
+    short = first_few(_disk_shortages(sized, inputs))
     return msgspec.structs.replace(
-        priced, pulls=tuple(_describe_pulls(priced, inputs)), shortages=(*plan.shortages, *short)
+        sized, pulls=tuple(_describe_pulls(sized, inputs)), shortages=(*plan.shortages, *short)
     )
 
 
@@ -113,12 +113,8 @@ def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
             f"at most {units.format_mib(largest)} on one{note if inputs.rollout else ''}"
         )
-    unknown = {
-        each.workload
-        for each in plan.changes
-        if each.kind not in KINDS_WITHOUT_PULL and each.pull is None
-    }
-    if unknown:
+    pulling = [each for each in plan.changes if each.kind not in KINDS_WITHOUT_PULL]
+    if unknown := {each.workload for each in pulling if each.pull is None}:
         yield f"unknown for {join_some(sorted(unknown))}: the registry reported no size"
 
 

@@ -55,12 +55,11 @@ def volumes_by_workload(
 class ManifestImages:
     """Resolves the images of one manifest; the lookups start on construction."""
 
-    def __init__(self, opened: Fleet, written: Manifest) -> None:
+    def __init__(self, opened: Fleet, parsed: Manifest) -> None:
         """Start the lookups; `resolve_workloads` supplies the architectures later."""
         self._opened = opened
-        self._manifest = written
-        names = manifest.images(written)
-        self._names = {name: manifest.reference(name) for name in names}
+        self._manifest = parsed
+        self._names = {name: manifest.reference(name) for name in manifest.images(parsed)}
         self._resolver = image_resolver(opened)
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
         self._lookup_task = self._resolver.resolve_images(self._names, self._wanted.get)
@@ -75,15 +74,14 @@ class ManifestImages:
         probed = [each for each in nodes if each.facts]
         old = _architectures(e for e in probed if e.schema < platforms.UNRESOLVED_ID_SCHEMA)
         # If one device runs an old release, devices that join later may too.
-        wanted = _architectures(probed) | (
-            DEFAULT_ARCHITECTURES if old or not probed else frozenset()
-        )
+        defaults = DEFAULT_ARCHITECTURES if old or not probed else frozenset[str]()
+        wanted = _architectures(probed) | defaults
         self._wanted.put(wanted)
         resolved = self._lookup_task.result()
         logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
-        known = self._signed()
+        known = [image for workload in self._deployed for image in workload.images]
         images: dict[str, Image] = {}
         for name, image in resolved.items():
             if isinstance(image, ManifestError):
@@ -99,8 +97,7 @@ class ManifestImages:
     ) -> VolumePaths:
         """Return the `VOLUME` paths of the new images and of those they replace."""
         new = _image_names(workloads)
-        newest = self._opened.ledger.deployments.get(self._manifest.name)
-        old = _image_names(newest.workloads if newest else ())
+        old = _image_names(self._deployed)
         # A repository that the manifest no longer uses may be unreachable.
         old = {image_id: name for image_id, name in old.items() if name in new.values()}
         declared = self._resolver.volumes(new | old, logins)
@@ -115,8 +112,7 @@ class ManifestImages:
         self, images: Mapping[str, Image], logins: Mapping[str, RegistryAccess]
     ) -> None:
         """Raise if a new ``disk`` image contains no disk."""
-        newest = self._opened.ledger.deployments.get(self._manifest.name)
-        seen = [each.disk for each in newest.workloads] if newest else []
+        seen = [each.disk for each in self._deployed]
         for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
             if images[name] not in seen and self._resolver.lacks_disk(images[name], logins):
                 problem = (
@@ -153,19 +149,17 @@ class ManifestImages:
 
         The logins of all non-public images are fetched, because devices may need them.
         """
-        refused = {
-            each.image for each in resolved.values() if isinstance(each, RegistryAccessError)
-        }
-        if special := refused | self._resolver.non_public:
-            registry_logins.fetch_logins(self._opened, sorted(special))
+        refused = {e.image for e in resolved.values() if isinstance(e, RegistryAccessError)}
+        if private := refused | self._resolver.non_public:
+            registry_logins.fetch_logins(self._opened, sorted(private))
         scope = self._opened.scope_of(self._manifest.name)
         return registry_logins.logins_for_scope(self._opened, scope) if refused else {}
 
-    def _signed(self) -> tuple[Image, ...]:
-        """Return the images of the deployment's newest revision."""
+    @property
+    def _deployed(self) -> tuple[Workload, ...]:
+        """The workloads of the deployment's newest revision."""
         newest = self._opened.ledger.deployments.get(self._manifest.name)
-        workloads = newest.workloads if newest else ()
-        return tuple(image for each in workloads for image in each.images)
+        return newest.workloads if newest else ()
 
 
 def _image_names(workloads: Iterable[Workload]) -> dict[str, str]:

@@ -23,6 +23,7 @@ from edge.placement import Held, NodeView, slot_kinds
 from edge.placement.views import SYSTEM_RESERVE
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
+from edge.secret_files import SECRET_FILES_FEATURE
 from edge.text_utils import join_some
 from edge.virtual_machines import KVM_DEVICE
 
@@ -43,8 +44,7 @@ def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
     """Return how a replica of ``workload`` is replaced under the rollout, if any."""
     if rollout is None:
         return UpdateOrder(order="stop-first", why="the manifest has no [rollout]")
-    clash = order.clash(workload, rollout)
-    if clash:
+    if clash := order.clash(workload, rollout):
         return UpdateOrder(order="stop-first", why=clash)
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         return UpdateOrder(order="start-first", why="both run until promotion")
@@ -63,9 +63,8 @@ def estimate_downtime(workload: Workload) -> float:
 
 def estimate_startup(workload: Workload) -> float:
     """Estimate the seconds until a new replica is healthy."""
-    return START_SECONDS + (
-        workload.health.every if workload.health else HEALTHY_WITHOUT_PROBE_AFTER
-    )
+    health = workload.health
+    return START_SECONDS + (health.every if health else HEALTHY_WITHOUT_PROBE_AFTER)
 
 
 MAX_SHORTAGES_SHOWN = 5  # further devices are only counted
@@ -163,15 +162,17 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             )
 
 
+def _devices(inputs: ImpactInput, changes: Iterable[SlotChange]) -> list[NodeView]:
+    """Return the devices that the changes place replicas on, sorted by name."""
+    names = {NodeName(each.node) for each in changes}
+    return [inputs.nodes[name] for name in sorted(names & inputs.nodes.keys())]
+
+
 def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a note on devices that are too old to read the new revision."""
     number, name = schemas.required_schema(inputs.after)
-    unmoved = {NodeName(each.node) for each in plan.changes if each.node == each.before}
-    old = [
-        each
-        for each in sorted(unmoved & inputs.nodes.keys())
-        if 0 < inputs.nodes[each].schema < number
-    ]
+    unmoved = _devices(inputs, (each for each in plan.changes if each.node == each.before))
+    old = [each.name for each in unmoved if 0 < each.schema < number]
     if old and plan.is_new_version:
         why = f"edge-node there is too old for `{name}`: upgrade it"
         yield f"{join_some(old)} will stay on the previous revision: {why}"
@@ -181,14 +182,9 @@ def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a warning where a device is too old to mount a secret file alone."""
     for name, workload in sorted(inputs.new_workloads.items()):
         paths = secret_files.paths_needing_feature(workload)
-        hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
-        views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
-        old = [
-            each.name
-            for each in views
-            if paths and each.is_known and secret_files.SECRET_FILES_FEATURE not in each.features
-        ]
-        if old:
+        views = _devices(inputs, (each for each in plan.changes if each.workload == name))
+        old = [v.name for v in views if v.is_known and SECRET_FILES_FEATURE not in v.features]
+        if paths and old:
             yield (
                 f"{name}: on {join_some(old)} the secret {paths[0]} hides the rest of its "
                 "folder and only the container's user can read it: upgrade edge-node "
@@ -199,8 +195,7 @@ def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a note where a virtual machine would run without KVM acceleration."""
     for name in sorted(each.name for each in inputs.after.workloads if each.disk):
-        hosts = {NodeName(each.node) for each in plan.changes if each.workload == name}
-        views = (inputs.nodes[each] for each in sorted(hosts & inputs.nodes.keys()))
+        views = _devices(inputs, (each for each in plan.changes if each.workload == name))
         slow = [each.name for each in views if each.is_known and KVM_DEVICE not in each.devices]
         if slow:
             yield f"{name}: no {KVM_DEVICE} on {join_some(slow)}: it is emulated, and much slower"
@@ -210,9 +205,9 @@ def _with_wave_and_order(inputs: ImpactInput, change: SlotChange) -> SlotChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
-    wave, order, limits = 0, "", inputs.rollout
-    if limits is not None:
-        wave = waves.wave_of(inputs.after.name, limits, change.node) + 1
+    wave, order, rollout = 0, "", inputs.rollout
+    if rollout is not None:
+        wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
     if change.kind == "changed":
         order = update_order(inputs.new_workloads[change.workload], inputs.after.rollout).order
     return msgspec.structs.replace(change, wave=wave, order=order)
@@ -226,55 +221,49 @@ def _health_check_changed(inputs: ImpactInput, change: SlotChange) -> bool:
 
 def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
-    limits, touched = inputs.rollout, [each for each in plan.changes if each.wave]
-    if limits is None or not touched:
+    rollout, touched = inputs.rollout, [each for each in plan.changes if each.wave]
+    if rollout is None or not touched:
         return
-    on_failure = _describe_on_failure(limits, inputs.after)
-    yield f"{limits.strategy}, {_describe_limits(limits)}; {on_failure}"
-    for number, wave in enumerate(limits.waves, start=1):
+    rollback = f"rolls back to revision {inputs.after.fallback}"
+    on_failure = "pauses" if rollout.on_failure == "pause" else rollback
+    yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} when one fails"
+    for number, wave in enumerate(rollout.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
         devices = join_some(names) if names else "no devices yet"
         yield f"wave {number} ({revision_diff.format_wave(wave)}): {devices}"
 
 
-def _describe_limits(limits: Rollout) -> str:
-    alone = ", never two of one site" if limits.group_by == "site" else ""
-    window = limits.window
-    when = (
-        f"; starts only while its window is open ({window.opens}, {window.zone}, "
-        f"for {units.exact_duration(window.lasts)})"
-        if window
-        else ""
-    )
-    count = f"at most {revision_diff.format_limit(limits.max_unavailable)} unavailable{alone}"
-    if strategies.get_strategy(limits.strategy).has_two_sets:
-        kept = f"and {units.exact_duration(limits.keep_for)} after it"
+def _describe_limits(rollout: Rollout) -> str:
+    alone = ", never two of one site" if rollout.group_by == "site" else ""
+
+    count = f"at most {revision_diff.format_limit(rollout.max_unavailable)} unavailable{alone}"
+    if strategies.get_strategy(rollout.strategy).has_two_sets:
+        kept = f"and {units.exact_duration(rollout.keep_for)} after it"
         count = f"old replicas run until promotion {kept}"
-    proof = f"each must stay healthy for {units.exact_duration(limits.healthy_for)}"
-    return f"{count}; {proof}{when}"
-
-
-def _describe_on_failure(limits: Rollout, after: Deployment) -> str:
-    if limits.on_failure == "pause":
-        return "pauses when one fails"
-    return f"rolls back to revision {after.fallback} when one fails"
+    proof = f"each must stay healthy for {units.exact_duration(rollout.healthy_for)}"
+    if not (window := rollout.window):
+        return f"{count}; {proof}"
+    when = f"{window.opens}, {window.zone}, for {units.exact_duration(window.lasts)}"
+    return f"{count}; {proof}; starts only while its window is open ({when})"
 
 
 def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, limits = inputs.new_workloads[name], inputs.rollout
+        workload, rollout = inputs.new_workloads[name], inputs.rollout
         unset = inputs.unset_secrets(workload)
-        if unset and limits is None:  # the hub places neither new nor old replica
+        if unset and rollout is None:  # the hub places neither new nor old replica
             yield f"{name}: stops now, and starts when {join_some(unset)} is set"
             continue
         update = update_order(workload, inputs.after.rollout)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
-            yield f"{prefix}: no downtime{_memory_note(_extra_memory(inputs, name))}"
+            memory = _extra_memory(inputs, name)
+            note = f"; {units.exact_size(memory)} more memory on its device while both run"
+            yield f"{prefix}: no downtime{note if memory else ''}"
             continue
-        at_once = _max_unavailable(plan, limits, count)
+        at_once = _max_unavailable(plan, rollout, count)
         if not at_once:
             yield f"{prefix}: it is never replaced, as max_unavailable is 0"
             continue
@@ -283,10 +272,8 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 
 
 def _format_downtime(workload: Workload) -> str:
-    stop, start = (
-        units.format_duration(workload.stop_after),
-        units.format_duration(estimate_startup(workload)),
-    )
+    stop = units.format_duration(workload.stop_after)
+    start = units.format_duration(estimate_startup(workload))
     parts = f"up to {stop} to stop, {start} to start"
     return f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
 
@@ -296,22 +283,17 @@ def _extra_memory(inputs: ImpactInput, name: str) -> int:
 
     In a blue-green rollout this is the old replica's, as the new one is permanent.
     """
-    limits, new = inputs.rollout, inputs.new_workloads[name]
-    is_blue_green = limits is not None and strategies.get_strategy(limits.strategy).has_two_sets
+    rollout, new = inputs.rollout, inputs.new_workloads[name]
+    is_blue_green = rollout is not None and strategies.get_strategy(rollout.strategy).has_two_sets
     return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
 
 
-def _memory_note(memory: int) -> str:
-    note = f"; {units.exact_size(memory)} more memory on its device while both run"
-    return note if memory else ""
-
-
-def _max_unavailable(plan: DeployPlan, limits: Rollout | None, count: int) -> int:
+def _max_unavailable(plan: DeployPlan, rollout: Rollout | None, count: int) -> int:
     """Return how many of ``count`` replicas may be unavailable at once."""
-    if limits is None:
+    if rollout is None:
         return count
     replicas = sum(bool(each.node) for each in plan.changes)
-    return min(count, waves.allowed(limits.max_unavailable, replicas))
+    return min(count, waves.allowed(rollout.max_unavailable, replicas))
 
 
 def _serving(workload: Workload, placed: int, at_once: int) -> str:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from edge import manifest, secret_files, trust
+from edge import manifest, trust
 from edge.ctl.compose.selection import DEFAULT_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import images, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
@@ -26,11 +26,13 @@ from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.manifest import Manifest
 from edge.model import Workload
+from edge.secret_files import SECRET_FILES_FEATURE
+from edge.units import MIB
 
 if TYPE_CHECKING:
     from edge.ctl.compose.project import ConversionResult
 
-MAX_FILE_BYTES = 1024 * 1024
+MAX_FILE_BYTES = MIB
 """The largest file that is read; the parsers have lower limits of their own."""
 TOO_LARGE_MESSAGE = f"it is larger than {MAX_FILE_BYTES} bytes"
 MAX_LISTED_FILES = 100
@@ -171,9 +173,7 @@ def build_request(
         ),
         port_conflict_error=lambda conflict: manifest.port_error(parsed, *conflict),
         together=parsed.together,
-        default_failover=frozenset(
-            each.name for each in parsed.workloads if each.has_default_failover
-        ),
+        default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
         set=set_name,
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
@@ -205,9 +205,7 @@ def _apply_fallback(
     targets = plaintext.SealingTargets(
         nodes=devices.placement.nodes,
         current=devices.placement.current,
-        outdated=frozenset(
-            row.name for row in rows.nodes if secret_files.SECRET_FILES_FEATURE not in row.features
-        ),
+        outdated=frozenset(r.name for r in rows.nodes if SECRET_FILES_FEATURE not in r.features),
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
     sealed = plaintext.SealedContent(

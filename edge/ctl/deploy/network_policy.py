@@ -14,7 +14,7 @@ from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Serve
 from edge.names import deployment_of
-from edge.placement import ports as published
+from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, function_ports
 from edge.services import explanations, policy
 from edge.text_utils import join_some
 
@@ -33,14 +33,9 @@ def add_call_changes(
 ) -> DeployPlan:
     """Return the plan with the calls that are allowed once the deployment is signed."""
     after = {**before, deployment.name: deployment}
-    return msgspec.structs.replace(
-        plan,
-        calls=diff_calls(before, after, deployment.name),
-        call_notes=(
-            *policy_notes(after, deployment.name),
-            *_function_notes(before.get(deployment.name), deployment),
-        ),
-    )
+    name = deployment.name
+    notes = (*policy_notes(after, name), *_function_notes(before.get(name), deployment))
+    return msgspec.structs.replace(plan, calls=diff_calls(before, after, name), call_notes=notes)
 
 
 def diff_calls(
@@ -129,11 +124,11 @@ def _compared(
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
     """Yield whether each HTTP-triggered function is reachable from the LAN."""
-    old = {e.name: published.function_ports(e) for e in before.workloads} if before else {}
+    old = {e.name: function_ports(e) for e in before.workloads} if before else {}
     for workload in after.workloads:
         if workload.run is None or not workload.run.http:
             continue
-        if opened := published.function_ports(workload):
+        if opened := function_ports(workload):
             where = "a device of its site" if workload.publish == "site" else "its device"
             at = join_some(map(revision_diff.format_host_port, opened))
             who = f"anyone who reaches port {at} of {where}"
@@ -141,7 +136,7 @@ def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[st
             continue
         old_ports = old.get(workload.name, ())
         host = old_ports[0].host if old_ports else workload.run.http
-        host = host if host >= published.FUNCTION_PORT_MIN else published.SUGGESTED_PORT
+        host = host if host >= FUNCTION_PORT_MIN else SUGGESTED_PORT
         state = "is no longer open" if old_ports else "is closed"
         line = f'ports = ["{host}:{workload.run.http}"] to [workload.{workload.name}]'
         yield f"{workload.name} {state} to the LAN: to open it, add {line}"

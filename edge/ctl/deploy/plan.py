@@ -106,26 +106,16 @@ def make_plan(
     ``runs`` has the workloads of slots that rolled back from the previous revision.
     """
     old = {each.name: each for each in before.workloads} if before else {}
-    security_warnings = _grouped_by_text(after.workloads, manifest.weakenings)
+    current = {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where}
     earlier = {name: set(manifest.weakenings(each)) for name, each in old.items()}
     return DeployPlan(
         name=after.name,
         version=after.version,
         is_new_version=before is None or before.version != after.version,
-        changes=tuple(
-            _changes(
-                {slot: runs.get(slot, old.get(workload_of(slot))) for slot in where},
-                after,
-                placed,
-                where,
-            )
-        ),
-        unplaced=(
-            *(placement.explain(each) for each in placed.unplaced),
-            *(placement.explain(each) for each in placed.unmatched),
-        ),
+        changes=tuple(_changes(current, after, placed, where)),
+        unplaced=tuple(map(placement.explain, placed.unplaced + placed.unmatched)),
         hopeless=_unschedulable_workloads(after, placed),
-        weakenings=security_warnings,
+        weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
         new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
         notes=_grouped_by_text(after.workloads, manifest.notes),
         parts=revision_diff.diff_revisions(before, after),
@@ -150,16 +140,11 @@ def _changes(
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
         workload = workload_of(slot)
-        node, now = placed.places.get(slot, ""), where.get(slot, "")
+        node, current = placed.places.get(slot, ""), where.get(slot, "")
         if not node and slot in unplaced:
             continue  # explained in `unplaced`
-        yield SlotChange(
-            slot=slot,
-            workload=workload,
-            kind=_kind(node, now, is_same=_is_kept(runs.get(slot), new.get(workload))),
-            node=node,
-            before=now,
-        )
+        kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(workload)))
+        yield SlotChange(slot=slot, workload=workload, kind=kind, node=node, before=current)
 
 
 def _is_kept(old: Workload | None, new: Workload | None) -> bool:
@@ -169,12 +154,12 @@ def _is_kept(old: Workload | None, new: Workload | None) -> bool:
     return old is new or replacement.keeps_container(old, new)
 
 
-def _kind(node: str, now: str, *, is_same: bool) -> ChangeKind:
+def _kind(node: str, current: str, *, is_same: bool) -> ChangeKind:
     if not node:
         return "removed"
-    if not now:
+    if not current:
         return "new"
-    if node != now:
+    if node != current:
         return "moved"
     return "unchanged" if is_same else "changed"
 
@@ -182,11 +167,8 @@ def _kind(node: str, now: str, *, is_same: bool) -> ChangeKind:
 def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str, ...]:
     running = {workload_of(slot) for slot in placed.places}
     running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
-    return tuple(
-        each.name
-        for each in after.workloads
-        if each.name not in running and (each.every or each.replicas)
-    )
+    wanted = (each.name for each in after.workloads if each.every or each.replicas)
+    return tuple(name for name in wanted if name not in running)
 
 
 def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tuple[str, ...]:

@@ -14,19 +14,9 @@ CHANGE_MARKS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "rem
 SECTION_MARKS = {"added": "+", "removed": "-", "changed": "~"}
 CHANGE_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 CALL_FIELDS = ("caller", "service", "ports", "kind")
-IMPACT_FIELDS = ("course", "losses", "pulls", "shortages")
 PLAN_FIELDS = (
-    "name",
-    "version",
-    "is_new_version",
-    "unplaced",
-    "hopeless",
-    "weakenings",
-    "notes",
-    "warnings",
-    "secrets",
-    "prospects",
-    "voters",
+    *("name", "version", "is_new_version", "unplaced", "hopeless", "weakenings", "notes"),
+    *("warnings", "secrets", "prospects", "voters", "course", "losses", "pulls", "shortages"),
 )
 
 
@@ -48,7 +38,7 @@ def format_plan(plan: DeployPlan) -> str:
 
 def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
     changes = [pick_fields(each, CHANGE_FIELDS) for each in plan.changes]
-    result = {**pick_fields(plan, PLAN_FIELDS), **pick_fields(plan, IMPACT_FIELDS)}
+    result = pick_fields(plan, PLAN_FIELDS)
     result["notes"] = (*plan.notes, *plan.call_notes)
     result["calls"] = [pick_fields(each, CALL_FIELDS) for each in plan.calls]
     return {**result, "changes": changes, "parts": diff_to_json(plan)["parts"]}
@@ -108,10 +98,10 @@ def _location(before: str, node: str) -> str:
     return f"on {node or before}"
 
 
-def format_failover(made: DeployPlan) -> list[str]:
+def format_failover(plan: DeployPlan) -> list[str]:
     """Return lines on new voters and on failover; each warning gets its own line."""
-    lines = [f"voters: {each}" for each in made.voters]
-    for prediction in made.prospects:
+    lines = [f"voters: {each}" for each in plan.voters]
+    for prediction in plan.prospects:
         text, separator, warning = prediction.partition("; warning: ")
         lines += [text, f"warning: {warning}"] if separator else [text]
     return lines

@@ -20,9 +20,8 @@ from edge.ctl.deploy import (
     port_conflicts,
     wave_resolution,
 )
-from edge.ctl.deploy import plan as plans
 from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy.plan import DeployPlan, is_unchanged, make_plan
 from edge.ctl.deploy.port_conflicts import BlueGreenPortConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.failover import initial_voters
@@ -70,8 +69,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
-    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda clash: EdgeError(
-        clash.problem
+    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda c: EdgeError(
+        c.problem
     )
     """Builds the error for a host port conflict between blue and green replicas."""
 
@@ -115,43 +114,43 @@ def fetch_fleet_state_for_all(
 
 
 def draft_deploy(
-    opened: Fleet, content: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
+    opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool = False
 ) -> DeployDraft:
     """Return the next revision and its plan; a dry run never prompts or decrypts."""
-    deployment = _next_revision(opened, content)
-    before = opened.ledger.deployments.get(content.name)
+    deployment = _next_revision(opened, request)
+    before = opened.ledger.deployments.get(request.name)
     if before is None or before.workloads != deployment.workloads:
         _check_scope(opened, deployment)  # before any prompt or decryption
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=is_yes)
-    sealed = _seal_secrets(opened, content, deployment, (rows, ask), is_dry=is_dry)
-    return _plan(opened, content, deployment, rows, sealed)
+    sealed = _seal_secrets(opened, request, deployment, (rows, ask), is_dry=is_dry)
+    return _plan(opened, request, deployment, rows, sealed)
 
 
-def _next_revision(opened: Fleet, content: DeployRequest) -> Deployment:
+def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
     """Return the next revision of the deployment, unsigned."""
-    stream = f"deployment/{content.name}"
+    stream = f"deployment/{request.name}"
     head = opened.ledger.head(stream)
-    before = opened.ledger.deployments.get(content.name)
+    before = opened.ledger.deployments.get(request.name)
     deployment = Deployment(
         fleet=opened.context.fleet,
-        name=content.name,
+        name=request.name,
         version=opened.store.next_version(stream),
         issued_at=opened.now(),
-        workloads=content.workloads,
+        workloads=request.workloads,
         parent=head.digest if head else "",
-        scope=opened.scope_of(content.name),
-        together=content.together,
-        set=content.set or (before.set if before else ""),
+        scope=opened.scope_of(request.name),
+        together=request.together,
+        set=request.set or (before.set if before else ""),
     )
     if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
-        problem = f"cannot sign {content.name}: it has {size} bytes with its files"
+        problem = f"cannot sign {request.name}: it has {size} bytes with its files"
         raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some into an image")
     return deployment
 
 
 def _seal_secrets(
     opened: Fleet,
-    content: DeployRequest,
+    request: DeployRequest,
     deployment: Deployment,
     known: tuple[FleetStatus, ApprovalPrompt],
     *,
@@ -164,20 +163,19 @@ def _seal_secrets(
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
-    maker = SecretDistributor(
-        holders=eligibility.load_eligibility(opened, *known), given=content.given
-    )
+    holders = eligibility.load_eligibility(opened, *known)
+    distributor = SecretDistributor(holders=holders, given=request.given)
     if is_dry:
-        return maker.preview(deployment)
-    changes = maker.seal_for_deployment(deployment)
+        return distributor.preview(deployment)
+    changes = distributor.seal_for_deployment(deployment)
     for login in logins:
-        changes.add(registry_logins.share_login(maker, login, [deployment]))
+        changes.add(registry_logins.share_login(distributor, login, [deployment]))
     return changes
 
 
 def _plan(
     opened: Fleet,
-    content: DeployRequest,
+    request: DeployRequest,
     deployment: Deployment,
     rows: FleetStatus,
     sealed: SecretChanges,
@@ -188,25 +186,22 @@ def _plan(
     others = [each for each in ledger.deployments.values() if each is not before]
     known = device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels)
     views = distribution.views_after_submit(known, sealed)
-    current = device_rows.current_assignments(
-        rows.replicas, [*others, *([before] if before else [])]
-    )
-    sized = replica_counts.with_replica_counts(
-        deployment, replica_counts.count_replicas(e.slot for e in rows.replicas if e.wanted)
-    )
+    current = device_rows.current_assignments(rows.replicas, ledger.deployments.values())
+    counts = replica_counts.count_replicas(row.slot for row in rows.replicas if row.wanted)
+    sized = replica_counts.with_replica_counts(deployment, counts)
     placed = placement.assign([sized], views, current)
     where = device_rows.deployment_assignments(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
     control = ledger.controls.get(deployment.name)
     fallback = wave_resolution.rollback_target(before, rows.replicas, control)
-    deployment = content.apply_rollout(deployment, fleet, fallback)
-    is_new = content.is_forced or _needs_new_revision(opened, before, deployment)
+    deployment = request.apply_rollout(deployment, fleet, fallback)
+    is_new = request.is_forced or _needs_new_revision(opened, before, deployment)
     if before and not is_new:
         deployment = before
     else:
         _check_scope(opened, deployment)
-        _check_conflicts(opened, content, before, deployment)
-    outlook = FailoverInput(
+        _check_conflicts(opened, request, before, deployment)
+    inputs = FailoverInput(
         deployment=deployment,
         nodes=views,
         places=placed.places,
@@ -214,91 +209,79 @@ def _plan(
         colocated=frozenset(e.name for e in (*others, deployment) if e.together),
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
-    foreseen = initial_voters.plan_failover(opened, outlook, rows.voters)
+    failover = initial_voters.plan_failover(opened, inputs, rows.voters)
     older = old_revisions.running_fallback(opened, before, rows.replicas) if is_new else ()
-    ground = ImpactInput(
+    impact_input = ImpactInput(
         before=before,
         after=deployment,
         nodes={view.name: view for view in views},
-        others=outlook.others,
+        others=inputs.others,
         older_workloads=device_rows.running_workloads(rows.replicas, older),
         free_disk=device_rows.free_disk_space(rows.nodes),
         missing_secrets=frozenset(sealed.missing),
-        image_volumes=_image_volumes(opened, content, deployment),
-        old_image_volumes=_image_volumes(opened, content, before),
+        image_volumes=_image_volumes(opened, request, deployment),
+        old_image_volumes=_image_volumes(opened, request, before),
     )
-    plan = plans.make_plan(before, deployment, placed, where, ground.older_workloads)
-    full_plan = network_policy.add_call_changes(
-        impact.add_impact(plan, ground), ledger.deployments, deployment
-    )
-    full_plan = data_warnings.add_data_warnings(full_plan, ground, content.default_failover)
-    full_plan = replace(full_plan, voters=foreseen.voters, prospects=foreseen.predictions)
-    full_plan = replace(full_plan, secrets=_secret_notes(sealed))
+    plan = make_plan(before, deployment, placed, where, impact_input.older_workloads)
+    plan = impact.add_impact(plan, impact_input)
+    plan = network_policy.add_call_changes(plan, ledger.deployments, deployment)
+    plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
+    secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
+    plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
     return DeployDraft(
         deployment=deployment,
         before=before,
-        plan=_with_site_clashes(opened, full_plan, outlook, is_new=is_new),
+        plan=_with_site_clashes(opened, plan, inputs, is_new=is_new),
         secret_changes=sealed,
-        impact_input=ground,
-        voters=foreseen.documents,
-        is_compose=content.is_compose,
+        impact_input=impact_input,
+        voters=failover.documents,
+        is_compose=request.is_compose,
     )
 
 
-def _secret_notes(changes: SecretChanges) -> tuple[str, ...]:
-    return (*(f"secret {name} was never set" for name in changes.missing), *changes.notes)
-
-
 def _image_volumes(
-    opened: Fleet, content: DeployRequest, deployment: Deployment | None
+    opened: Fleet, request: DeployRequest, deployment: Deployment | None
 ) -> images.VolumePaths:
     workloads = deployment.workloads if deployment else ()
-    return images.volumes_by_workload(opened, workloads, content.declared_volumes)
+    return images.volumes_by_workload(opened, workloads, request.declared_volumes)
 
 
 def _with_site_clashes(
-    opened: Fleet, plan: DeployPlan, outlook: FailoverInput, *, is_new: bool
+    opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
 ) -> DeployPlan:
     """Add a note for each contested site-wide port; raise if it is another scope's."""
-    site_of = {view.name: view.site for view in outlook.nodes}
-    nodes = {slot: held.node for slot, held in outlook.others.items()}
-    nodes.update(outlook.places)
+    site_of = {view.name: view.site for view in inputs.nodes}
+    nodes = {slot: held.node for slot, held in inputs.others.items()}
+    nodes.update(inputs.places)
     sites = {str(slot): site_of[node] for slot, node in nodes.items() if node in site_of}
     known = opened.ledger.deployments.values()
-    contested = tuple(port_conflicts.find_site_conflicts(known, outlook.deployment, sites))
+    contested = tuple(port_conflicts.find_site_conflicts(known, inputs.deployment, sites))
     if is_new:
-        check_site_ports(outlook.deployment, opened.own_operator.scope, contested)
+        check_site_ports(inputs.deployment, opened.own_operator.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
 
 def _needs_new_revision(opened: Fleet, before: Deployment | None, deployment: Deployment) -> bool:
     """Return whether a new revision must be signed, instead of keeping the last one."""
-    if before is None or not plans.is_unchanged(before, deployment):
+    if before is None or not is_unchanged(before, deployment):
         return True
-    rolled_back = old_revisions.was_rolled_back(opened, before)
-    return rolled_back or _is_orphaned(opened, before)
-
-
-def _is_orphaned(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether its signer was removed, so that new devices would reject it."""
-    signers = opened.ledger.signed.get(newest.stream, frozenset())
-    return not authority.are_current_operators(opened.ledger, signers)
+    # New devices would reject a revision whose signer was removed.
+    signers = opened.ledger.signed.get(before.stream, frozenset())
+    is_orphaned = not authority.are_current_operators(opened.ledger, signers)
+    return old_revisions.was_rolled_back(opened, before) or is_orphaned
 
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     """Raise if the name, placement or privileges exceed the operator's scope."""
     scope, owner = opened.own_operator.scope, opened.ledger.owner(deployment.stream)
     if not authority.covers_name(scope, owner, deployment.scope):
-        problem = f"cannot sign {deployment.stream}: it belongs to another scope"
-        raise TrustError("out-of-scope", f"{problem}; choose another name")
+        raise _refusal(deployment, "it belongs to another scope; choose another name")
     for workload in deployment.workloads:
         if not authority.covers_workload(scope, workload):
-            problem = f"cannot sign {deployment.stream}: workload {workload.name!r} reaches"
-            advice = f"beyond your scope; limit it with {_scope_selectors(scope)}"
-            raise TrustError("out-of-scope", f"{problem} {advice}")
-    refused = trust.overreach(deployment, [opened.own_operator.scope])
-    if refused is not None:
+            problem = f"workload {workload.name!r} reaches beyond your scope"
+            raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
+    if (refused := trust.overreach(deployment, [scope])) is not None:
         problem = f"cannot sign {deployment.stream}: {refused.problem}"
         raise TrustError(refused.reason, problem)
     check_network_scope(deployment, scope)
@@ -314,7 +297,7 @@ def _scope_selectors(scope: Scope) -> str:
 
 
 def _check_conflicts(
-    opened: Fleet, content: DeployRequest, before: Deployment | None, deployment: Deployment
+    opened: Fleet, request: DeployRequest, before: Deployment | None, deployment: Deployment
 ) -> None:
     """Raise for a service address conflict, or a blue-green host port conflict."""
     network_policy.check_address_conflicts(opened.ledger.deployments, deployment)
@@ -328,7 +311,7 @@ def _check_conflicts(
         old = old_revisions.fetch_revision(opened, before, deployment.fallback, revisions)
     conflict = port_conflicts.find_blue_green_conflict(old, deployment)
     if conflict is not None:
-        raise content.port_conflict_error(conflict)
+        raise request.port_conflict_error(conflict)
 
 
 def check_network_scope(deployment: Deployment, scope: Scope) -> None:
@@ -337,9 +320,8 @@ def check_network_scope(deployment: Deployment, scope: Scope) -> None:
     Devices enforce these limits when they connect or open a port. They still accept the
     document, so that deployments signed earlier keep loading.
     """
-    for problem in egress.denied_destinations(
-        deployment, has_host_access=host_access.has_host_access(scope)
-    ):
+    has_host_access = host_access.has_host_access(scope)
+    for problem in egress.denied_destinations(deployment, has_host_access=has_host_access):
         raise _refusal(deployment, problem)
     for workload in deployment.workloads:
         if workload.publish == "site" and scope.labels:

@@ -5,6 +5,7 @@ so it causes no conflict.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import product
 from typing import NamedTuple
 
 from edge.documents import Deployment
@@ -30,8 +31,10 @@ def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenPortC
         previous = before.get(workload.name)
         if previous is not None and replacement.keeps_container(previous, workload):
             continue
-        for mine, theirs, holder in _conflicting_ports(workload, old.workloads):
-            return BlueGreenPortConflict(workload.name, _message(mine, theirs, holder, old.version))
+        for port, other_port, holder in _conflicting_ports(workload, old.workloads):
+            return BlueGreenPortConflict(
+                workload.name, _message(port, other_port, holder, old.version)
+            )
     return None
 
 
@@ -77,16 +80,15 @@ def _conflicting_ports(
     workload: Workload, others: Iterable[Workload]
 ) -> Iterator[tuple[Port, Port, str]]:
     for other in others:
-        for mine in workload.ports:
-            for theirs in other.ports:
-                if ports.conflicts(mine, theirs):
-                    yield mine, theirs, other.name
+        for port, other_port in product(workload.ports, other.ports):
+            if ports.conflicts(port, other_port):
+                yield port, other_port, other.name
 
 
-def _message(mine: Port, theirs: Port, holder: str, version: int) -> str:
-    held = f"{holder} of revision {version} also publishes {ports.format_port(theirs)}"
+def _message(port: Port, other_port: Port, holder: str, version: int) -> str:
+    held = f"{holder} of revision {version} also publishes {ports.format_port(other_port)}"
     return (
-        f"cannot run beside revision {version} on host port {ports.format_port(mine)}: "
+        f"cannot run beside revision {version} on host port {ports.format_port(port)}: "
         f"{held}, and serves until promotion; publish another host port and let "
         'clients follow it, or write strategy = "canary"'
     )

@@ -34,32 +34,32 @@ def draft_reattach(opened: Fleet, volume: LeftBehindVolume) -> DeployDraft:
         else workload
         for workload in map(locality.without_moves, current.workloads)
     )
-    content = DeployRequest(
+    request = DeployRequest(
         name=name,
         workloads=workloads,
         together=current.together,
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
     )
-    drafted = planner.draft_deploy(opened, content, rows, is_dry=False)
-    places = {change.slot: change.node for change in drafted.plan.changes}
+    draft = planner.draft_deploy(opened, request, rows, is_dry=False)
+    places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(volume.slot) != volume.node:
-        why = _refusal(drafted, volume)
+        why = _refusal(draft, volume)
         state = f"{volume.slot} cannot run on {volume.node}: {why}"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; nothing was changed")
-    return drafted
+    return draft
 
 
-def _refusal(drafted: DeployDraft, volume: LeftBehindVolume) -> str:
+def _refusal(draft: DeployDraft, volume: LeftBehindVolume) -> str:
     """Return why the device of a volume cannot take its replica."""
-    load, deployment = Load(), drafted.deployment
-    scheduling = drafted.impact_input.nodes[volume.node].scheduling
+    load, deployment = Load(), draft.deployment
+    scheduling = draft.impact_input.nodes[volume.node].scheduling
     if scheduling != "active":
         return f"it is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
-    for slot, held in drafted.impact_input.others.items():
+    for slot, held in draft.impact_input.others.items():
         if held.node == volume.node:
             load.add(slot, held.workload)
     workloads = {each.name: each for each in deployment.workloads}
     ask = placement.ask(deployment, workloads[workload_of(volume.slot)])
-    why = placement.reason(ask, drafted.impact_input.nodes[volume.node], load)
+    why = placement.reason(ask, draft.impact_input.nodes[volume.node], load)
     return why or f"other replicas of {deployment.name} need its ports or memory"

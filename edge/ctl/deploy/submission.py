@@ -1,6 +1,7 @@
 """Confirms a planned deploy with the user, then signs and submits it."""
 
 import sys
+from collections.abc import Iterable
 
 import click
 
@@ -98,17 +99,22 @@ def _print_notes(draft: DeployDraft) -> None:
         terminal.print_message(line)
 
 
+def submit_once(opened: Fleet, documents: Iterable[Document]) -> None:
+    """Submit the first document of each stream: one both labels and approves a device."""
+    by_stream: dict[str, Document] = {}
+    for document in documents:
+        by_stream.setdefault(document.stream, document)
+    if by_stream:
+        opened.submit(*by_stream.values())
+
+
 def submit_draft(opened: Fleet, draft: DeployDraft) -> None:
     """Sign the draft's documents and submit them in one request."""
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:
         documents.append(deployment)
-    by_stream: dict[str, Document] = {}  # one document labels and approves a device
-    for document in documents:
-        by_stream.setdefault(document.stream, document)
-    if documents:
-        opened.submit(*by_stream.values())
+    submit_once(opened, documents)
     state = "accepted" if draft.plan.is_new_version else "unchanged"
     terminal.print_message(f"{deployment.name}: revision {deployment.version} {state}")
     for name in draft.secret_changes.missing:

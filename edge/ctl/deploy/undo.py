@@ -45,8 +45,8 @@ def reapply_rollout(
     """
     if deployment.rollout is None:
         return deployment
-    limits = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
-    return msgspec.structs.replace(deployment, rollout=limits, fallback=fallback)
+    rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
+    return msgspec.structs.replace(deployment, rollout=rollout, fallback=fallback)
 
 
 def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
@@ -60,12 +60,12 @@ def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
     return max(numbers)
 
 
-def _with_existing_devices(limits: Rollout, names: set[str]) -> Rollout:
+def _with_existing_devices(rollout: Rollout, names: set[str]) -> Rollout:
     waves: list[Wave] = []
     share, remaining = 0, set(names)
-    for wave in limits.waves:
+    for wave in rollout.waves:
         nodes = tuple(each for each in wave.nodes if each in remaining)
         if nodes or wave.share > share:
             waves.append(msgspec.structs.replace(wave, nodes=nodes))
             share, remaining = wave.share, remaining.difference(nodes)
-    return msgspec.structs.replace(limits, waves=tuple(waves))
+    return msgspec.structs.replace(rollout, waves=tuple(waves))

@@ -17,13 +17,6 @@ from edge.ctl.output import live, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import LiveView, LogView
 from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
-from edge.ctl.rollout.outcome import (
-    RolloutDone,
-    RolloutFailed,
-    RolloutReady,
-    RolloutStalled,
-    RolloutSuperseded,
-)
 from edge.documents import Deployment
 from edge.errors import RequestError, Unreachable
 from edge.model import Workload
@@ -67,17 +60,14 @@ class LongPoller(Generic[T]):
         except (Unreachable, RequestError) as error:
             if isinstance(error, RequestError) and error.status < HTTP_SERVER_ERROR:
                 raise
-            self._report_error(str(error))
+            if str(error) != self._last_error:
+                terminal.print_message(f"  {error}; retrying")
+                self._last_error = str(error)
             time.sleep(max(0.0, min(RETRY_INTERVAL, left)))
             return None
         if state is not None:
             self._last_error = ""
         return state
-
-    def _report_error(self, message: str) -> None:
-        if message != self._last_error:
-            terminal.print_message(f"  {message}; retrying")
-            self._last_error = message
 
 
 def all_at_once_poller(
@@ -87,8 +77,8 @@ def all_at_once_poller(
 
     def ask(etag: str, wait: float) -> tuple[RolloutView | None, str]:
         status, etag = hub.status(name, etag, wait)
-        stage = all_at_once.rollout_from_status(status, workloads) if status else None
-        return (hub.unseal_logs(stage) if stage else None), etag
+        rollout = all_at_once.rollout_from_status(status, workloads) if status else None
+        return (hub.unseal_logs(rollout) if rollout else None), etag
 
     return ask
 
@@ -119,7 +109,7 @@ def has_staged_rollout(deployment: Deployment) -> bool:
 
 
 def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for how long
-    ask: PollFunction[RolloutView],
+    poll: PollFunction[RolloutView],
     name: str,
     version: int,
     view: LiveView,
@@ -129,30 +119,32 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
 ) -> RolloutView:
     """Watch until revision ``version`` is done or ready to promote; return that state.
 
-    Raises on any other outcome. ``tell`` is called with each new state.
+    Raises on any other outcome. The callback is called with each new state.
     """
-    watch = LongPoller(ask, timeout)
-    stage: RolloutView | None = None
+    watch = LongPoller(poll, timeout)
+    rollout: RolloutView | None = None
     try:
         while watch.seconds_left > 0:
-            is_ticking = view.is_live and stage is not None
+            is_ticking = view.is_live and rollout is not None
             update = watch.poll(REDRAW_INTERVAL if is_ticking else LONG_POLL_SECONDS)
-            stage = update or stage
-            if stage is None or stage.version < version:
+            rollout = update or rollout
+            if rollout is None or rollout.version < version:
                 continue
-            view.show(rollout_text.screen_lines(stage, time.time()), rollout_text.log_lines(stage))
+            view.show(
+                rollout_text.screen_lines(rollout, time.time()), rollout_text.log_lines(rollout)
+            )
             if update is not None:
                 tell(update)
                 if _is_done(update, version):
                     return update
     except KeyboardInterrupt as stop:
         advice = f"`edgectl ps {name}` shows its replicas"
-        if stage is None or stage.strategy:
+        if rollout is None or rollout.strategy:
             pause_hint = f"`edgectl rollout pause {name}` pauses it"
             advice = f"`edgectl rollout watch {name}` resumes watching, {pause_hint}"
         problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise CommandExit(ExitCode.INTERRUPTED, problem) from stop
-    lines = rollout_text.log_lines(stage) if stage is not None else ()
+    lines = rollout_text.log_lines(rollout) if rollout is not None else ()
     raise _timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
 
 
@@ -187,35 +179,31 @@ def wait_until_drained(
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         rows = hub.replicas()
-        remaining = [
-            row for row in drain_status.remaining_replicas(rows, nodes) if row.slot not in staying
-        ]
-        if not remaining:
+        slots = {row.slot for row in drain_status.remaining_replicas(rows, nodes)} - {*staying}
+        if not slots:
             return
-        lines = drain_status.format_replicas(
-            drain_status.rows_for_slots(rows, (row.slot for row in remaining))
-        )
+        lines = drain_status.format_replicas(drain_status.rows_for_slots(rows, slots))
         log.show((), lines)
         time.sleep(RETRY_INTERVAL)
     raise _timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
 
 
-def _is_done(stage: RolloutView, version: int) -> bool:
+def _is_done(rollout: RolloutView, version: int) -> bool:
     """Return whether the rollout succeeded; raise if it ended in any other way."""
-    match outcome.classify_rollout(stage, version):
-        case RolloutDone() | RolloutReady() as result:
+    match outcome.classify_rollout(rollout, version):
+        case outcome.RolloutDone() | outcome.RolloutReady() as result:
             if result.waiting:
-                names = join_some(list(result.waiting))
+                names = join_some(result.waiting)
                 terminal.print_message(f"  offline, will update on reconnecting: {names}")
-            if isinstance(result, RolloutDone) and result.remark:
+            if isinstance(result, outcome.RolloutDone) and result.remark:
                 terminal.print_message(f"  {result.remark}")
             return True
-        case RolloutSuperseded() as other:
+        case outcome.RolloutSuperseded() as other:
             late = f"revision {other.version} was deployed meanwhile"
-            problem = f"cannot finish revision {version} of {stage.name}: {late}"
+            problem = f"cannot finish revision {version} of {rollout.name}: {late}"
             raise CommandExit(ExitCode.OVERTAKEN, problem)
-        case RolloutFailed() | RolloutStalled() as result:
-            for line in rollout_text.format_failures(stage):
+        case outcome.RolloutFailed() | outcome.RolloutStalled() as result:
+            for line in rollout_text.format_failures(rollout):
                 terminal.print_message(f"  {line}")
             raise CommandExit(ExitCode.ROLLOUT_FAILED, result.problem)
         case _:

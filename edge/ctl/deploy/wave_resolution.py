@@ -8,7 +8,7 @@ device is dropped.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -41,16 +41,16 @@ def rollout_devices(
     views: Iterable[NodeView], places: Mapping[Slot, NodeName], where: Mapping[Slot, NodeName]
 ) -> tuple[RolloutDevice, ...]:
     """Return the devices in ``places``; ``where`` is the current placement."""
-    after, now = set(places.values()), set(where.values())
+    after, current = set(places.values()), set(where.values())
     return tuple(
-        RolloutDevice(view.name, view.site, view.labels, is_running=view.name in now)
+        RolloutDevice(view.name, view.site, view.labels, is_running=view.name in current)
         for view in views
         if view.name in after
     )
 
 
 def apply_rollout(
-    deployment: Deployment, manifest: Manifest, fleet: Sequence[RolloutDevice], back_to: int
+    deployment: Deployment, manifest: Manifest, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
     """Return the deployment with its rollout settings and rollback target.
 
@@ -64,8 +64,8 @@ def apply_rollout(
         if problem := waves.add(wave):
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
-    limits = msgspec.structs.replace(draft.template, waves=tuple(waves.waves))
-    return msgspec.structs.replace(deployment, rollout=limits, fallback=back_to)
+    rollout = msgspec.structs.replace(draft.template, waves=tuple(waves.waves))
+    return msgspec.structs.replace(deployment, rollout=rollout, fallback=fallback)
 
 
 def rollback_target(
@@ -89,11 +89,10 @@ def rollback_target(
 
 def is_unpromoted(deployment: Deployment, control: Control | None) -> bool:
     """Return whether a blue-green revision still waits to be promoted."""
-    limits = deployment.rollout
-    if limits is None or not strategies.get_strategy(limits.strategy).has_two_sets:
+    rollout = deployment.rollout
+    if rollout is None or not strategies.get_strategy(rollout.strategy).has_two_sets:
         return False
-    is_for_revision = control is not None and control.target == deployment.version
-    return not (control is not None and is_for_revision and control.action == "promote")
+    return control is None or (control.target, control.action) != (deployment.version, "promote")
 
 
 def same_rollout_settings(first: Rollout | None, other: Rollout | None) -> bool:
@@ -123,16 +122,15 @@ class _WaveBuilder:
             self.waves.append(Wave(share=draft.share))
             return ""
         if draft.label:
-            chosen = list(self._labelled(*draft.label))
+            key, value = draft.label
+            chosen = [each for each in self._fleet if _label_value(each, key) == value]
             if not chosen:
-                label = "=".join(draft.label)
-                problem = f"cannot have a wave {label}: no device that runs"
+                problem = f"cannot have a wave {key}={value}: no device that runs"
                 return f"{problem} {self._deployment} has that label; see `edgectl plan`"
         else:
-            chosen = list(self._counted(draft.count))
-        return self._add_named(chosen)
-
-    def _add_named(self, chosen: Iterable[RolloutDevice]) -> str:
+            running = [each for each in self._fleet if each.is_running] or self._fleet
+            free = [each for each in running if not self._includes(each)]
+            chosen = free[: max(0, draft.count - len(self._named))]  # earlier waves count too
         new = {each.name for each in chosen if not self._includes(each)}
         if len(new) > MAX_NODES_PER_WAVE:
             problem = f"cannot name {len(new)} devices in one wave, at most {MAX_NODES_PER_WAVE}"
@@ -142,18 +140,6 @@ class _WaveBuilder:
             self.waves.append(Wave(nodes=tuple(sorted(new)), share=self._share))
         return ""
 
-    def _labelled(self, key: str, value: str) -> Iterator[RolloutDevice]:
-        for device in self._fleet:
-            actual = device.site if key == SITE_KEY else device.labels.get(key)
-            if actual == value:
-                yield device
-
-    def _counted(self, count: int) -> Iterator[RolloutDevice]:
-        """Yield the devices needed to reach ``count``, including earlier waves."""
-        running = [each for each in self._fleet if each.is_running] or self._fleet
-        free = [each for each in running if not self._includes(each)]
-        yield from free[: max(0, count - len(self._named))]
-
     def _includes(self, device: RolloutDevice) -> bool:
         return device.name in self._named or self._lot(device) < self._share
 
@@ -161,6 +147,10 @@ class _WaveBuilder:
         return lot(self._deployment, device.name)
 
 
-def _without_names(limits: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
-    shares = [(bool(wave.nodes), wave.share) for wave in limits.waves]
-    return msgspec.structs.replace(limits, waves=limits.waves[-1:]), shares
+def _label_value(device: RolloutDevice, key: str) -> str | None:
+    return device.site if key == SITE_KEY else device.labels.get(key)
+
+
+def _without_names(rollout: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
+    shares = [(bool(wave.nodes), wave.share) for wave in rollout.waves]
+    return msgspec.structs.replace(rollout, waves=rollout.waves[-1:]), shares
