@@ -20,9 +20,8 @@ _CONTENT = re.compile(r"^[ \t]*(?!---|#)\S", re.MULTILINE)
 
 def is_compose(text: str, file: str) -> bool:
     """Return whether a file is a Compose file, possibly a damaged one."""
-    if posixpath.basename(file).partition(".")[0] in STANDARD_FILE_STEMS or not _CONTENT.search(
-        text
-    ):
+    stem = posixpath.basename(file).partition(".")[0]
+    if stem in STANDARD_FILE_STEMS or not _CONTENT.search(text):
         return True
     try:
         root = yaml_parser.parse_yaml(text, file)

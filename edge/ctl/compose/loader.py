@@ -1,10 +1,10 @@
 """Loads a Compose file as a manifest; errors point into the Compose file."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -22,7 +22,6 @@ from edge.model import FILE_MAX
 GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
 """For files whose names start like this, the deployment is named after the folder."""
 SERVICES_KEY = "services"
-T = TypeVar("T")
 
 
 def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> ConversionResult:
@@ -36,9 +35,9 @@ def convert(text: str, file: str, files: ProjectFiles, options: ComposeOptions) 
         problem = f"cannot use this: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
         raise ManifestError(f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file)
-    _with_compose_errors(result, lambda: manifest.parse(manifest_text, file=file))
-    remarks = (*result.notices, *_override_notices(file))
-    return msgspec.structs.replace(result, notices=remarks)
+    with _compose_errors(result):
+        manifest.parse(manifest_text, file=file)
+    return msgspec.structs.replace(result, notices=(*result.notices, *_override_notices(file)))
 
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
@@ -52,16 +51,14 @@ def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOpti
         known = result.files.get(name)
         return files.read(str(folder / name)) if known is None else known.encode()
 
-    def parse_with_files() -> Manifest:
-        written = manifest.parse(toml.format_manifest(result.content), file=file)
-        return manifest.with_files(written, read_file)
-
-    written = _with_compose_errors(result, parse_with_files)
-    drafts = tuple(_with_compose_lines(item, result) for item in written.workloads)
+    with _compose_errors(result):
+        parsed = manifest.parse(toml.format_manifest(result.content), file=file)
+        parsed = manifest.with_files(parsed, read_file)
+    drafts = tuple(_with_compose_lines(item, result) for item in parsed.workloads)
     given = {item.name: _secret_value(item, files) for item in result.secrets}
     optional = frozenset(item.name for item in result.secrets if item.is_optional)
     return replace(
-        written, workloads=drafts, section=SERVICES_KEY, given=given, optional_secrets=optional
+        parsed, workloads=drafts, section=SERVICES_KEY, given=given, optional_secrets=optional
     )
 
 
@@ -89,10 +86,11 @@ def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
     return content
 
 
-def _with_compose_errors(result: ConversionResult, make: Callable[[], T]) -> T:
-    """Call ``make``, and relocate a manifest error to the Compose file."""
+@contextmanager
+def _compose_errors(result: ConversionResult) -> Iterator[None]:
+    """Relocate a manifest error to the Compose file."""
     try:
-        return make()
+        yield
     except ManifestError as error:
         raise result.relocate_error(error) from error
 

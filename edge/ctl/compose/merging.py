@@ -24,15 +24,9 @@ FILES_MAX = 50
 
 
 def resolve_extends(
-    services: Mapping[str, YamlCursor], name: str, load: ComposeLoader
+    services: Mapping[str, YamlCursor], name: str, load: ComposeLoader, trail: tuple[str, ...] = ()
 ) -> YamlCursor:
-    """Return a service merged with all the services that it extends."""
-    return _resolve_extends(services, name, load, ())
-
-
-def _resolve_extends(
-    services: Mapping[str, YamlCursor], name: str, load: ComposeLoader, trail: tuple[str, ...]
-) -> YamlCursor:
+    """Return a service merged with all the services that it extends; ``trail`` finds cycles."""
     at = services[name]
     extends = at.get("extends")
     if extends is None or not isinstance(at.node, MapNode):
@@ -50,7 +44,7 @@ def _resolve_extends(
     identity = f"{others[base.text()].node.file}: {base.text()}"
     if identity in trail:
         raise extends.error(f"cannot extend {base.text()}: it extends this one")
-    parent = _resolve_extends(others, base.text(), load, (*trail, identity))
+    parent = resolve_extends(others, base.text(), load, (*trail, identity))
     return YamlCursor(node=merge_nodes(parent.node, at.node), path=at.path)
 
 

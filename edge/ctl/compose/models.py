@@ -132,6 +132,10 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
         """Return the name of the workload that the service becomes."""
         return self.project.workloads[self.name]
 
+    def get(self, key: str, *nested: str) -> YamlCursor | None:
+        """Return a key of the service, or one nested in it; None if it is absent or empty."""
+        return self.at.get(key, *nested)
+
     def list_field(self, key: str) -> tuple[YamlCursor, ...]:
         """Return the items of a key that holds a list or one scalar, () if absent."""
         return self.fields[key].as_list() if key in self.fields else ()
@@ -147,15 +151,14 @@ def build_table(
     table: dict[str, object] = {}
     origins: dict[KeyPath, YamlCursor] = {}
     for part in parts:
-        root: dict[str, object] = table
         *steps, last = part.path
         if last == APPEND:
-            items = _subtable(root, steps[:-1]).setdefault(str(steps[-1]), [])
+            items = _subtable(table, steps[:-1]).setdefault(str(steps[-1]), [])
             assert isinstance(items, list)  # noqa: S101 - each key has one shape
             origins[(*steps, len(items))] = part.at
             items.append(part.value)
         else:
-            _subtable(root, steps)[str(last)] = part.value
+            _subtable(table, steps)[str(last)] = part.value
             origins[part.path] = part.at
         origins.setdefault(part.path[:1], part.at)
     return table, origins

@@ -43,19 +43,7 @@ EXTENSION_KEY = "x-edge"
 LEADING_KEYS = ("image", "replicas", "every", "failover", "require")
 """The keys that are written first in a workload's table."""
 ENV_FILE = ".env"
-TOP_LEVEL_KEYS = frozenset(
-    [
-        "configs",
-        "include",
-        "models",
-        "name",
-        "networks",
-        "secrets",
-        "services",
-        "version",
-        "volumes",
-    ]
-)
+TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.SECTIONS})
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[TranslationOutcome]], ...] = (
     process.translate,
     environment.translate,
@@ -176,7 +164,7 @@ def _select_services(
     fields = top.fields()
     for key, at in fields.items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
-            if at.get("image") is not None if at.is_map else False:
+            if at.is_map and at.get("image") is not None:
                 raise at.error("cannot run this here: write it under `services:`")
             raise keys.unsupported_key_error(key, at, {}, TOP_LEVEL_KEYS)
     section = top.get("services")
@@ -226,7 +214,7 @@ def _texts(services: Mapping[str, YamlCursor], wanted: Iterable[str]) -> Iterato
     for at in services.values():
         for key, each in at.fields().items():
             if key in wanted:
-                nodes = (spot.node for spot in each.walk(MAX_SCANNED_NODES))
+                nodes = (cursor.node for cursor in each.walk(MAX_SCANNED_NODES))
                 yield from (node.text for node in nodes if isinstance(node, ScalarNode))
 
 
@@ -276,9 +264,7 @@ def _convert_services(
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
     tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
-    problems += diagnostics.volume_name_errors(
-        item for _, item in tagged if isinstance(item, VolumeMapping)
-    )
+    problems += diagnostics.volume_name_errors(e for _, e in tagged if isinstance(e, VolumeMapping))
     if problems:
         raise diagnostics.combine_errors(problems)
     tables: dict[str, dict[str, object]] = {}
@@ -294,20 +280,13 @@ def _convert_services(
     head |= project.extension
     for item in tables.values() if not head.get("together") else ():
         item.pop("needs", None)
-    is_apart = len(tables) > 1 and not head["together"]
-    apart = (
-        (diagnostics.NOT_COLOCATED_NOTICE,)
-        if is_apart and "together" not in project.extension
-        else ()
-    )
+    is_split = len(tables) > 1 and not head["together"] and "together" not in project.extension
+    notices = [*diagnostics.format_notices(tagged)]
+    notices += [diagnostics.NOT_COLOCATED_NOTICE] if is_split else []
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
-        notices=(
-            *diagnostics.format_notices(tagged),
-            *apart,
-            *diagnostics.ignored_variable_notices(project.variables),
-        ),
+        notices=(*notices, *diagnostics.ignored_variable_notices(project.variables)),
         secrets=tuple(secrets),
         files=_inline_files([item for _, item in tagged]),
     )
@@ -328,7 +307,7 @@ def _translate(
     service = ComposeService(name=name, at=at, fields=fields, project=project)
     outcomes: list[TranslationOutcome] = []
     errors = []
-    for translator in (*TRANSLATORS, translate_extension):
+    for translator in (*TRANSLATORS, _translate_extension):
         try:
             outcomes += translator(service)
         except ManifestError as error:
@@ -347,7 +326,7 @@ def _colocation_key(table: Mapping[str, object]) -> str:
     return repr([table.get(key) for key in ("replicas", "every", "failover", "rejoin")])
 
 
-def translate_extension(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _translate_extension(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield a service's default placement, and the manifest fields in ``x-edge``."""
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:

@@ -69,12 +69,8 @@ def seal_credentials(
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
     known = _secret_values(outcomes, entries, project)
-    names = {
-        str(each.path[1])
-        for own in outcomes.values()
-        for each in own
-        if isinstance(each, ManifestField) and each.path[:-1] == ("secrets",)
-    }
+    paths = (field.path for own in outcomes.values() for field in _fields(own))
+    names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
     # An invalid workload is reported as written: it could not fall back to plain text.
     valid = {name for name, own in result.items() if not _rejection(name, own, project)}
     for entry in (each for each in entries if each.workload in valid):
@@ -85,12 +81,15 @@ def seal_credentials(
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.key, entry.text):
             advice = "if it is secret, pass it as a file under `secrets`"
-            own.append(
-                ComposeNotice(f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}", entry.field.at)
-            )
+            notice = f"{entry.key} stays {PLAINTEXT_EXPOSURE}; {advice}"
+            own.append(ComposeNotice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
     return result
+
+
+def _fields(outcomes: Sequence[TranslationOutcome]) -> list[ManifestField]:
+    return [each for each in outcomes if isinstance(each, ManifestField)]
 
 
 def _entries(
@@ -98,19 +97,19 @@ def _entries(
 ) -> Iterator[PlaintextEntry]:
     """Yield a workload's variables and files; at one path, the last one wins."""
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
-    latest = {each.path: each for each in outcomes if isinstance(each, ManifestField)}
-    for path, taken in latest.items():
-        if not isinstance(taken.value, str):
+    latest = {each.path: each for each in _fields(outcomes)}
+    for path, field in latest.items():
+        if not isinstance(field.value, str):
             continue
-        entry = PlaintextEntry(workload=workload, field=taken, text="", origin=taken.at)
+        entry = PlaintextEntry(workload=workload, field=field, text="", origin=field.at)
         if path[:-1] == ("env",):
-            yield msgspec.structs.replace(entry, text=taken.value.replace("@@{", "@{"))
-        elif path[:-1] == ("files",) and taken.value in inline:
-            origin = project.configs[taken.value].get("content") or taken.at
-            text = inline[taken.value].text
+            yield msgspec.structs.replace(entry, text=field.value.replace("@@{", "@{"))
+        elif path[:-1] == ("files",) and field.value in inline:
+            origin = project.configs[field.value].get("content") or field.at
+            text = inline[field.value].text
             yield msgspec.structs.replace(entry, text=text, origin=origin)
         elif path[:-1] == ("files",):
-            file = posixpath.normpath(posixpath.join(project.folder, taken.value))
+            file = posixpath.normpath(posixpath.join(project.folder, field.value))
             text = _read_text(file, project)
             yield msgspec.structs.replace(entry, text=text, file=file)
 
@@ -161,13 +160,12 @@ def _contains_secret(
 ) -> bool:
     """Return whether a text holds a credential, by its form or a source variable."""
     nodes = origin.walk(ENTRIES_MAX)  # a command line may be a list
-    for name in (name for spot in nodes for name in environment.interpolated_names(spot)):
+    for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
         value = project.variables.get(name, "")
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
             return True
-    has_value = credentials.contains_value(text, known)
-    return has_value or credentials.contains_credential(text)
+    return credentials.contains_value(text, known) or credentials.contains_credential(text)
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
@@ -188,11 +186,8 @@ def _seal_or_warn(
 ) -> list[TranslationOutcome]:
     """Return a workload's outcomes with the entry as a secret, or with a warning."""
     at, target = entry.field.at, entry.key if entry.is_file else f"${entry.key}"
-    others = [
-        each
-        for each in outcomes
-        if not (isinstance(each, ManifestField) and each.path == entry.field.path)
-    ]
+    path = entry.field.path
+    others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
     if entry.file:
         source = msgspec.structs.replace(source, file=entry.file, text="")
@@ -216,7 +211,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> 
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
     if not entry.is_file and entry.text.endswith("\n"):
         return f"a secret variable loses its final newline; remove it, or {as_file}"
-    paths = {each.path for each in outcomes if isinstance(each, ManifestField)}
+    paths = {each.path for each in _fields(outcomes)}
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; mount several as one file"
     return ""
@@ -226,7 +221,7 @@ def _rejection(
     workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
 ) -> str:
     """Return why the manifest parser rejects a workload, or ""."""
-    table, _ = build_table(each for each in outcomes if isinstance(each, ManifestField))
+    table, _ = build_table(_fields(outcomes))
     place = Place(source=Source(text=""))
     try:
         workloads.read_workload(workload, TomlTable(content=table, place=place), project.name)
@@ -240,16 +235,13 @@ def _command_warnings(
 ) -> Iterator[ComposeNotice]:
     """Yield a warning for each command line with a credential: none can be sealed."""
     commands: dict[str, list[ManifestField]] = {}
-    for each in outcomes:
-        if isinstance(each, ManifestField) and each.path[0] in COMMAND_FIELDS:
-            commands.setdefault(str(each.path[0]), []).append(each)
+    for part in _fields(outcomes):
+        if part.path[0] in COMMAND_FIELDS:
+            commands.setdefault(str(part.path[0]), []).append(part)
     for field, parts in commands.items():
         line = " ".join(_command_line(each.value) for each in parts)
-        names = [
-            name
-            for value, name in known.items()
-            if len(value) >= credentials.MIN_SECRET_CHARS and value in line
-        ]
+        long_enough = (value for value in known if len(value) >= credentials.MIN_SECRET_CHARS)
+        names = [known[value] for value in long_enough if value in line]
         if names or _contains_secret(line, parts[0].at, known, project):
             shown = join_some(names) or "a credential"
             advice = "let a shell in the container read the variable as $$NAME"

@@ -113,18 +113,15 @@ def _evaluate(
     if match is None or (match["word"] and not match["rule"]):
         problem = f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
         raise _VariableError(f'{problem}; write "${{NAME}}" or "${{NAME:-default}}"')
-    name, rule = match["name"], match["rule"] or ""
+    name, rule, word = match["name"], match["rule"] or "", match["word"]
     is_set = bool(values.get(name)) if ":" in rule else name in values
     match rule[-1:]:
         case "-" if not is_set:
-            return interpolate_text(match["word"], values, unset, depth + 1)
+            return interpolate_text(word, values, unset, depth + 1)
         case "+":
-            word = match["word"]
             return interpolate_text(word, values, unset, depth + 1) if is_set else ""
         case "?" if not is_set:
-            unset.append(
-                UnsetVariable(name, interpolate_text(match["word"], values, [], depth + 1))
-            )
+            unset.append(UnsetVariable(name, interpolate_text(word, values, [], depth + 1)))
             return ""
     return _value(name, values, unset)
 
@@ -152,23 +149,18 @@ def parse_env_file(
             at = blank.end()
             continue
         match = _LINE.match(text, at)
-        if match is None:
-            line = text.count("\n", 0, at) + 1
-            problem = "cannot read this as a variable: write NAME=value"
-            raise ManifestError(problem, file=file, line=line)
-        at = match.end()
-        raw = match["value"]
-        if raw is None and match["rest"].strip():
-            line = text.count("\n", 0, match.start()) + 1
-            problem = f"cannot read {quote_value(match['name'])} as a variable"
-            raise ManifestError(f"{problem}: write NAME=value", file=file, line=line)
-        name = match["name"]
         try:
+            if match is None:
+                raise _VariableError("cannot read this as a variable: write NAME=value")
+            name, raw = match["name"], match["value"]
+            if raw is None and match["rest"].strip():
+                problem = f"cannot read {quote_value(name)} as a variable"
+                raise _VariableError(f"{problem}: write NAME=value")
             variables[name] = raw if is_raw or raw is None else _unquoted(raw, known)
         except ValueError as error:
-            line = text.count("\n", 0, match.start()) + 1
-            raise ManifestError(str(error), file=file, line=line) from error
+            raise ManifestError(str(error), file=file, line=text.count("\n", 0, at) + 1) from error
         known[name] = values.get(name, variables[name] or "")
+        at = match.end()
     return variables
 
 

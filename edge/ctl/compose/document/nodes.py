@@ -89,9 +89,8 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
 
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this node."""
-        return ManifestError(
-            problem, path=format_path(self.path), file=self.node.file, line=self.node.line
-        )
+        path = format_path(self.path)
+        return ManifestError(problem, path=path, file=self.node.file, line=self.node.line)
 
     def invalid(self, advice: str) -> ManifestError:
         """Return the error for an invalid value, with advice on how to fix it."""
@@ -144,10 +143,12 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         is_single = self.is_scalar and not self.is_empty
         return (self,) if is_single else self.items()
 
-    def get(self, key: str) -> "YamlCursor | None":
-        """Return an entry of a mapping, None if it is absent or empty."""
+    def get(self, key: str, *nested: str) -> "YamlCursor | None":
+        """Return an entry of a mapping, or one nested in it; None if it is absent or empty."""
         entry = self.fields().get(key)
-        return None if entry is None or entry.is_empty else entry
+        if entry is None or entry.is_empty:
+            return None
+        return entry.get(*nested) if nested else entry
 
     def text(self) -> str:
         """Return a scalar's text; raise for other nodes or failed interpolation."""

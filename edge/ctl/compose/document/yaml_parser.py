@@ -14,8 +14,9 @@ from edge import text_utils
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
+from edge.units import KIB
 
-MAX_COMPOSE_BYTES = 256 * 1024  # the largest public Compose files have 60 KB
+MAX_COMPOSE_BYTES = 256 * KIB  # the largest public Compose files have 60 KB
 DEPTH_MAX = 50
 MERGED_MAX = 100_000  # total entries that the `<<` merge keys of a file may copy
 MERGE_KEY = "<<"
@@ -108,7 +109,7 @@ class _Builder:
             node = MapNode(entries=self._entries(events))
         tag = getattr(event, "tag", "")
         tag = tag if tag in COMPOSE_TAGS else ""
-        node = replace(node, file=self._file, line=self._line(event), tag=tag)
+        node = replace(node, file=self._file, line=_line(event), tag=tag)
         if event.anchor:
             self._anchors[event.anchor] = node, self._deepest - self._depth
         self._deepest = max(before, self._deepest)
@@ -150,7 +151,7 @@ class _Builder:
                 advice = "; write `<<: [*a, *b]`" if key.text == MERGE_KEY else ""
                 raise self._error(event, f"{first} {lines[key.text]} already{advice}")
             own[key.text] = self._node(next(events), events)
-            lines[key.text] = self._line(event)
+            lines[key.text] = _line(event)
         return self._with_merged(own)
 
     def _with_merged(self, own: dict[str, YamlNode]) -> dict[str, YamlNode]:
@@ -168,9 +169,9 @@ class _Builder:
             own = {**each.entries, **own}
         return own
 
-    @staticmethod
-    def _line(event: yaml.Event) -> int:
-        return int(event.start_mark.line) + 1
-
     def _error(self, event: yaml.Event, problem: str) -> ManifestError:
-        return ManifestError(problem, file=self._file, line=self._line(event))
+        return ManifestError(problem, file=self._file, line=_line(event))
+
+
+def _line(event: yaml.Event) -> int:
+    return int(event.start_mark.line) + 1

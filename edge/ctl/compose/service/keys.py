@@ -7,14 +7,14 @@ from edge.ctl.compose.models import ComposeService, IgnoredKey, TranslationOutco
 from edge.manifest.scalars import quote_value
 from edge.text_utils import closest_match
 
-_TAKEN = """
+_TRANSLATED = """
 build cap_add cap_drop command configs container_name cpus depends_on deploy devices
 entrypoint env_file environment expose extra_hosts group_add healthcheck hostname
 image init links mem_limit network_mode pids_limit ports privileged read_only restart
 scale secrets security_opt shm_size stop_grace_period sysctls stop_signal tmpfs
 ulimits user volumes working_dir x-edge
 """
-_LEFT = """
+_IGNORED = """
 annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period
 cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset develop device_cgroup_rules
 dns dns_opt dns_search domainname gpus ipc label_file labels logging mac_address
@@ -22,9 +22,9 @@ mem_reservation mem_swappiness memswap_limit networks oom_kill_disable oom_score
 pid platform profiles pull_policy pull_refresh_after runtime stdin_open storage_opt
 tty userns_mode uts
 """
-TRANSLATED_KEYS = frozenset(_TAKEN.split())
+TRANSLATED_KEYS = frozenset(_TRANSLATED.split())
 """Keys that the other modules of this package translate."""
-IGNORED_KEYS = frozenset(_LEFT.split())
+IGNORED_KEYS = frozenset(_IGNORED.split())
 """Keys that are ignored with a notice, because programs run without them."""
 UNSUPPORTED_KEYS = {
     "credential_spec": "it is for Windows",
@@ -48,7 +48,7 @@ PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield the ignored keys; raise for unknown keys and those unsafe to ignore."""
     for key, at in service.fields.items():
-        if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or (key.startswith("x-")):
+        if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or key.startswith("x-"):
             continue
         if key in IGNORED_KEYS:
             yield IgnoredKey(key, at, IGNORE_REASONS.get(key, ""))

@@ -31,6 +31,7 @@ NO_NEW_PRIVILEGES = "no-new-privileges"
 def translate(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield limits, capabilities and devices."""
     yield from _resources(service)
+    yield from _replicas(service)
     yield from _security(service)
     yield from _sysctls(service)
     fields = service.fields
@@ -57,9 +58,7 @@ def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
 
 def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
     """Yield resource limits, from `deploy` or the equivalent legacy keys."""
-    deploy = service.fields.get("deploy")
-    resources = deploy.get("resources") if deploy is not None else None
-    limits = resources.get("limits") if resources is not None else None
+    limits = service.get("deploy", "resources", "limits")
     values = limits.fields() if limits is not None else {}
     memory = values.get("memory") or service.fields.get("mem_limit")
     cpus = values.get("cpus") or service.fields.get("cpus")
@@ -70,17 +69,15 @@ def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("resources", "cpus"), count, cpus)
     if pids is not None and (max_pids := pids.as_int()) > 0:
         yield ManifestField(("resources", "pids"), max_pids, pids)
-    reserved = resources.get("reservations") if resources is not None else None
+    reserved = service.get("deploy", "resources", "reservations")
     if reserved is not None and reserved.get("devices") is not None:
         yield ComposeNotice(f"GPU reservations are ignored: {PRIVILEGE_ADVICE}", reserved)
-    yield from _replicas(service, deploy)
 
 
-def _replicas(service: ComposeService, deploy: YamlCursor | None) -> Iterator[TranslationOutcome]:
-    at = deploy.get("replicas") if deploy is not None else None
-    at = at or service.fields.get("scale")
+def _replicas(service: ComposeService) -> Iterator[TranslationOutcome]:
+    at = service.get("deploy", "replicas") or service.get("scale")
     yield ManifestField(("replicas",), 1 if at is None else at.as_int(), at or service.at)
-    mode = deploy.get("mode") if deploy is not None else None
+    mode = service.get("deploy", "mode")
     if mode is not None and mode.text() == "global":
         advice = 'for one on each device write x-edge: { every: "*" }'
         yield ComposeNotice(f"mode global is ignored, so it runs once: {advice}", mode)
@@ -93,10 +90,8 @@ def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
     granted = {} if ALL_CAPABILITIES in dropped else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
     granted = {name: at for name, at in granted.items() if name not in dropped} | added
     if ALL_CAPABILITIES in granted:
-        yield ComposeNotice(
-            f"cap_add ALL grants only the default capabilities: {PRIVILEGE_ADVICE}",
-            granted.pop("ALL"),
-        )
+        notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGE_ADVICE}"
+        yield ComposeNotice(notice, granted.pop(ALL_CAPABILITIES))
         granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
     for name, at in sorted(granted.items()):
         yield ManifestField(("security", "capabilities", APPEND), name, at)

@@ -77,7 +77,8 @@ def _served(service: ComposeService) -> dict[str, YamlCursor]:
         if not _EXPOSED.fullmatch(text):
             raise entry.invalid('write the port inside the container, "80" or "53/udp"')
         served |= dict.fromkeys(_container_ports(text.rstrip("/")), entry)
-    for name in (service.name, _text_field(service, "container_name")):
+    container_name = service.get("container_name")
+    for name in (service.name, container_name.text() if container_name else ""):
         ports = service.project.referenced_ports.get(name, ())
         served |= {str(e): service.at for e in sorted(ports) if str(e) not in served}
     return served
@@ -96,10 +97,6 @@ def _aliases(service: ComposeService) -> dict[str, YamlCursor]:
     names |= service.project.link_aliases.get(service.name, {})
     taken = {*service.project.workloads.values(), "localhost"}
     return {name: at for name, at in names.items() if name not in taken}
-
-
-def _text_field(service: ComposeService, key: str) -> str:
-    return service.fields[key].text() if key in service.fields else ""
 
 
 def _published(at: YamlCursor) -> str:
@@ -135,7 +132,8 @@ def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> 
         raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
     address = address.strip("[]")
     address = "" if address in WILDCARD_ADDRESSES else address
-    prefix = f"[{address}]:" if ":" in address else f"{address}:" if address else ""
+    address = f"[{address}]" if ":" in address else address
+    prefix = f"{address}:" if address else ""
     suffix = f"/{protocol.lower()}" if protocol.lower() not in {"", "tcp"} else ""
     return f"{prefix}{host}:{container}{suffix}"
 

@@ -5,7 +5,7 @@ variables recognised here are always sealed; `edge.ctl.compose.sealing` finds mo
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -44,17 +44,14 @@ def disambiguate_secrets(
     Two services may each have their own PASSWORD.
     """
     texts: dict[str, set[tuple[str, str]]] = {}
-    for outcome in _sources(by_workload.values()):
-        texts.setdefault(outcome.name, set()).add((outcome.file, outcome.text))
+    for outcomes in by_workload.values():
+        for source in (each for each in outcomes if isinstance(each, SecretSource)):
+            texts.setdefault(source.name, set()).add((source.file, source.text))
     ambiguous = {name for name, values in texts.items() if len(values) > 1}
     return {
         workload: [_renamed(outcome, workload, ambiguous) for outcome in outcomes]
         for workload, outcomes in by_workload.items()
     }
-
-
-def _sources(groups: Iterable[Sequence[TranslationOutcome]]) -> Iterable[SecretSource]:
-    return (e for outcomes in groups for e in outcomes if isinstance(e, SecretSource))
 
 
 def _renamed(outcome: TranslationOutcome, workload: str, ambiguous: set[str]) -> TranslationOutcome:

@@ -19,7 +19,7 @@ JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
 SERVER_KEYS = ("ports", "expose", "healthcheck")
 """Keys that mark a service as a long-running server."""
 RETRIES, RETRIES_MAX = 10, 100
-"""Retries of a failed job. Compose retries for ever, which suits no broken job."""
+"""Retries of a failed job. Compose retries for ever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
 """The time limit of a job; Compose has none."""
 DEFAULT_PROBE_TIMEOUT = "30s"
@@ -125,8 +125,8 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
     if is_job and not any(key in service.fields for key in SERVER_KEYS):
         place = at or service.at
         retries = RETRIES if policy == "on-failure" else 0
-        if count:
-            retries = min(int(count), RETRIES_MAX) if count.isdecimal() else retries
+        if count.isdecimal():
+            retries = min(int(count), RETRIES_MAX)
         yield ManifestField(("run", "retries"), retries, place)
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
@@ -140,9 +140,7 @@ def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:
 
     ``on-failure`` does not count there, because Swarm files use it for every server.
     """
-    deploy = service.fields.get("deploy")
-    policy = deploy.get("restart_policy") if deploy is not None else None
-    at = policy.get("condition") if policy is not None else None
+    at = service.get("deploy", "restart_policy", "condition")
     return at if at is not None and at.text() == "none" else None
 
 

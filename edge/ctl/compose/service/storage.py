@@ -151,8 +151,7 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     source, target = at.get("source"), at.get("target")
     if target is None or source is None:
         raise at.error("cannot mount this without `source` and `target`")
-    options = at.get("volume")
-    if options is not None and (part := options.get("subpath")) is not None:
+    if (part := at.get("volume", "subpath")) is not None:
         problem = "cannot mount a part of a volume"
         raise part.error(f"{problem}: mount all of it, or use a separate volume")
     is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
@@ -222,9 +221,8 @@ def _external_volume_notice(
     if declared.get("name") or (external and (external.is_map or external.as_bool())):
         notice = f"{mount.source} is private to this deployment and starts empty"
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
-        yield ComposeNotice(
-            f"{notice}; fill it with: edgectl cp FOLDER/. {shlex.quote(dest)}", mount.at
-        )
+        command = f"edgectl cp FOLDER/. {shlex.quote(dest)}"
+        yield ComposeNotice(f"{notice}; fill it with: {command}", mount.at)
 
 
 def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[TranslationOutcome]:
@@ -300,20 +298,17 @@ def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -
     if max(sizes.values()) > FILE_MAX:
         return False
     try:
-        for file in sizes:
-            content = service.project.files.read(posixpath.join(name, file))
-            if "\0" in content.decode():
-                return False
+        contents = (service.project.files.read(posixpath.join(name, file)) for file in sizes)
+        return not any("\0" in content.decode() for content in contents)
     except (OSError, UnicodeDecodeError):
         return False
-    return True
 
 
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:
-    target, options = at.get("target"), at.get("tmpfs")
+    target = at.get("target")
     if target is None:
         raise at.error("cannot mount this without `target`")
-    size = options.get("size") if options is not None else None
+    size = at.get("tmpfs", "size")
     suffix = f":size={syntax.to_size(size)}" if size is not None else ""
     return ManifestField(("tmpfs", APPEND), f"{posixpath.normpath(target.text())}{suffix}", at)
 

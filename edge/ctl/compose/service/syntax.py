@@ -9,10 +9,11 @@ from decimal import Decimal
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.names import LABEL_MAX
+from edge.units import GIB, KIB, MIB
 
 _SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?) ?([bkmgt]?)(?:i?b)?", re.IGNORECASE)
-_UNITS = {"": 1, "b": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}
-_OUTPUT_UNITS = {"GiB": 2**30, "MiB": 2**20, "KiB": 2**10, "GB": 10**9, "MB": 10**6}
+_UNITS = {"": 1, "b": 1, "k": KIB, "m": MIB, "g": GIB, "t": 1024 * GIB}
+_OUTPUT_UNITS = {"GiB": GIB, "MiB": MIB, "KiB": KIB, "GB": 10**9, "MB": 10**6}
 _SPAN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(us|µs|ms|s|m|h)")
 _SECONDS = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _NO_NAME = re.compile(r"[^a-z0-9]+")
