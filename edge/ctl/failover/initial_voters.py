@@ -19,23 +19,22 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_failover(
-    opened: Fleet, outlook: FailoverInput, named: Mapping[str, tuple[str, ...]]
+    opened: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
 ) -> FailoverPlan:
     """Choose voters for sites that get ``strict`` replicas, and predict failover.
 
     If there are such replicas, device and voter documents must already be fetched.
     ``named`` has the voter names of sites whose voters are set explicitly.
     """
-    sites = prediction.strict_sites(outlook)
+    sites = prediction.strict_sites(inputs)
     rest = {*sites} - named.keys()
-    initial = (
-        voter_status.choose_initial_voters(opened.ledger, opened.own_operator, rest) if rest else {}
-    )
-    names = voter_status.voter_names(opened.ledger, sites, initial) | dict(named)
+    ledger = opened.ledger
+    initial = voter_status.choose_initial_voters(ledger, opened.own_operator, rest) if rest else {}
+    names = voter_status.voter_names(ledger, sites, initial) | dict(named)
     return FailoverPlan(
         documents=tuple(next_voters_document(opened, site, initial[site]) for site in initial),
         voters=tuple(_describe_voters(opened, site, names[site]) for site in initial),
-        predictions=prediction.describe_failover(msgspec.structs.replace(outlook, voters=names)),
+        predictions=prediction.describe_failover(msgspec.structs.replace(inputs, voters=names)),
     )
 
 

@@ -91,15 +91,12 @@ def _predict_takeover(
     for node in site.nodes:
         if node.name == held.node:
             continue
-        why = placement.reason(ask, node, loads.get(node.name, Load()))
-        if why:
+        if why := placement.reason(ask, node, loads.get(node.name, Load())):
             reasons[node.name] = why
         else:
             eligible.append(node.name)
-    order = sort_candidates(slot, eligible, holders, site.ids)
-    return PredictedTakeover(
-        slot=slot, standby=NodeName(order[0] if order else ""), reasons=reasons
-    )
+    standby = next(iter(sort_candidates(slot, eligible, holders, site.ids)), "")
+    return PredictedTakeover(slot=slot, standby=NodeName(standby), reasons=reasons)
 
 
 TWO = 2
@@ -125,25 +122,25 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """Deployments whose workloads are co-located on one device."""
 
 
-def describe_failover(outlook: FailoverInput) -> tuple[str, ...]:
+def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
     """Describe the failover of each placed workload, sorted by name."""
-    sites = _sites(outlook)
+    sites = _sites(inputs)
     return tuple(
         f"{workload.name}: {text}"
-        for workload in outlook.deployment.workloads
-        for text in _describe_workload(outlook, workload, sites)
+        for workload in inputs.deployment.workloads
+        for text in _describe_workload(inputs, workload, sites)
     )
 
 
-def strict_sites(outlook: FailoverInput) -> frozenset[str]:
+def strict_sites(inputs: FailoverInput) -> frozenset[str]:
     """Return the sites that will have a ``strict`` replica, and so need voters."""
-    strict = [w for w in outlook.deployment.workloads if w.failover == "strict"]
+    strict = [w for w in inputs.deployment.workloads if w.failover == "strict"]
     if not strict:
         return frozenset()
     return frozenset(
         site.name
-        for site in _sites(outlook)
-        if any(_slots(site, outlook.deployment.name, each.name) for each in strict)
+        for site in _sites(inputs)
+        if any(_slots(site, inputs.deployment.name, each.name) for each in strict)
     )
 
 
@@ -156,13 +153,13 @@ def min_connected(site_size: int) -> int:
 
 
 def _describe_workload(
-    outlook: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
+    inputs: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
 ) -> Iterator[str]:
-    name = outlook.deployment.name
+    name = inputs.deployment.name
     placed = [(site, own) for site in sites if (own := _slots(site, name, workload.name))]
     if placed and slot_kinds.is_per_device(workload):
         yield "runs on every matching device, so it does not fail over"
-    elif placed and (services := _volume_sharers(outlook.deployment, workload)):
+    elif placed and (services := _volume_sharers(inputs.deployment, workload)):
         yield f"runs where {join_some(services)} runs, because they share a volume"
     elif placed and workload.failover == "none":
         yield "no failover; if its device goes down, it waits for that device"
@@ -231,11 +228,8 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     if len(site.nodes) == 1:
         return f"{NO_FAILOVER}: its site has only one device"
     holders = sorted({site.running[slot].node for slot in slots})
-    by_slot = {
-        e.slot: e
-        for name in holders[:MAX_SIMULATED_FAILURES]
-        for e in predict_takeovers(site, name)
-    }
+    simulated = holders[:MAX_SIMULATED_FAILURES]
+    by_slot = {each.slot: each for name in simulated for each in predict_takeovers(site, name)}
     takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
@@ -253,16 +247,16 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     return f"{moves}; {replicas} {NO_FAILOVER}: {_why(stuck[0].reasons)}"
 
 
-def _sites(outlook: FailoverInput) -> tuple[SiteSnapshot, ...]:
+def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
     """Return the sites, each with its approved devices, which count in a split."""
-    running: dict[Slot, Held] = dict(outlook.others)
-    workloads = {replica.name: replica for replica in outlook.deployment.workloads}
-    for slot, name in outlook.places.items():
+    running: dict[Slot, Held] = dict(inputs.others)
+    workloads = {replica.name: replica for replica in inputs.deployment.workloads}
+    for slot, name in inputs.places.items():
         running[slot] = Held(node=name, workload=workloads[workload_of(slot)])
     nodes: dict[str, list[NodeView]] = {}
-    for node in outlook.nodes:
+    for node in inputs.nodes:
         nodes.setdefault(node.site, []).extend([node] if node.ready else [])
-    site_of = {node.name: node.site for node in outlook.nodes}
+    site_of = {node.name: node.site for node in inputs.nodes}
     held: dict[str, dict[Slot, Held]] = {}
     for slot, replica in sorted(running.items()):
         held.setdefault(site_of.get(replica.node, ""), {})[slot] = replica
@@ -271,20 +265,17 @@ def _sites(outlook: FailoverInput) -> tuple[SiteSnapshot, ...]:
             name=site,
             nodes=tuple(members),
             running=held.get(site, {}),
-            ids=outlook.ids,
-            voters=outlook.voters.get(site, ()),
-            colocated=outlook.colocated,
+            ids=inputs.ids,
+            voters=inputs.voters.get(site, ()),
+            colocated=inputs.colocated,
         )
         for site, members in sorted(nodes.items())
     )
 
 
 def _slots(site: SiteSnapshot, deployment: str, workload: str) -> tuple[Slot, ...]:
-    return tuple(
-        slot
-        for slot in sorted(site.running, key=lambda slot: (len(slot), slot))
-        if deployment_of(slot) == deployment and workload_of(slot) == workload
-    )
+    own = (s for s in site.running if deployment_of(s) == deployment and workload_of(s) == workload)
+    return tuple(sorted(own, key=lambda slot: (len(slot), slot)))
 
 
 def _why(reasons: Mapping[NodeName, str]) -> str:

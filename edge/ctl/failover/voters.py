@@ -32,9 +32,7 @@ class VoterRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 def site_members(ledger: Ledger, site: str) -> tuple[MemberDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
-    return tuple(
-        each for each in approval.devices(ledger) if each.site == site and ledger.may_run(each.id)
-    )
+    return tuple(d for d in approval.devices(ledger) if d.site == site and ledger.may_run(d.id))
 
 
 def default_voters(devices: Iterable[MemberDevice]) -> tuple[str, ...]:
@@ -80,12 +78,12 @@ def transition_steps(
     """
     if not before:
         return (tuple(after),)
-    now, versions = tuple(before), []
-    while changes := {*now} ^ {*after}:
-        allowed = (e for e in changes if len(now) != (1 if e in now else VOTERS_MAX))
-        _, _, voter = min(((e in online) == (e in now), e in now, e) for e in allowed)
-        now = tuple(e for e in now if e != voter) if voter in now else (*now, voter)
-        versions.append(now)
+    current, versions = tuple(before), []
+    while changes := {*current} ^ {*after}:
+        allowed = (e for e in changes if len(current) != (1 if e in current else VOTERS_MAX))
+        _, _, voter = min(((e in online) == (e in current), e in current, e) for e in allowed)
+        current = tuple(e for e in current if e != voter) if voter in current else (*current, voter)
+        versions.append(current)
     return tuple(versions)
 
 
@@ -115,7 +113,8 @@ def _ids(
             raise ConfigError(f"{problem}; see `edgectl get nodes`")
     ids = {known[name] for name in wanted}
     stays = [each for each in current if each in ids]
-    return tuple(stays + sorted(ids - set(stays), key=lambda each: _name(each, devices)))
+    names = {each.id: each.name for each in devices}
+    return tuple(stays + sorted(ids - set(stays), key=lambda each: names[each]))
 
 
 def _without(
@@ -143,7 +142,3 @@ def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str
     problem = f"cannot change {len(changed)} voters at once ({changed_names})"
     reason = "majorities before and after must share a voter"
     raise ConfigError(f"{problem}: {reason}; use --add and --remove, one at a time")
-
-
-def _name(device: str, devices: Sequence[MemberDevice]) -> str:
-    return next((each.name for each in devices if each.id == device), device)
