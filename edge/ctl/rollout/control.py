@@ -12,7 +12,6 @@ anyone saw the failure.
 """
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Literal
 
 from edge.ctl.hub.rollout_views import RolloutView
@@ -24,26 +23,18 @@ from edge.trust import evidence
 from edge.trust.evidence import Seen
 
 RolloutAction = Literal["pause", "resume", "promote", "abort"]
-FINISHED_REASONS: Mapping[str, str] = MappingProxyType(
-    {
-        "done": "its rollout is done",
-        "failed": "its rollout failed and was rolled back",
-        "aborted": "its rollout was aborted",
-        "going-back": "it is already rolling back",
-    }
-)
-FINISHED_ADVICE: Mapping[str, str] = MappingProxyType(
-    {
-        "done": "`edgectl rollout undo {name}` rolls it back",
-        "failed": "`edgectl deploy` a fixed revision",
-        "aborted": "`edgectl deploy` a fixed revision",
-        "going-back": "`edgectl rollout watch {name}` shows its progress",
-    }
-)
+WATCH_ADVICE = "`edgectl rollout watch {name}` shows its progress"
+FINISHED_PHASES: Mapping[str, tuple[str, str]] = {
+    "done": ("its rollout is done", "`edgectl rollout undo {name}` rolls it back"),
+    "failed": ("its rollout failed and was rolled back", "`edgectl deploy` a fixed revision"),
+    "aborted": ("its rollout was aborted", "`edgectl deploy` a fixed revision"),
+    "going-back": ("it is already rolling back", WATCH_ADVICE),
+}
+"""Phase → why no command applies any more, and what to do instead."""
 
 
 def rejection_reason(
-    stage: RolloutView,
+    rollout: RolloutView,
     action: RolloutAction,
     newest: int,
     *,
@@ -55,88 +46,94 @@ def rejection_reason(
     ``newest`` is the latest signed revision. ``is_kept`` is the result of
     `keeps_old_replicas`, and ``is_unproved`` that of `lacks_health_proofs`.
     """
-    problem, advice = _problem(stage, action, newest)
-    if not problem and action == "resume" and is_unproved and is_paused_by_operator(stage):
-        problem, advice = _failed_while_paused(stage)
-    is_switch_back = action == "abort" and stage.phase == "done" and is_kept
-    if not problem or (is_switch_back and stage.version == newest):
+    problem, advice = _problem(rollout, action, newest)
+    if not problem and action == "resume" and is_unproved and is_paused_by_operator(rollout):
+        problem, advice = _failed_while_paused(rollout)
+    is_switch_back = action == "abort" and rollout.phase == "done" and is_kept
+    if not problem or (is_switch_back and rollout.version == newest):
         return ""
-    subject = f"cannot {action} revision {newest} of {stage.name}"
-    return f"{subject}: {problem}; {advice.format(name=stage.name)}"
+    subject = f"cannot {action} revision {newest} of {rollout.name}"
+    return f"{subject}: {problem}; {advice.format(name=rollout.name)}"
 
 
-def keeps_old_replicas(stage: RolloutView, newest: Deployment, now: float) -> bool:
+def keeps_old_replicas(rollout: RolloutView, newest: Deployment, now: float) -> bool:
     """Return whether a promoted blue-green revision still has its old replicas.
 
     This relies on the promotion time from the hub. If that is wrong, an abort restarts
     the old replicas.
     """
-    limits = newest.rollout
-    if limits is None or stage.phase != "done":
+    settings = newest.rollout
+    if settings is None or rollout.phase != "done":
         return False
-    has_two_sets = strategies.get_strategy(limits.strategy).has_two_sets
-    return has_two_sets and now < (stage.since or 0.0) + limits.keep_for
+    has_two_sets = strategies.get_strategy(settings.strategy).has_two_sets
+    return has_two_sets and now < (rollout.since or 0.0) + settings.keep_for
 
 
-def lacks_health_proofs(stage: RolloutView, newest: Deployment) -> bool:
+def lacks_health_proofs(rollout: RolloutView, newest: Deployment) -> bool:
     """Return whether too few devices remain to approve a paused rollout's next wave.
 
     Offline devices count only while nothing has failed.
     """
-    is_last = stage.wave >= stage.waves
-    if newest.rollout is None or stage.phase != "paused" or is_last:
+    is_last = rollout.wave >= rollout.waves
+    if newest.rollout is None or rollout.phase != "paused" or is_last:
         return False
-    failed = {each.node for each in failed_replicas(stage)}
-    if not failed and is_paused_by_operator(stage):
+    failed = {each.node for each in failed_replicas(rollout)}
+    if not failed and is_paused_by_operator(rollout):
         return False
-    usable = (e.node for e in stage.units if e.proved or e.online or not failed)
+    usable = (e.node for e in rollout.units if e.proved or e.online or not failed)
     remaining = [Seen(node=node, proved=True) for node in sorted({*usable} - failed)]
-    return not evidence.is_enough(newest.name, newest.rollout, stage.wave, remaining)
+    return not evidence.is_enough(newest.name, newest.rollout, rollout.wave, remaining)
 
 
-def describe_intent(stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False) -> str:
+def describe_intent(
+    rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
+) -> str:
     """Describe what the command will do, for the confirmation prompt."""
-    what = f"{stage.name}: revision {stage.version}"
+    subject = f"{rollout.name}: revision {rollout.version}"
     match action:
         case "pause":
-            return f"{what} will reach no more devices until it is resumed"
+            return f"{subject} will reach no more devices until it is resumed"
         case "resume":
-            forced = f"{_next(stage)} without health proofs: {_why_no_proofs(stage)}"
-            same = f"with wave {stage.wave} of {stage.waves}"
-            return f"{what} will continue {forced if is_unproved else same}"
-        case "promote" if stage.stranded:
-            return f"{what} will reach {format_stranded(stage)} without health proofs"
-        case "promote" if stage.phase == "promotable":
-            old = f"revision {stage.fallback} is kept for a while, then removed"
-            return f"{what} will go live; {old}"
+            forced = f"{_next(rollout)} without health proofs: {_why_no_proofs(rollout)}"
+            same = f"with wave {rollout.wave} of {rollout.waves}"
+            return f"{subject} will continue {forced if is_unproved else same}"
+        case "promote" if rollout.stranded:
+            return f"{subject} will reach {format_stranded(rollout)} without health proofs"
+        case "promote" if rollout.phase == "promotable":
+            old = f"revision {rollout.fallback} is kept for a while, then removed"
+            return f"{subject} will go live; {old}"
         case "promote":
-            return f"{what} will continue {_next(stage)} without health proofs"
+            return f"{subject} will continue {_next(rollout)} without health proofs"
         case "abort":
-            back = f"will roll back to revision {stage.fallback}"
-            return f"{what} will be aborted: {_format_updated(stage)} {back}"
+            back = f"will roll back to revision {rollout.fallback}"
+            return f"{subject} will be aborted: {_format_updated(rollout)} {back}"
 
 
-def describe_result(stage: RolloutView, action: RolloutAction, *, is_unproved: bool = False) -> str:
+def describe_result(
+    rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
+) -> str:
     """Describe the effect of the command, once the hub has accepted it."""
-    what = f"{stage.name}: revision {stage.version}"
+    subject = f"{rollout.name}: revision {rollout.version}"
     match action:
         case "pause":
-            return f"{what} paused; continue with `edgectl rollout resume {stage.name}`"
-        case "resume" if is_unproved:
-            return f"{what} continues {_next(stage)}"
-        case "resume":
-            return f"{what} resumed"
-        case "promote" if stage.stranded:
-            return f"{what} released to {format_stranded(stage)}"
-        case "promote":
-            return f"{what} continues {_next(stage)}"
+            return f"{subject} paused; continue with `edgectl rollout resume {rollout.name}`"
+        case "resume" if not is_unproved:
+            return f"{subject} resumed"
+        case "promote" if rollout.stranded:
+            return f"{subject} released to {format_stranded(rollout)}"
+        case "resume" | "promote":
+            return f"{subject} continues {_next(rollout)}"
         case "abort":
-            watch = f"follow it with `edgectl rollout watch {stage.name}`"
-            return f"{what} rolls back to revision {stage.fallback}; {watch}"
+            watch = f"follow it with `edgectl rollout watch {rollout.name}`"
+            return f"{subject} rolls back to revision {rollout.fallback}; {watch}"
 
 
 def wave_to_open(
-    stage: RolloutView, action: RolloutAction, before: Control | None, *, is_unproved: bool = False
+    rollout: RolloutView,
+    action: RolloutAction,
+    before: Control | None,
+    *,
+    is_unproved: bool = False,
 ) -> int:
     """Return the last wave, counted from 0, that the command opens without proofs.
 
@@ -144,104 +141,99 @@ def wave_to_open(
     stranded. A resume without enough proofs does the same. Other commands repeat the
     value of ``before``, because each command replaces the previous one on the devices.
     """
-    is_for_revision = before is not None and before.target == stage.version
-    carried = before.wave if before is not None and is_for_revision else 0
+    carried = before.wave if before is not None and before.target == rollout.version else 0
     if action == "resume" and is_unproved:
-        return max(carried, _next_wave(stage) - 1)
+        return max(carried, _next_wave(rollout) - 1)
     if action != "promote":
         return carried
-    stays_in_wave = bool(stage.stranded and stage.wave)
-    return max(carried, (stage.wave if stays_in_wave else _next_wave(stage)) - 1)
+    stays_in_wave = bool(rollout.stranded and rollout.wave)
+    return max(carried, (rollout.wave if stays_in_wave else _next_wave(rollout)) - 1)
 
 
-def format_stranded(stage: RolloutView) -> str:
+def format_stranded(rollout: RolloutView) -> str:
     """List a few of the devices for which no health proofs are available."""
-    return join_some(stage.stranded)
+    return join_some(rollout.stranded)
 
 
-def _is_rescue(stage: RolloutView, action: RolloutAction) -> bool:
+def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
     """Return whether the command unblocks devices that lack health proofs."""
-    is_back = stage.phase in {"going-back", "failed"}
-    return bool(stage.stranded) and action == ("abort" if is_back else "promote")
+    is_back = rollout.phase in {"going-back", "failed"}
+    return bool(rollout.stranded) and action == ("abort" if is_back else "promote")
 
 
-def _problem(stage: RolloutView, action: RolloutAction, newest: int) -> tuple[str, str]:
+def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[str, str]:
     """Return what prevents the command and what to do about it, or empty strings."""
-    if stage.version < newest:
+    if rollout.version < newest:
         return "the hub has not started it yet", "try again in a moment"
-    if stage.version > newest:
-        problem = f"the hub reports revision {stage.version} but does not serve it"
+    if rollout.version > newest:
+        problem = f"the hub reports revision {rollout.version} but does not serve it"
         return problem, "run `edgectl doctor`"
-    if stage.phase == "idle":
+    if rollout.phase == "idle":
         advice = "that needs a [rollout] table and an earlier revision"
         return "no rollout is in progress", advice
-    if not stage.fallback:
+    if not rollout.fallback:
         problem = "it has no rollback target, so it was deployed everywhere at once"
         return problem, "`edgectl deploy` another revision"
-    if stage.phase in FINISHED_REASONS and not _is_rescue(stage, action):
-        return FINISHED_REASONS[stage.phase], FINISHED_ADVICE[stage.phase]
-    return _wrong_phase(stage, action)
+    if rollout.phase in FINISHED_PHASES and not _is_rescue(rollout, action):
+        return FINISHED_PHASES[rollout.phase]
+    return _wrong_phase(rollout, action)
 
 
-def _wrong_phase(stage: RolloutView, action: RolloutAction) -> tuple[str, str]:
+def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]:
     """Return why the command does not fit the phase of a running rollout."""
-    watch = "`edgectl rollout watch {name}` shows its progress"
-    if _is_rescue(stage, action):
+    if _is_rescue(rollout, action):
         return "", ""
-    if action in {"resume", "promote"} and failed_everywhere(stage):
+    if action in {"resume", "promote"} and failed_everywhere(rollout):
         advice = "`edgectl rollout abort {name}`, or `edgectl deploy` a fixed revision"
         return "it failed everywhere", advice
-    if action == "pause" and stage.phase == "paused":
+    if action == "pause" and rollout.phase == "paused":
         return "it is paused", "`edgectl rollout resume {name}` continues it"
-    if action == "resume" and stage.phase != "paused":
-        return "it is not paused", watch
-    if action == "promote" and stage.phase != "promotable":
-        return _too_early_to_promote(stage, watch)
+    if action == "resume" and rollout.phase != "paused":
+        return "it is not paused", WATCH_ADVICE
+    if action == "promote" and rollout.phase != "promotable":
+        return _too_early_to_promote(rollout)
     return "", ""
 
 
-def _too_early_to_promote(stage: RolloutView, watch: str) -> tuple[str, str]:
+def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
     """Return why a promote would neither open a wave nor switch revisions."""
-    if stage.phase == "waiting":
-        return "its window is closed", "devices start when it opens; " + watch
-    if strategies.get_strategy(stage.strategy).has_two_sets:
-        if stage.phase == "paused":
+    if rollout.phase == "waiting":
+        return "its window is closed", f"devices start when it opens; {WATCH_ADVICE}"
+    if strategies.get_strategy(rollout.strategy).has_two_sets:
+        if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"
-        return "the new replicas are not healthy yet", watch
-    return ("its last wave is open", watch) if stage.wave >= stage.waves else ("", "")
+        return "the new replicas are not healthy yet", WATCH_ADVICE
+    return ("its last wave is open", WATCH_ADVICE) if rollout.wave >= rollout.waves else ("", "")
 
 
-def _failed_while_paused(stage: RolloutView) -> tuple[str, str]:
+def _failed_while_paused(rollout: RolloutView) -> tuple[str, str]:
     """Return the error for resuming a rollout that failed while it was paused."""
-    problem = f"{_why_no_proofs(stage)} while paused, and too few can verify it"
-    advice = (
-        "`edgectl rollout promote {name}` continues anyway, "
-        "`edgectl rollout abort {name}` rolls it back"
-    )
-    return problem, advice
+    problem = f"{_why_no_proofs(rollout)} while paused, and too few can verify it"
+    promote = "`edgectl rollout promote {name}` continues anyway"
+    return problem, promote + ", `edgectl rollout abort {name}` rolls it back"
 
 
-def _why_no_proofs(stage: RolloutView) -> str:
+def _why_no_proofs(rollout: RolloutView) -> str:
     """Return why no device can produce a health proof for the revision."""
-    nodes = sorted({each.node for each in failed_replicas(stage)})
+    nodes = sorted({each.node for each in failed_replicas(rollout)})
     if not nodes:
-        return f"no device of wave {stage.wave} can verify it"
+        return f"no device of wave {rollout.wave} can verify it"
     return f"it failed on {join_some(nodes)}"
 
 
-def _next_wave(stage: RolloutView) -> int:
+def _next_wave(rollout: RolloutView) -> int:
     """Return the next wave that has devices, counted from 1."""
-    ahead = (each.wave for each in stage.units if each.wave > stage.wave)
-    return min(ahead, default=stage.wave + 1)
+    ahead = (each.wave for each in rollout.units if each.wave > rollout.wave)
+    return min(ahead, default=rollout.wave + 1)
 
 
-def _next(stage: RolloutView) -> str:
-    if stage.phase == "promotable":
+def _next(rollout: RolloutView) -> str:
+    if rollout.phase == "promotable":
         return "to the switchover"
-    return f"to wave {_next_wave(stage)} of {stage.waves}"
+    return f"to wave {_next_wave(rollout)} of {rollout.waves}"
 
 
-def _format_updated(stage: RolloutView) -> str:
+def _format_updated(rollout: RolloutView) -> str:
     """Describe how many replicas run the new revision or are about to."""
-    count = sum(stage.version in {unit.version, unit.wanted} for unit in stage.units)
-    return f"{count} of {len(stage.units)} replicas have it and"
+    count = sum(rollout.version in {unit.version, unit.wanted} for unit in rollout.units)
+    return f"{count} of {len(rollout.units)} replicas have it and"

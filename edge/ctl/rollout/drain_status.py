@@ -107,12 +107,9 @@ def eviction_warnings(
             continue
         data = volumes.data_on_node(node, slot, held.workload)
         group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
-        if data and any(
-            placement.eligible(each, site=node.site, labels=node.labels) for each in group
-        ):
-            warnings.append(
-                f"{slot} has to leave {node.name}; its data in {join_some(data)} stays there"
-            )
+        if data and any(placement.eligible(w, site=node.site, labels=node.labels) for w in group):
+            stays = f"its data in {join_some(data)} stays there"
+            warnings.append(f"{slot} has to leave {node.name}; {stays}")
     return tuple(warnings)
 
 
@@ -121,9 +118,7 @@ def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tup
 
     An offline device learns of the drain when it reconnects.
     """
-    return tuple(
-        row for row in rows if row.node in names and (row.wanted or row.state != "unknown")
-    )
+    return tuple(r for r in rows if r.node in names and (r.wanted or r.state != "unknown"))
 
 
 def rows_for_slots(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
@@ -138,14 +133,8 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     places = join_some(sorted({row.node for row in placed}))
     runs = f"{pluralise(len(placed), 'replica')} on {places}" if placed else "no replicas"
     secrets = sorted({each for workload in deployment.workloads for each in workload.secrets})
-    volumes = sorted(
-        {
-            volume.source
-            for workload in deployment.workloads
-            for volume in workload.volumes
-            if not volume.source.startswith("/")
-        }
-    )
+    sources = {volume.source for workload in deployment.workloads for volume in workload.volumes}
+    volumes = sorted(source for source in sources if not source.startswith("/"))
     return (
         f"deleting {name} (revision {deployment.version}) stops {runs}",
         *([f"its secrets are removed from devices: {join_some(secrets)}"] if secrets else ()),

@@ -29,12 +29,8 @@ def fetch_revision(
 
     ``rows`` is the hub's list of stored revisions.
     """
-    between = sorted(row.version for row in rows if number <= row.version)
-    documents = (
-        opened.hub.revision(newest.name, each)
-        for each in reversed(between)
-        if each < newest.version
-    )
+    between = sorted(row.version for row in rows if number <= row.version < newest.version)
+    documents = (opened.hub.revision(newest.name, each) for each in reversed(between))
     revision = verify_chain(newest, documents, opened.ledger, opened.now())
     if not isinstance(revision, Deployment) or revision.version != number:
         problem = f"cannot trust revision {number} of {newest.name}"
@@ -68,10 +64,12 @@ def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
     """
     if not newest.fallback:
         return False
-    stage, _ = opened.hub.rollout(newest.name)
-    if stage is None or stage.version != newest.version:
-        return False
-    return stage.phase in ROLLED_BACK_PHASES
+    rollout, _ = opened.hub.rollout(newest.name)
+    return (
+        rollout is not None
+        and rollout.version == newest.version
+        and rollout.phase in ROLLED_BACK_PHASES
+    )
 
 
 def verify_ancestor(
@@ -87,8 +85,7 @@ def verify_ancestor(
         problem = f"cannot trust an old revision of {child.name}: {verdict.problem}"
         raise TrustError(verdict.reason, problem)
     document = verdict.document
-    is_same_stream = isinstance(document, RevisionDocument) and document.stream == child.stream
-    if not isinstance(document, RevisionDocument) or not is_same_stream:
+    if not isinstance(document, RevisionDocument) or document.stream != child.stream:
         raise _chain_error(child, "the hub returned another document")
     if document.version >= child.version:
         raise _chain_error(child, f"the hub returned revision {document.version} instead")

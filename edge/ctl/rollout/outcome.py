@@ -64,87 +64,78 @@ RolloutOutcome = (
 )
 
 
-def classify_rollout(stage: RolloutView, version: int) -> RolloutOutcome:
+def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     """Return the outcome so far of the rollout of revision ``version``."""
-    if stage.version > version:
-        return RolloutSuperseded(version=stage.version)
-    if stage.version < version:
+    if rollout.version > version:
+        return RolloutSuperseded(version=rollout.version)
+    if rollout.version < version or is_paused_by_operator(rollout):
         return RolloutInProgress()
-    if stage.phase in {"done", "promotable"}:
-        return _success(stage)
-    if stage.phase in ROLLED_BACK_PHASES:
-        return RolloutFailed(problem=_failure_message(stage))
-    if stage.phase == "paused" and not is_paused_by_operator(stage):
-        return RolloutStalled(problem=_stalled_message(stage))
+    offline = {
+        unit.node for unit in rollout.units if not unit.online and unit.version != unit.wanted
+    }
+    if rollout.phase in {"done", "promotable"}:
+        waiting = tuple(sorted(offline))
+        done = RolloutDone(waiting=waiting, remark=rollout.reason)
+        return done if rollout.phase == "done" else RolloutReady(waiting=waiting)
+    if rollout.phase in ROLLED_BACK_PHASES:
+        return RolloutFailed(problem=_failure_message(rollout))
+    if rollout.phase == "paused":
+        return RolloutStalled(problem=_stalled_message(rollout))
     return RolloutInProgress()
 
 
-def _success(stage: RolloutView) -> RolloutDone | RolloutReady:
-    if stage.phase == "promotable":
-        return RolloutReady(waiting=_offline_pending(stage))
-    return RolloutDone(waiting=_offline_pending(stage), remark=stage.reason)
-
-
-def format_success(stage: RolloutView, took: str = "") -> str:
+def format_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
-    what, after = f"{stage.name}: revision {stage.version}", took and f" ({took})"
-    if stage.phase != "promotable":
-        up = sum(each.proved for each in stage.units)
-        return f"{what} deployed, {up}/{len(stage.units)} replicas healthy{after}"
-    promote = f"`edgectl rollout promote {stage.name}` switches to it"
-    abort = f"`edgectl rollout abort {stage.name}` removes it"
-    return f"{what} runs beside revision {stage.fallback}{after}: {promote}, {abort}"
+    subject, after = f"{rollout.name}: revision {rollout.version}", took and f" ({took})"
+    if rollout.phase != "promotable":
+        up = sum(each.proved for each in rollout.units)
+        return f"{subject} deployed, {up}/{len(rollout.units)} replicas healthy{after}"
+    promote = f"`edgectl rollout promote {rollout.name}` switches to it"
+    abort = f"`edgectl rollout abort {rollout.name}` removes it"
+    return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
 
 
-def is_paused_by_operator(stage: RolloutView) -> bool:
-    command = stage.control
-    if command is None or stage.phase != "paused":
+def is_paused_by_operator(rollout: RolloutView) -> bool:
+    command = rollout.control
+    if command is None or rollout.phase != "paused":
         return False
-    return command.action == "pause" and command.target == stage.version
+    return command.action == "pause" and command.target == rollout.version
 
 
-def failed_replicas(stage: RolloutView) -> tuple[UnitView, ...]:
+def failed_replicas(rollout: RolloutView) -> tuple[UnitView, ...]:
     """Return the replicas on which the new revision failed."""
-    return tuple(each for each in stage.units if each.bad)
+    return tuple(each for each in rollout.units if each.bad)
 
 
-def failed_everywhere(stage: RolloutView) -> bool:
+def failed_everywhere(rollout: RolloutView) -> bool:
     """Return whether the new revision failed on every replica."""
-    return bool(stage.units) and len(failed_replicas(stage)) == len(stage.units)
+    return bool(rollout.units) and len(failed_replicas(rollout)) == len(rollout.units)
 
 
-def _offline_pending(stage: RolloutView) -> tuple[str, ...]:
-    return tuple(sorted({each.node for each in stage.units if _is_missing(each)}))
+def _failure_message(rollout: RolloutView) -> str:
+    subject = f"cannot deploy revision {rollout.version} of {rollout.name}"
+    otherwise = "an operator aborted it" if rollout.phase == "aborted" else DEFAULT_FAILURE_REASON
+    back = f"; rolled back to revision {rollout.fallback}" if rollout.fallback else ""
+    return f"{subject}: {_why(rollout, otherwise)}{back}"
 
 
-def _is_missing(unit: UnitView) -> bool:
-    return not unit.online and unit.version != unit.wanted
-
-
-def _failure_message(stage: RolloutView) -> str:
-    subject = f"cannot deploy revision {stage.version} of {stage.name}"
-    otherwise = "an operator aborted it" if stage.phase == "aborted" else DEFAULT_FAILURE_REASON
-    back = f"; rolled back to revision {stage.fallback}" if stage.fallback else ""
-    return f"{subject}: {_why(stage, otherwise)}{back}"
-
-
-def _stalled_message(stage: RolloutView) -> str:
-    subject = f"cannot continue revision {stage.version} of {stage.name}"
-    abort = f"`edgectl rollout abort {stage.name}`"
-    advice = f"`edgectl rollout resume {stage.name}` or {abort}"
-    if failed_everywhere(stage):
+def _stalled_message(rollout: RolloutView) -> str:
+    subject = f"cannot continue revision {rollout.version} of {rollout.name}"
+    abort = f"`edgectl rollout abort {rollout.name}`"
+    advice = f"`edgectl rollout resume {rollout.name}` or {abort}"
+    if failed_everywhere(rollout):
         advice = f"{abort}, or `edgectl deploy` a fixed revision"
-    elif failed_replicas(stage):
-        resume = f"`edgectl rollout resume {stage.name}` skips the failed devices"
+    elif failed_replicas(rollout):
+        resume = f"`edgectl rollout resume {rollout.name}` skips the failed devices"
         advice = f"{resume}, {abort} rolls it back"
-    return f"{subject}: {_why(stage, DEFAULT_FAILURE_REASON)}; it is paused: {advice}"
+    return f"{subject}: {_why(rollout, DEFAULT_FAILURE_REASON)}; it is paused: {advice}"
 
 
-def _why(stage: RolloutView, otherwise: str) -> str:
+def _why(rollout: RolloutView, otherwise: str) -> str:
     """Return the hub's reason, plus the first failed device if it names none."""
-    reason = stage.reason or otherwise
-    unnamed = [each for each in failed_replicas(stage) if each.node not in reason]
-    if not unnamed or len(unnamed) < len(failed_replicas(stage)):
+    reason = rollout.reason or otherwise
+    unnamed = [each for each in failed_replicas(rollout) if each.node not in reason]
+    if not unnamed or len(unnamed) < len(failed_replicas(rollout)):
         return reason
     first = unnamed[0]
     detail = f": {first.reason}" if first.reason else ""

@@ -6,10 +6,8 @@ deploy without a strategy has no bake time, and lists all replicas.
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
-
-import msgspec
 
 from edge import units
 from edge.api.deployments import Revision
@@ -22,29 +20,27 @@ from edge.rollout import strategies
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
 MAX_LOG_LINES = 20
-PHASE_LABELS: Mapping[str, str] = MappingProxyType(
-    {
-        "idle": "has no rollout in progress",
-        "waiting": "waiting for its window",
-        "rolling": "rolling out",
-        "promotable": "ready for `edgectl rollout promote`",
-        "going-back": "rolling back",
-        "failed": "failed, rolled back",
-        "aborted": "aborted, rolled back",
-    }
-)
+PHASE_LABELS: Mapping[str, str] = {
+    "idle": "has no rollout in progress",
+    "waiting": "waiting for its window",
+    "rolling": "rolling out",
+    "promotable": "ready for `edgectl rollout promote`",
+    "going-back": "rolling back",
+    "failed": "failed, rolled back",
+    "aborted": "aborted, rolled back",
+}
 ROLLBACK_PHASES = frozenset({"going-back", "failed", "aborted"})
 IMAGES_DOC = "docs/images.md"
 """The manual page with tested settings for popular images."""
 
 _REFUSED = r"(?:operation not permitted|permission denied)"
-_BECOMES_A_USER = (
+_SWITCHES_USER = (
     r"chown|chgrp|chmod|find:|gosu|su-exec|setpriv|s6-\w*setuidgid|usermod|groupmod|"
     r"initgroups|set(?:e|res)?[ug]id|setgroups|set groups|switching to"
 )
 LOG_HINTS = (
     (
-        re.compile(rf"(?:{_BECOMES_A_USER}).*{_REFUSED}", re.IGNORECASE),
+        re.compile(rf"(?:{_SWITCHES_USER}).*{_REFUSED}", re.IGNORECASE),
         "its entrypoint tries to switch user: set that user in `user`",
     ),
     (
@@ -70,122 +66,91 @@ LOG_HINTS = (
 )
 
 
-class WaveCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """The number of replicas of one wave in each state; each is counted once."""
-
-    total: int
-    proved: int
-    changing: int
-    failed: int
-    offline: int
-
-
-def count_wave(stage: RolloutView, wave: int) -> WaveCounts:
-    """Count the replicas of a wave by state; waves are numbered from 1."""
-    states = [_replica_state(stage, each) for each in stage.units if each.wave == wave]
-    return WaveCounts(
-        total=len(states),
-        proved=states.count("proved"),
-        changing=states.count("changing"),
-        failed=states.count("failed"),
-        offline=states.count("offline"),
-    )
-
-
-def format_summary(stage: RolloutView) -> str:
+def format_summary(rollout: RolloutView) -> str:
     """Return a one-line summary of the rollout."""
-    over = f", replacing {stage.fallback}" if stage.fallback else ""
-    kind = f" ({stage.strategy}{over})" if stage.strategy else ""
-    line = f"{stage.name}: revision {stage.version}{kind} {_phase(stage)}"
-    if stage.phase not in {"rolling", "paused"} or not stage.strategy:
+    over = f", replacing {rollout.fallback}" if rollout.fallback else ""
+    kind = f" ({rollout.strategy}{over})" if rollout.strategy else ""
+    line = f"{rollout.name}: revision {rollout.version}{kind} {_phase(rollout)}"
+    if rollout.phase not in {"rolling", "paused"} or not rollout.strategy:
         return line
-    return f"{line}, wave {stage.wave} of {stage.waves}"
+    return f"{line}, wave {rollout.wave} of {rollout.waves}"
 
 
-def phase_reason(stage: RolloutView) -> str:
+def phase_reason(rollout: RolloutView) -> str:
     """Return the hub's reason for the current phase, or ""."""
-    return "" if is_paused_by_operator(stage) else stage.reason
+    return "" if is_paused_by_operator(rollout) else rollout.reason
 
 
-def format_countdown(stage: RolloutView, now: float) -> str:
+def format_countdown(rollout: RolloutView, now: float) -> str:
     """Return the disruption budget in use and the time left; "" once finished."""
-    left = (stage.deadline or 0.0) - now
-    if stage.phase == "waiting":
+    left = (rollout.deadline or 0.0) - now
+    if rollout.phase == "waiting":
         return f"it opens in {units.format_duration(left)}" if left > 0 else ""
-    if stage.phase not in {"rolling", "paused", "going-back"}:
+    if rollout.phase not in {"rolling", "paused", "going-back"}:
         return ""
-    parts = [f"{stage.unavailable} unavailable, {stage.allowed} allowed"]
-    if not stage.strategy or strategies.get_strategy(stage.strategy).has_two_sets:
+    parts = [f"{rollout.unavailable} unavailable, {rollout.allowed} allowed"]
+    if not rollout.strategy or strategies.get_strategy(rollout.strategy).has_two_sets:
         parts = []  # there is no disruption budget, or the old replicas still serve
-    if stage.phase == "rolling" and left > 0:
+    if rollout.phase == "rolling" and left > 0:
         parts.append(f"{units.format_duration(left)} left to become healthy")
     return ", ".join(parts)
 
 
-def stranded_hint(stage: RolloutView) -> tuple[str, ...]:
+def stranded_hint(rollout: RolloutView) -> tuple[str, ...]:
     """Return a hint line if some devices are blocked for lack of health proofs."""
-    if not stage.stranded:
+    if not rollout.stranded:
         return ()
-    action = "abort" if stage.phase in ROLLBACK_PHASES else "promote"
-    names = control.format_stranded(stage)
-    return (f"no health proofs remain for {names}: `edgectl rollout {action} {stage.name}`",)
+    action = "abort" if rollout.phase in ROLLBACK_PHASES else "promote"
+    names = control.format_stranded(rollout)
+    return (f"no health proofs remain for {names}: `edgectl rollout {action} {rollout.name}`",)
 
 
-def offline_hint(stage: RolloutView) -> tuple[str, ...]:
+def offline_hint(rollout: RolloutView) -> tuple[str, ...]:
     """Return a hint line if all devices that could verify the revision are offline."""
-    if stage.phase != "rolling" or stage.wave >= stage.waves or stage.stranded:
+    if rollout.phase != "rolling" or rollout.wave >= rollout.waves or rollout.stranded:
         return ()
-    pending = [e for e in stage.units if e.wave <= stage.wave and not (e.proved or e.bad)]
+    pending = [e for e in rollout.units if e.wave <= rollout.wave and not (e.proved or e.bad)]
     if not pending or any(each.online for each in pending):
         return ()
-    step = f"`edgectl rollout promote {stage.name}` continues without them"
+    step = f"`edgectl rollout promote {rollout.name}` continues without them"
     return (f"all devices that could verify it are offline: {step}",)
 
 
-def format_waves(stage: RolloutView) -> tuple[str, ...]:
+def format_waves(rollout: RolloutView) -> tuple[str, ...]:
     """Return a line for each wave."""
-    return tuple(
-        _wave(stage, number, count_wave(stage, number)) for number in range(1, stage.waves + 1)
-    )
+    return tuple(_wave(rollout, number) for number in range(1, rollout.waves + 1))
 
 
-def format_replicas(stage: RolloutView) -> tuple[str, ...]:
+def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
     """Return a line for each replica that needs mentioning, failures first."""
-    ranks = {"failed": 0, "changing": 1, "back": 2, "offline": 3}
-    if not stage.strategy:
+    ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3}
+    if not rollout.strategy:
         ranks["proved"] = 4
-    ranked = [(ranks.get(_replica_state(stage, each), 9), each) for each in stage.units]
-    shown = sorted(
-        ((rank, each.wave, each.slot, _format_replica(stage, each)) for rank, each in ranked)
-    )
+    ranked = [(ranks.get(_replica_state(rollout, each), 9), each) for each in rollout.units]
+    shown = sorted((rank, u.wave, u.slot, _format_replica(rollout, u)) for rank, u in ranked)
     return tuple(line for rank, _, _, line in shown if rank in ranks.values())
 
 
-def log_lines(stage: RolloutView) -> tuple[str, ...]:
+def log_lines(rollout: RolloutView) -> tuple[str, ...]:
     """Return the lines for log output; the caller prints those that are new."""
-    head = ": ".join(part for part in (format_summary(stage), phase_reason(stage)) if part)
-    return (
-        head,
-        *stranded_hint(stage),
-        *offline_hint(stage),
-        *format_waves(stage),
-        *format_replicas(stage),
-    )
+    head = ": ".join(part for part in (format_summary(rollout), phase_reason(rollout)) if part)
+    return (head, *_details(rollout))
 
 
-def screen_lines(stage: RolloutView, now: float) -> tuple[str, ...]:
+def screen_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
-    notes = [part for part in (phase_reason(stage), format_countdown(stage, now)) if part]
-    notes += (*stranded_hint(stage), *offline_hint(stage))
-    return (
-        format_summary(stage),
-        *_indented((*notes, *format_waves(stage), *format_replicas(stage))),
-    )
+    notes = [part for part in (phase_reason(rollout), format_countdown(rollout, now)) if part]
+    return (format_summary(rollout), *_indented((*notes, *_details(rollout))))
 
 
-def format_failures(stage: RolloutView) -> tuple[str, ...]:
+def _details(rollout: RolloutView) -> tuple[str, ...]:
+    hints = (*stranded_hint(rollout), *offline_hint(rollout))
+    return (*hints, *format_waves(rollout), *format_replicas(rollout))
+
+
+def format_failures(rollout: RolloutView) -> tuple[str, ...]:
     """Return each failed replica's reason and last log lines."""
-    failed = failed_replicas(stage)
+    failed = failed_replicas(rollout)
     lines: list[str] = []
     for replica in failed[:MAX_LOGS_SHOWN]:
         lines.append(f"{_label(replica)} failed: {replica.reason or 'no reason given'}")
@@ -206,53 +171,51 @@ def format_history(rows: Iterable[Revision]) -> str:
 
 
 def _revision(row: Revision) -> tuple[str, ...]:
-    note = "newest" if row.is_newest else ""
-    if row.deleted:
-        note = "deleted" + (", newest" if row.is_newest else "")
+    flags = {"deleted": row.deleted, "newest": row.is_newest}
+    note = ", ".join(flag for flag, is_set in flags.items() if is_set)
     workloads = str(row.workloads) if not row.deleted else ""
     return str(row.version), tables.format_time(row.issued_at), workloads, note
 
 
-def _phase(stage: RolloutView) -> str:
-    if stage.phase == "paused":
-        return "paused by an operator" if is_paused_by_operator(stage) else "paused"
-    if stage.phase == "going-back":
-        return f"rolling back to revision {stage.fallback}"
-    if stage.phase == "failed" and not stage.fallback:
+def _phase(rollout: RolloutView) -> str:
+    if rollout.phase == "paused":
+        return "paused by an operator" if is_paused_by_operator(rollout) else "paused"
+    if rollout.phase == "going-back":
+        return f"rolling back to revision {rollout.fallback}"
+    if rollout.phase == "failed" and not rollout.fallback:
         return "failed"
-    return PHASE_LABELS.get(stage.phase, stage.phase)
+    return PHASE_LABELS.get(rollout.phase, rollout.phase)
 
 
-def _wave(stage: RolloutView, number: int, counts: WaveCounts) -> str:
-    line = f"wave {number} of {stage.waves}: {counts.proved} of {counts.total} verified"
-    if not stage.strategy:
-        line = f"{counts.proved} of {counts.total} healthy"
-    more = ((counts.failed, "failed"), (counts.changing, "updating"), (counts.offline, "offline"))
-    extras = [f"{count} {what}" for count, what in more if count]
-    if not counts.total:
-        return f"wave {number} of {stage.waves}: empty"
+def _wave(rollout: RolloutView, number: int) -> str:
+    counts = Counter(_replica_state(rollout, each) for each in rollout.units if each.wave == number)
+    wave, verified = f"wave {number} of {rollout.waves}", f"{counts['proved']} of {counts.total()}"
+    if not counts:
+        return f"{wave}: empty"
+    line = f"{wave}: {verified} verified" if rollout.strategy else f"{verified} healthy"
+    extras = (f"{counts[key]} {key}" for key in ("failed", "updating", "offline") if counts[key])
     return ", ".join((line, *extras))
 
 
-def _replica_state(stage: RolloutView, unit: UnitView) -> str:
+def _replica_state(rollout: RolloutView, unit: UnitView) -> str:
     """Return a replica's progress state, checking the most important first."""
     if unit.bad:
         return "failed"
-    is_new = unit.version == stage.version
-    is_proved = is_new and (unit.proved if stage.strategy else unit.healthy)
+    is_new = unit.version == rollout.version
+    is_proved = is_new and (unit.proved if rollout.strategy else unit.healthy)
     if not unit.online and not is_proved:
         return "offline"
-    if stage.phase in ROLLBACK_PHASES and stage.fallback and unit.version != unit.wanted:
+    if rollout.phase in ROLLBACK_PHASES and rollout.fallback and unit.version != unit.wanted:
         return "back"
     if is_proved:
         return "proved"
-    return "changing" if is_new or unit.wanted == stage.version else "waits"
+    return "updating" if is_new or unit.wanted == rollout.version else "waits"
 
 
-def _format_replica(stage: RolloutView, unit: UnitView) -> str:
+def _format_replica(rollout: RolloutView, unit: UnitView) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     at = f"revision {unit.version}" if unit.version else "no revision"
-    match _replica_state(stage, unit):
+    match _replica_state(rollout, unit):
         case "failed":
             return f"{_label(unit)}: failed{why}, at {at}"
         case "offline":
@@ -261,12 +224,12 @@ def _format_replica(stage: RolloutView, unit: UnitView) -> str:
             return f"{_label(unit)}: offline at {at}{gets if is_behind else ''}"
         case "back":
             return f"{_label(unit)}: rolling back to revision {unit.wanted}{why}"
-        case _ if unit.version != stage.version:
+        case _ if unit.version != rollout.version:
             state = f"updating from {at}" if unit.version else "pending"
             return f"{_label(unit)}: {state}{why}"
         case _ if unit.healthy:
-            trial = ", in bake time" if stage.strategy else ""
-            return f"{_label(unit)}: healthy{trial}"
+            baking = ", in bake time" if rollout.strategy else ""
+            return f"{_label(unit)}: healthy{baking}"
         case _:
             return f"{_label(unit)}: {unit.state or 'starting'}{why}"
 

@@ -4,7 +4,6 @@ import pytest
 
 from edge.api.deployments import Revision
 from edge.ctl.rollout import rollout_text
-from edge.ctl.rollout.rollout_text import WaveCounts
 from tests.support import builders as a
 from tests.support.stages import bad, proved, stage, unit, word
 
@@ -83,9 +82,6 @@ def test_every_phase_has_words(changes, said):
 
 def test_a_wave_is_counted():
     """Each device once, by what counts most."""
-    assert rollout_text.count_wave(HALF, 1) == WaveCounts(
-        total=1, proved=1, changing=0, failed=0, offline=0
-    )
     assert rollout_text.format_waves(HALF) == (
         "wave 1 of 2: 1 of 1 verified",
         "wave 2 of 2: 0 of 3 verified, 1 updating, 1 offline",
