@@ -83,11 +83,8 @@ class SecretDistributor(Struct, kw_only=True):
         existing, new = self._existing(changes, deployment), set()
         for name in recipients.secret_names(deployment):
             devices = self._recipients(changes, deployment, name)
-            new |= {
-                device.name
-                for device in devices
-                if name in existing and self.holders.needs_approval(device, deployment.scope)
-            }
+            if name in existing:
+                new |= {d.name for d in devices if self.holders.needs_approval(d, deployment.scope)}
             full = f"{deployment.name}/{name}"
             copies = sealed.copy_versions(self._opened.ledger, full, deployment.scope)
             if name in self.given and not sealed.newest_version(copies):
@@ -101,9 +98,7 @@ class SecretDistributor(Struct, kw_only=True):
     ) -> SecretChanges:
         """Seal a new value for all of its recipients."""
         changes = SecretChanges()
-        devices: tuple[MemberDevice, ...] = ()
-        if deployment is not None:
-            devices = self._recipients(changes, deployment, name)
+        devices = self._recipients(changes, deployment, name) if deployment else ()
         self._approve(changes, devices, value.scope)
         self._seal(changes, value, self.recipient_keys(devices, value.scope))
         return changes
@@ -133,8 +128,7 @@ class SecretDistributor(Struct, kw_only=True):
     def recipient_keys(self, devices: Iterable[MemberDevice], scope: str) -> dict[str, str]:
         """Return recipient → sealing key of devices and of a scope's operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
-        opened = self._opened
-        return {**keys, **sealed.operator_keys(opened.trust, scope, opened.now())}
+        return keys | sealed.operator_keys(self._opened.trust, scope, self._opened.now())
 
     @property
     def _opened(self) -> Fleet:
@@ -178,11 +172,9 @@ class SecretDistributor(Struct, kw_only=True):
         self, changes: SecretChanges, value: PlainSecret, keys: dict[str, str], title: str = ""
     ) -> None:
         signer, now = self._opened.operator.signer, self._opened.now()
-        copies = sealed.seal_secret(value, keys, signer, now)
-        changes.documents += copies
+        changes.documents += sealed.seal_secret(value, keys, signer, now)
         count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
-        recipients_text = pluralise(count, "device")
-        changes.notes.append(f"sealed {title or value.name} for {recipients_text}")
+        changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
     def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
         """Return the value that comes with the deployment, None if it is unchanged."""

@@ -22,7 +22,7 @@ from edge.documents import Deployment
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
-REASON_UNKNOWN_TOKEN = "its join token is no longer trusted: revoke it, and let it join again"
+REASON_NOT_MEMBER = "its join token is no longer trusted: revoke it, and let it join again"
 
 ApprovalPrompt = Callable[[Sequence[MemberDevice]], bool]
 """Shows new devices to the user; returns whether the user approves them."""
@@ -73,11 +73,12 @@ class SecretEligibility(Struct, kw_only=True):
     def prompt_for_approval(self, devices: Iterable[MemberDevice]) -> None:
         """Ask the user to approve those devices that are not admitted yet."""
         unknown = [each for each in devices if each.id not in self.admitted]
-        if unknown:
-            self.allowed.clear()
-        if unknown and self.prompt(unknown):
+        if not unknown:
+            return
+        self.allowed.clear()
+        if self.prompt(unknown):
             self.admitted |= {each.id for each in unknown}
-        elif unknown:
+        else:
             self.is_declined = True
 
     def eligible_devices(
@@ -98,20 +99,19 @@ class SecretEligibility(Struct, kw_only=True):
 
     def recipients_of(self, deployment: Deployment, name: str) -> tuple[MemberDevice, ...]:
         """Return the devices that get secret ``name`` of a deployment."""
-        eligible = self._allowed(deployment.scope)
-        return self._chosen(deployment, name, eligible.values())
+        return self._chosen(deployment, name, self._allowed(deployment.scope).values())
 
     def _chosen(
         self, deployment: Deployment, name: str, eligible: Iterable[MemberDevice]
     ) -> tuple[MemberDevice, ...]:
         """Return which of the eligible devices get the secret."""
         names = {device.name for device in eligible}
-        sites = RecipientCandidates(
+        candidates = RecipientCandidates(
             nodes=tuple(view for view in self.placement.nodes if view.name in names),
             current=self.placement.current,
         )
-        chosen: set[str] = {*recipients.choose_recipients(deployment, name, sites)}
-        chosen |= names & self._users(deployment, name)
+        chosen: set[str] = {*recipients.choose_recipients(deployment, name, candidates)}
+        chosen |= names & self._consumers(deployment, name)
         return tuple(self.members[node] for node in sorted(chosen))
 
     def denied_devices(
@@ -120,7 +120,7 @@ class SecretEligibility(Struct, kw_only=True):
         """Return the devices that need a secret and do not get it, with the reason."""
         devices = self.members.values()
         holding = {device.name for device in holders}
-        needing = self._users(deployment, name)
+        needing = self._consumers(deployment, name)
         needing |= recipients.per_device_consumers(deployment, name, devices)
         needing |= self._denied_without_substitute(deployment, name, holding)
         denied = needing - holding
@@ -128,7 +128,7 @@ class SecretEligibility(Struct, kw_only=True):
             node: self.denial_reason(self.members[node], deployment.scope) or "it was not selected"
             for node in sorted(denied)
         }
-        return known | dict.fromkeys(self._non_members(deployment, name), REASON_UNKNOWN_TOKEN)
+        return known | dict.fromkeys(self._non_members(deployment, name), REASON_NOT_MEMBER)
 
     def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
@@ -145,11 +145,8 @@ class SecretEligibility(Struct, kw_only=True):
             for node, device in self.members.items()
             if node not in eligible
         }
-        waiting = [
-            self.members[node]
-            for node, why in refused.items()
-            if not holding or why == REASON_UNAPPROVED
-        ]
+        names = (node for node, why in refused.items() if not holding or why == REASON_UNAPPROVED)
+        waiting = [self.members[node] for node in names]
         if not waiting:
             return set()
         chosen = self._chosen(deployment, name, (*eligible.values(), *waiting))
@@ -196,11 +193,8 @@ class SecretEligibility(Struct, kw_only=True):
     def _allowed(self, scope: str) -> dict[str, MemberDevice]:
         """Return the devices that may hold a scope's secrets, by name; cached."""
         if scope not in self.allowed:
-            self.allowed[scope] = {
-                name: device
-                for name, device in self.members.items()
-                if self.denial_reason(device, scope) is None
-            }
+            eligible = (d for d in self.members.values() if self.denial_reason(d, scope) is None)
+            self.allowed[scope] = {device.name: device for device in eligible}
         return self.allowed[scope]
 
     def _problem(self, device: MemberDevice) -> str | None:
@@ -221,20 +215,16 @@ class SecretEligibility(Struct, kw_only=True):
         """
         reading = {each.name for each in deployment.workloads if name in each.secrets}
         revoked = {row.name for row in self.rows.nodes if row.state == "revoked"}
-        running = {
-            row.node
-            for row in self.rows.replicas
-            if row.deployment == deployment.name and row.workload in reading
-        }
+        running = {node for workload, node in self._running(deployment) if workload in reading}
         return sorted(running - self.members.keys() - revoked - {""})
 
-    def _users(self, deployment: Deployment, name: str) -> set[str]:
-        running = {
-            (row.workload, row.node)
-            for row in self.rows.replicas
-            if row.deployment == deployment.name
-        }
+    def _consumers(self, deployment: Deployment, name: str) -> set[str]:
+        running = self._running(deployment)
         return recipients.current_consumers(deployment, name, self.members, running)
+
+    def _running(self, deployment: Deployment) -> set[tuple[str, str]]:
+        """Return (workload, device) for each replica of the deployment."""
+        return {(r.workload, r.node) for r in self.rows.replicas if r.deployment == deployment.name}
 
 
 def _approve_advice(device: MemberDevice) -> str:
@@ -244,15 +234,14 @@ def _approve_advice(device: MemberDevice) -> str:
 def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
     """Build a `SecretEligibility` from the newest device documents."""
     ledger = opened.ledger
-    sites = RecipientCandidates(
+    candidates = RecipientCandidates(
         nodes=device_rows.add_labels(device_rows.node_views(rows.nodes, ledger), rows.labels),
         current=device_rows.current_assignments(rows.replicas, ledger.deployments.values()),
     )
-    result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=sites)
+    result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=candidates)
     for device in approval.devices(ledger):
         labels = {**device.labels, **rows.labels.get(device.name, {})}
         result.members[device.name] = replace(device, labels=labels)
-        doubt = trust.doubt(ledger, device.id)
-        if doubt is not None:
-            result.untrusted[device.name] = doubt.problem
+        if (distrust := trust.doubt(ledger, device.id)) is not None:
+            result.untrusted[device.name] = distrust.problem
     return result

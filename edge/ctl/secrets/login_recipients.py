@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 import msgspec
 
-from edge import placement
 from edge.ctl.fleet.approval import MemberDevice
+from edge.ctl.secrets.recipients import is_eligible
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import FACT_PREFIX
@@ -20,14 +20,9 @@ from edge.registry import access
 
 def login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
     """Return each registry and path prefix whose login the images could use, sorted."""
-    prefixes = {
-        place
-        for each in deployments
-        for workload in each.workloads
-        for image in workload.images
-        for place in access.login_prefixes(image.reference)
-    }
-    return tuple(sorted(prefixes))
+    workloads = (workload for each in deployments for workload in each.workloads)
+    names = (image.reference for workload in workloads for image in workload.images)
+    return tuple(sorted({prefix for name in names for prefix in access.login_prefixes(name)}))
 
 
 def devices_needing_login(
@@ -41,18 +36,11 @@ def devices_needing_login(
         if any(name in access.login_prefixes(image.reference) for image in workload.images)
     ]
     return tuple(
-        device
-        for device in devices
-        if any(
-            placement.eligible(each, site=device.site, labels=device.labels) is None
-            for each in workloads
-        )
+        device for device in devices if any(is_eligible(each, device) for each in workloads)
     )
 
 
 def _without_facts(workload: Workload) -> Workload:
-    require = {
-        key: value for key, value in workload.require.items() if not key.startswith(FACT_PREFIX)
-    }
+    require = {k: v for k, v in workload.require.items() if not k.startswith(FACT_PREFIX)}
     every = "*" if workload.every.startswith(FACT_PREFIX) else workload.every
     return msgspec.structs.replace(workload, require=require, every=every)

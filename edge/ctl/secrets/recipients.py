@@ -14,6 +14,7 @@ that many standbys at each site.
 from collections.abc import Iterable, Mapping
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import placement
 from edge.ctl.fleet.approval import MemberDevice
@@ -32,13 +33,13 @@ class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def choose_recipients(
-    deployment: Deployment, name: str, sites: RecipientCandidates
+    deployment: Deployment, name: str, candidates: RecipientCandidates
 ) -> tuple[NodeName, ...]:
     """Return the devices that secret ``name`` (its short name) is sealed to, sorted."""
     names: set[NodeName] = set()
     deployment = replica_counts.at_max_scale(deployment)  # autoscaling cannot seal secrets later
     for workload in _consumers(deployment, name):
-        names |= _of_workload(deployment, workload, name, sites)
+        names |= _workload_recipients(deployment, workload, name, candidates)
     return tuple(sorted(names))
 
 
@@ -58,7 +59,7 @@ def current_consumers(
         for workload, node in running
         if workload in consumers
         and node in devices
-        and _is_eligible(consumers[workload], devices[node])
+        and is_eligible(consumers[workload], devices[node])
     }
 
 
@@ -67,21 +68,16 @@ def per_device_consumers(
 ) -> set[str]:
     """Return the devices matched by a per-device workload that uses the secret."""
     consumers = [e for e in _consumers(deployment, name) if slot_kinds.is_per_device(e)]
-    return {
-        device.name
-        for device in devices
-        if any(_is_eligible(workload, device) for workload in consumers)
-    }
+    return {d.name for d in devices if any(is_eligible(workload, d) for workload in consumers)}
 
 
 def _consumers(deployment: Deployment, name: str) -> list[Workload]:
     return [each for each in deployment.workloads if name in each.secrets]
 
 
-def _is_eligible(workload: Workload, device: MemberDevice) -> bool:
+def is_eligible(workload: Workload, device: MemberDevice) -> bool:
     """Return whether signed site and labels allow the workload on the device."""
-    refusal = placement.eligible(workload, site=device.site, labels=device.labels)
-    return refusal is None
+    return placement.eligible(workload, site=device.site, labels=device.labels) is None
 
 
 def fact_selector_problems(deployment: Deployment) -> tuple[str, ...]:
@@ -101,23 +97,24 @@ def secret_names(deployment: Deployment) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-def _of_workload(
-    deployment: Deployment, workload: Workload, name: str, sites: RecipientCandidates
+def _workload_recipients(
+    deployment: Deployment, workload: Workload, name: str, candidates: RecipientCandidates
 ) -> set[NodeName]:
     group = colocation.colocated_workloads(deployment, workload)
     if slot_kinds.is_per_device(workload):
         return {
             node.name
-            for node in sites.nodes
+            for node in candidates.nodes
             if not any(
-                placement.eligible(each, site=node.site, labels=_signed(node)) for each in group
+                placement.eligible(each, site=node.site, labels=_signed_labels(node))
+                for each in group
             )
         }
     secret = f"{deployment.name}/{name}"
-    holders = {node.name for node in sites.nodes if secret in node.sealed}
+    holders = {node.name for node in candidates.nodes if secret in node.sealed}
     secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
-    with_secrets = tuple(_sealed(node, secrets) for node in sites.nodes)
-    places = set(_places(deployment, workload, with_secrets, sites.current))
+    with_secrets = tuple(_with_secrets(node, secrets) for node in candidates.nodes)
+    places = set(_places(deployment, workload, with_secrets, candidates.current))
     rest = [node for node in with_secrets if node.name not in places]
     site_names = {node.site if workload.every else "" for node in rest}
     chosen = set(places)
@@ -131,9 +128,9 @@ def _standbys(
     deployment: Deployment, workload: Workload, nodes: list[NodeView], holders: set[NodeName]
 ) -> set[NodeName]:
     known = [node for node in nodes if node.name in holders]
-    chosen = _chosen(deployment, workload, known, workload.takers)
+    chosen = _first_placed(deployment, workload, known, workload.takers)
     fresh = [node for node in nodes if node.name not in chosen]
-    return chosen | _chosen(deployment, workload, fresh, workload.takers - len(chosen))
+    return chosen | _first_placed(deployment, workload, fresh, workload.takers - len(chosen))
 
 
 def _places(
@@ -144,13 +141,12 @@ def _places(
 ) -> Iterable[NodeName]:
     """Return where placement puts the workload, or will once its data is available."""
     placed = placement.assign([deployment], nodes, current)
-    own_name = workload.name
     awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}
     places = {**placed.places, **awaited}
-    return [name for slot, name in places.items() if workload_of(slot) == own_name]
+    return [name for slot, name in places.items() if workload_of(slot) == workload.name]
 
 
-def _chosen(
+def _first_placed(
     deployment: Deployment, workload: Workload, nodes: list[NodeView], count: int
 ) -> set[NodeName]:
     """Return up to ``count`` distinct devices in placement order.
@@ -159,10 +155,10 @@ def _chosen(
     """
     chosen: set[NodeName] = set()
     group = colocation.colocated_workloads(deployment, workload)
-    each_once = tuple(msgspec.structs.replace(each, replicas=1) for each in group)
-    single = msgspec.structs.replace(deployment, workloads=each_once)
+    each_once = tuple(replace(each, replicas=1) for each in group)
+    single = replace(deployment, workloads=each_once)
     # Data is ignored too: a replica would wait for the device that has its data.
-    nodes = [msgspec.structs.replace(e, volumes=(), former_slots=()) for e in nodes]
+    nodes = [replace(e, volumes=(), former_slots=()) for e in nodes]
     for _ in range(count):
         rest = [node for node in nodes if node.name not in chosen]
         placed = placement.assign([single], rest, {})
@@ -172,19 +168,16 @@ def _chosen(
     return chosen
 
 
-def _sealed(node: NodeView, secrets: frozenset[str]) -> NodeView:
+def _with_secrets(node: NodeView, secrets: frozenset[str]) -> NodeView:
     """Return the device as if it held the secrets, which are about to be sealed."""
-    return msgspec.structs.replace(
-        node, sealed=node.sealed | secrets, labels=_signed(node), ready=True
-    )
+    return replace(node, sealed=node.sealed | secrets, labels=_signed_labels(node), ready=True)
 
 
-def _signed(node: NodeView) -> dict[str, str]:
+def _signed_labels(node: NodeView) -> dict[str, str]:
     """Return the labels that operators gave a device."""
     return {key: value for key, value in node.labels.items() if not key.startswith(FACT_PREFIX)}
 
 
 def _facts(workload: Workload) -> set[str]:
-    every = workload.every.partition("=")[0]
-    keys = {*workload.require, every}
+    keys = {*workload.require, workload.every.partition("=")[0]}
     return {key for key in keys if key.startswith(FACT_PREFIX)}

@@ -20,7 +20,7 @@ from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment
 from edge.errors import EdgeError, RequestError, TemporaryError, TrustError, WireError
-from edge.registry import access as accesses
+from edge.registry import access
 from edge.registry.access import SECRET_OWNER, RegistryAccess
 from edge.registry.client import RegistryClient
 
@@ -30,8 +30,8 @@ CHECK_TIMEOUT = 15.0  # seconds for one registry
 
 def fetch_logins(opened: Fleet, images: Iterable[str]) -> None:
     """Fetch the logins for these images' registries and repository prefixes."""
-    places = {place for each in images for place in accesses.login_prefixes(each)}
-    names = map(accesses.secret_name, sorted(places))
+    prefixes = {prefix for each in images for prefix in access.login_prefixes(each)}
+    names = map(access.secret_name, sorted(prefixes))
     opened.fetch(*(f"secret/{each}/" for each in names))
 
 
@@ -40,7 +40,7 @@ def decrypt_logins(opened: Fleet) -> dict[str, RegistryAccess]:
 
     Decrypting needs the operator's key, which may prompt for its passphrase.
     """
-    names = [name for name in opened.boxes if accesses.is_secret_name(name)]
+    names = [name for name in opened.boxes if access.is_secret_name(name)]
     logins = (_decrypt(opened, name) for name in sorted(names))
     return {each.registry: each for each in logins if each and not each.is_logged_out}
 
@@ -49,12 +49,12 @@ def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
     """Return the logins that devices use for the images of a scope."""
     logins = decrypt_logins(opened)
 
-    def scope_of(place: str) -> str:
-        box = opened.boxes.get(accesses.secret_name(place))
+    def scope_of(prefix: str) -> str:
+        box = opened.boxes.get(access.secret_name(prefix))
         return box.scope if box else ""
 
     chosen = (
-        accesses.select_access_for_scopes(each, [scope], logins.get, scope_of) for each in logins
+        access.select_access_for_scopes(each, [scope], logins.get, scope_of) for each in logins
     )
     return {each.registry: logins[each.registry] for each in chosen if each}
 
@@ -82,7 +82,7 @@ def rejected_logins(opened: Fleet) -> dict[str, str]:
 def _check_login(login: RegistryAccess) -> str:
     """Return why a registry rejects a login, or ""."""
     try:
-        with RegistryClient(accesses.registry_of(login.registry), login) as client:
+        with RegistryClient(access.registry_of(login.registry), login) as client:
             client.check_login()
     except RequestError as error:
         return str(error)
@@ -93,32 +93,31 @@ def _check_login(login: RegistryAccess) -> str:
 
 def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, ...]:
     """Return the registries whose logins are among these secret names."""
-    wanted = {name for name in secrets if accesses.is_secret_name(name)}
+    wanted = {name for name in secrets if access.is_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(each for each in decrypt_logins(opened) if accesses.secret_name(each) in wanted)
+    return tuple(each for each in decrypt_logins(opened) if access.secret_name(each) in wanted)
 
 
 def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the registries and prefixes of a deployment's images that have a login."""
-    return tuple(
-        each
-        for each in login_recipients.login_prefixes([deployment])
-        if accesses.secret_name(each) in opened.boxes
-    )
+    prefixes = login_recipients.login_prefixes([deployment])
+    return tuple(each for each in prefixes if access.secret_name(each) in opened.boxes)
 
 
 def share_login(
-    maker: SecretDistributor, registry: str, deployments: Iterable[Deployment]
+    distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> SecretChanges:
     """Seal a registry's login for the devices that may need it and lack it."""
-    opened, name = maker.holders.opened, accesses.secret_name(registry)
+    opened, name = distributor.holders.opened, access.secret_name(registry)
     box = opened.boxes.get(name)
     if box is None or opened.own_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
-    devices = _devices(maker, registry, deployments)
+    devices = _devices(distributor, registry, deployments)
     heads = sealed.copy_versions(opened.ledger, name, box.scope)
-    if not sealed.recipients_without(heads, box.version, maker.recipient_keys(devices, box.scope)):
+    if not sealed.recipients_without(
+        heads, box.version, distributor.recipient_keys(devices, box.scope)
+    ):
         return SecretChanges()
     login = _decrypt(opened, name)
     if login is None or login.is_logged_out:
@@ -127,66 +126,55 @@ def share_login(
         fleet=box.fleet,
         name=name,
         version=box.version,
-        content=accesses.encode(login),
+        content=access.encode(login),
         scope=box.scope,
     )
-    return maker.share_value(
-        value, maker.holders.eligible_devices(devices, box.scope), _title(login)
-    )
+    eligible = distributor.holders.eligible_devices(devices, box.scope)
+    return distributor.share_value(value, eligible, _title(login))
 
 
 def replace_login(
-    maker: SecretDistributor, login: RegistryAccess, deployments: Iterable[Deployment]
+    distributor: SecretDistributor, login: RegistryAccess, deployments: Iterable[Deployment]
 ) -> SecretChanges:
-    """Seal a new login for all who may need it, and all who hold the old one.
+    """Seal a new login for the devices that may need it or hold the old one.
 
     A logout also replaces the old login in this way.
     """
-    opened, name = maker.holders.opened, accesses.secret_name(login.registry)
+    opened, name = distributor.holders.opened, access.secret_name(login.registry)
     scope = opened.own_operator.scope.name
     holding = opened.ledger.secrets.get(name, {})
-    wanted = {each.id for each in _devices(maker, login.registry, deployments)}
+    wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
     if login.is_logged_out:
         wanted.clear()
-    devices = maker.holders.eligible_devices(
-        (
-            each
-            for each in maker.holders.members.values()
-            if each.id in wanted or each.id in holding
-        ),
-        scope,
+    candidates = (
+        d for d in distributor.holders.members.values() if d.id in wanted or d.id in holding
     )
-    keys = maker.recipient_keys(devices, scope)
+    devices = distributor.holders.eligible_devices(candidates, scope)
+    keys = distributor.recipient_keys(devices, scope)
     versions = [opened.store.next_version(f"secret/{name}/{each}") for each in keys]
     value = PlainSecret(
         fleet=opened.context.fleet,
         name=name,
         version=max(versions),
-        content=sealed.check_value(accesses.encode(login)),
+        content=sealed.check_value(access.encode(login)),
         scope=scope,
     )
-    return maker.share_value(value, devices, _title(login))
+    return distributor.share_value(value, devices, _title(login))
 
 
 def login_holders(opened: Fleet, registry: str) -> tuple[str, ...]:
     """Return the names of the devices that hold the newest login of a registry."""
-    heads = opened.ledger.secrets.get(accesses.secret_name(registry), {})
+    heads = opened.ledger.secrets.get(access.secret_name(registry), {})
     newest, members = sealed.newest_version(heads), opened.ledger.members
-    return tuple(
-        sorted(
-            members[recipient].member.name
-            for recipient, version in heads.items()
-            if recipient in members and version >= newest
-        )
-    )
+    holders = (each for each, version in heads.items() if each in members and version >= newest)
+    return tuple(sorted(members[each].member.name for each in holders))
 
 
 def _devices(
-    maker: SecretDistributor, registry: str, deployments: Iterable[Deployment]
+    distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> tuple[MemberDevice, ...]:
-    return login_recipients.devices_needing_login(
-        deployments, registry, maker.holders.members.values()
-    )
+    members = distributor.holders.members.values()
+    return login_recipients.devices_needing_login(deployments, registry, members)
 
 
 def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
@@ -194,7 +182,7 @@ def _decrypt(opened: Fleet, name: str) -> RegistryAccess | None:
     box = opened.boxes[name]
     try:
         content = trust.open_secret(box, opened.operator.opener, opened.ledger)
-        return accesses.decode(content)
+        return access.decode(content)
     except (TrustError, WireError):
         return None
 

@@ -16,8 +16,9 @@ from edge.errors import ConfigError
 from edge.names import is_name
 from edge.sealing import Signer
 from edge.trust import Ledger, readers
+from edge.units import KIB
 
-MAX_VALUE_BYTES = 64 * 1024
+MAX_VALUE_BYTES = 64 * KIB
 OPERATOR_PREFIX = "operator:"
 
 
@@ -34,7 +35,7 @@ class PlainSecret(Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         """Omit the content, so that it never appears in a traceback."""
-        return f"Value(name={self.name!r}, version={self.version})"
+        return f"PlainSecret(name={self.name!r}, version={self.version})"
 
 
 def split_secret_name(name: str) -> tuple[str, str]:
@@ -65,10 +66,7 @@ def seal_secret(
     value: PlainSecret, recipients: Mapping[str, str], signer: Signer, now: float
 ) -> tuple[Secret, ...]:
     """Return one sealed document per recipient (id → sealing key), sorted by id."""
-    return tuple(
-        _seal(value, recipient, recipients[recipient], signer, now)
-        for recipient in sorted(recipients)
-    )
+    return tuple(_seal(value, each, recipients[each], signer, now) for each in sorted(recipients))
 
 
 def copy_versions(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
@@ -97,7 +95,7 @@ def recipients_without(
 ) -> tuple[str, ...]:
     """Return the recipients that hold no copy of this version, sorted.
 
-    ``heads`` is recipient → version of the newest copy there is.
+    ``heads`` is recipient → version of the newest copy.
     """
     return tuple(sorted(each for each in recipients if heads.get(each, 0) < version))
 

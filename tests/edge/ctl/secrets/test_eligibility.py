@@ -158,7 +158,7 @@ def test_who_runs_a_reader_and_is_unknown_is_named(fleet):
     lost = a.Device("n4")
     found, _ = fleet(a.signed(a.node(N1)), replicas=[running(N1), running(lost)])
     left = found.denied_devices(everywhere(), "token", found.recipients_of(everywhere(), "token"))
-    assert left == {"n4": eligibility.REASON_UNKNOWN_TOKEN}
+    assert left == {"n4": eligibility.REASON_NOT_MEMBER}
     assert found.denied_devices(a.deployment(workloads=()), "token", ()) == {}
 
 
