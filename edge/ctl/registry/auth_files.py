@@ -13,7 +13,7 @@ import msgspec
 
 from edge import text_utils
 from edge.errors import ConfigError
-from edge.registry import access as accesses
+from edge.registry import access
 from edge.registry.access import DOCKER_HUB, RegistryAccess
 
 DOCKER_HUB_LEGACY_KEY = "https://index.docker.io/v1/"
@@ -66,7 +66,7 @@ def find_login(
     for server in spellings:
         if name := (helpers or {}).get(server):
             return CredentialHelper(name, spellings)
-    for key in accesses.login_prefixes(f"{registry}/{repository}"):
+    for key in access.login_prefixes(f"{registry}/{repository}"):
         if login := _access((auths or {}).get(key)):
             return login
     for key, entry in (auths or {}).items():

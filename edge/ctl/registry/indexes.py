@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.errors import WireError
-from edge.model import Image, PlatformImage, Serve
+from edge.model import Image, Serve
 from edge.placement import platforms
 
 DEFAULT_ARCHITECTURES = frozenset({"amd64", "arm64", "arm/v7"})
@@ -147,14 +147,9 @@ def merge_with_signed(image: Image, known: Iterable[Image], old: Collection[str]
             continue
         read = {e.architecture for e in other.platforms if not platforms.is_unresolved(e)}
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
-            return msgspec.structs.replace(image, platforms=other.platforms)
+            return replace(image, platforms=other.platforms)
         by_arch |= {e.architecture: e for e in other.platforms if e.architecture in read}
-    return msgspec.structs.replace(image, platforms=sort_platforms(by_arch.values()))
-
-
-def sort_platforms(platforms: Iterable[PlatformImage]) -> tuple[PlatformImage, ...]:
-    """Return the platform images sorted by architecture."""
-    return tuple(sorted(platforms, key=lambda each: each.architecture))
+    return replace(image, platforms=tuple(by_arch[name] for name in sorted(by_arch)))
 
 
 def _best_match(architecture: str, available: Collection[str]) -> str:
@@ -171,5 +166,4 @@ def _rank(entry: OciDescriptor | None) -> int:
     if platform.architecture == "arm":
         return 0
     preferred = PREFERRED_VARIANTS.get(platform.architecture, ("",))
-    is_preferred = platform.variant in preferred
-    return preferred.index(platform.variant) if is_preferred else LOWEST_RANK
+    return preferred.index(platform.variant) if platform.variant in preferred else LOWEST_RANK

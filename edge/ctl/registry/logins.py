@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
@@ -12,8 +13,9 @@ from edge.ctl.registry import auth_files
 from edge.ctl.registry.auth_files import AuthFile, CredentialHelper
 from edge.errors import ConfigError
 from edge.registry.access import ANONYMOUS, RegistryAccess
+from edge.units import MIB
 
-MAX_FILE_BYTES = 1024 * 1024  # bytes
+MAX_FILE_BYTES = MIB
 HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a keyring
 
 
@@ -24,7 +26,6 @@ class LocalLogins:
         """``environment`` determines the paths of the auth files."""
         self._environment = environment
         self._home = environment.get("HOME") or str(Path.home())
-        self._files: tuple[AuthFile, ...] | None = None
         self._helper_results: dict[tuple[str, str], RegistryAccess | None] = {}
 
     def find(self, registry: str, repository: str) -> RegistryAccess:
@@ -37,8 +38,6 @@ class LocalLogins:
         return msgspec.structs.replace(login, ca=ca) if ca else login
 
     def _login(self, registry: str, repository: str) -> RegistryAccess:
-        if self._files is None:
-            self._files = self._read()
         for file in self._files:
             login = auth_files.find_login(file, registry, repository)
             if isinstance(login, CredentialHelper):
@@ -49,20 +48,21 @@ class LocalLogins:
 
     def _ca_certificates(self, registry: str) -> str:
         """Return the CA certificates from the registry's first ``certs.d`` folder."""
-        for place in auth_files.ca_folders(self._environment, self._home):
-            folder = Path(place) / registry
+        for path in auth_files.ca_folders(self._environment, self._home):
+            folder = Path(path) / registry
             if folder.is_dir():
                 contents = (files.read(e, at_most=MAX_FILE_BYTES) for e in folder.glob("*.crt"))
                 return b"\n".join(each or b"" for each in contents).decode("ascii", "replace")
         return ""
 
-    def _read(self) -> tuple[AuthFile, ...]:
-        places = auth_files.auth_file_paths(self._environment, self._home, os.getuid())
+    @cached_property
+    def _files(self) -> tuple[AuthFile, ...]:
+        paths = auth_files.auth_file_paths(self._environment, self._home, os.getuid())
         parsed: list[AuthFile] = []
-        for place in places:
+        for path in paths:
             try:
-                text = files.read(Path(place), at_most=MAX_FILE_BYTES)
-                parsed.append(auth_files.parse_auth_file(text or b"", place))
+                text = files.read(Path(path), at_most=MAX_FILE_BYTES)
+                parsed.append(auth_files.parse_auth_file(text or b"", path))
             except ConfigError as error:
                 terminal.print_message(f"warning: {error}; continuing without it")
         return tuple(parsed)

@@ -14,15 +14,7 @@ from typing import TypeVar
 
 from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
-from edge.ctl.registry.indexes import (
-    DEFAULT_ARCHITECTURES,
-    DIGEST_PATTERN,
-    INDEX_TYPES,
-    OciConfig,
-    OciDescriptor,
-    OciManifest,
-    OciPlatform,
-)
+from edge.ctl.registry.indexes import DIGEST_PATTERN, OciDescriptor, OciManifest
 from edge.ctl.registry.manifest_cache import ManifestCache
 from edge.errors import (
     EdgeError,
@@ -36,23 +28,23 @@ from edge.errors import (
 from edge.manifest import Reference
 from edge.model import Image, PlatformImage
 from edge.placement import platforms
-from edge.registry import access as accesses
-from edge.registry import mirrors
+from edge.registry import access, mirrors
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from edge.registry.connection import NoTls
 from edge.registry.mirrors import PullSource
+from edge.units import MIB
 
 NESTED_MAX = 3  # depth of nested indexes; more than two has never been seen
 ENTRIES_MAX = 256  # across all indexes of an image
 AccessFinder = Callable[[str, str], RegistryAccess]
 """Returns the access settings for a registry and repository."""
 T = TypeVar("T")
-MAX_LAYER_SCAN_BYTES = 64 * 1024 * 1024  # a typical base layer is half this size
+MAX_LAYER_SCAN_BYTES = 64 * MIB  # a typical base layer is half this size
 DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
 
 
-class RegistryAccessError(ManifestError):  # noqa: N818 - reads as the state it names
+class RegistryAccessError(ManifestError):
     """A registry requires a different login, certificate or TLS setting."""
 
     def __init__(self, image: str, problem: str) -> None:
@@ -83,9 +75,8 @@ class ImageLookup:
 
         Raises the same errors as `resolve`.
         """
-        registry, name = reference.registry, reference.repository
         try:
-            body = self._query(registry, name, lambda repo: repo.root_manifest(reference))
+            body = self._query(reference.name, lambda repo: repo.root_manifest(reference))
         except (RequestError, TrustError, TemporaryError) as error:
             raise explain_registry_error(reference, error) from error
         self._root_manifests[reference] = body
@@ -102,14 +93,14 @@ class ImageLookup:
         registry, name = reference.registry, reference.repository
         body = self._root_manifests[reference]
         try:
-            known = self._query(registry, name, lambda at: at.platforms(body, wanted))
+            known = self._query(reference.name, lambda repo: repo.platforms(body, wanted))
         except _UnusableImageError as error:
             what = f"{reference.name}:{reference.tag}"
             raise ManifestError(f"cannot run {what}: {error}") from error
         except (RequestError, TrustError, TemporaryError) as error:
             raise explain_registry_error(reference, error) from error
         return Image(
-            reference=f"{registry}/{accesses.repository(registry, name)}",
+            reference=f"{registry}/{access.repository(registry, name)}",
             digest=indexes.content_digest(body),
             platforms=known,
             tag=reference.tag,
@@ -117,42 +108,39 @@ class ImageLookup:
 
     def layers(self, name: str, digest: str) -> dict[str, int]:
         """Return digest and compressed size of each layer of one manifest."""
-        registry, _, repository = name.partition("/")
-        body = self._query(registry, repository, lambda repo: repo.manifest(digest))
+        body = self._query(name, lambda repo: repo.manifest(digest))
         listing = indexes.decode_response(body, OciManifest)
         return {each.digest: max(0, each.size) for each in listing.layers}
 
     def exposed_ports(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the ports that an image exposes, such as ``5432/tcp``."""
-        registry, _, repository = name.partition("/")
-        body = self._query(registry, repository, lambda repo: repo.blob(image_id))
-        config = indexes.decode_response(body, OciConfig).config
+        body = self._query(name, lambda repo: repo.blob(image_id))
+        config = indexes.decode_response(body, indexes.OciConfig).config
         return tuple(sorted((config.exposed_ports if config else None) or ()))
 
     def volumes(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the `VOLUME` paths that an image declares."""
-        registry, _, repository = name.partition("/")
-        body = self._query(registry, repository, lambda repo: repo.blob(image_id))
+        body = self._query(name, lambda repo: repo.blob(image_id))
         return indexes.volume_paths(body)
 
     def lacks_disk(self, name: str, digest: str) -> bool:
         """Return whether the layers of one manifest are known to hold no disk."""
-        registry, _, repository = name.partition("/")
-        return self._query(registry, repository, lambda repo: repo.lacks_disk(digest))
+        return self._query(name, lambda repo: repo.lacks_disk(digest))
 
-    def _query(self, registry: str, name: str, ask: Callable[["_Repository"], T]) -> T:
+    def _query(self, image: str, ask: Callable[["_Repository"], T]) -> T:
         """Run a query on the mirrors first, then on the registry if none answers."""
-        access = self._find_access(registry, name)
-        *before, itself = mirrors.pull_sources(registry, name, access)
-        for place in before:
+        registry, _, name = image.partition("/")
+        settings = self._find_access(registry, name)
+        *mirror_sources, origin = mirrors.pull_sources(registry, name, settings)
+        for source in mirror_sources:
             try:
-                if place.registry not in self._unreachable_mirrors:
-                    return ask(self._repository(place))
+                if source.registry not in self._unreachable_mirrors:
+                    return ask(self._repository(source))
             except (_UnusableImageError, ManifestError, WireError):
                 continue
             except EdgeError as error:
-                self._skip_mirror(place, registry, error)
-        return ask(self._repository(itself))
+                self._skip_mirror(source, registry, error)
+        return ask(self._repository(origin))
 
     def _skip_mirror(self, mirror: PullSource, registry: str, error: EdgeError) -> None:
         """Warn and stop using a failed mirror, unless it only lacks the image."""
@@ -162,11 +150,11 @@ class ImageLookup:
         problem = f"cannot use the mirror of {registry}: {error}"
         terminal.print_message(f"warning: {problem}; continuing without it")
 
-    def _repository(self, place: PullSource) -> "_Repository":
-        key = (place.registry, place.access)
+    def _repository(self, source: PullSource) -> "_Repository":
+        key = (source.registry, source.access)
         if key not in self._clients:
             self._clients[key] = RegistryClient(*key)
-        return _Repository(self._clients[key], place.repository, self._cache)
+        return _Repository(self._clients[key], source.repository, self._cache)
 
 
 class _UnusableImageError(EdgeError):
@@ -209,7 +197,7 @@ class _Repository:
         entries = self._entries(listing)
         by_architecture = indexes.entries_by_architecture(entries)
         needed = indexes.needed_architectures(by_architecture, wanted)
-        if needed or indexes.needed_architectures(by_architecture, DEFAULT_ARCHITECTURES):
+        if needed or indexes.needed_architectures(by_architecture, indexes.DEFAULT_ARCHITECTURES):
             return tuple(
                 self._platform(name, each)
                 if name in needed
@@ -219,8 +207,9 @@ class _Repository:
         # An entry without a platform is the fallback for all architectures.
         bare = next((each for each in entries if each.platform is None), None)
         if bare is None:
-            raise _UnusableImageError(_missing(entries, {*wanted, *DEFAULT_ARCHITECTURES}))
-        return (self._bare(bare),)
+            raise _UnusableImageError(_missing(entries, {*wanted, *indexes.DEFAULT_ARCHITECTURES}))
+        body = self.manifest(bare.digest)
+        return (self._single(body, indexes.decode_response(body, OciManifest)),)
 
     def _entries(self, listing: OciManifest, depth: int = 0) -> list[OciDescriptor]:
         """Return the image entries of an index and of its nested indexes."""
@@ -229,7 +218,7 @@ class _Repository:
             raise _UnusableImageError("it is an index and an image at once")
         entries: list[OciDescriptor] = []
         for entry in (listing.manifests or ())[:ENTRIES_MAX]:
-            if entry.media_type not in INDEX_TYPES:
+            if entry.media_type not in indexes.INDEX_TYPES:
                 entries.append(entry)
             elif depth < NESTED_MAX:
                 inner = indexes.decode_response(self.manifest(entry.digest), OciManifest)
@@ -243,16 +232,12 @@ class _Repository:
             raise WireError(f"cannot read {what}: it has no config")
         return PlatformImage(architecture=name, manifest=entry.digest, image_id=config.digest)
 
-    def _bare(self, entry: OciDescriptor) -> PlatformImage:
-        body = self.manifest(entry.digest)
-        return self._single(body, indexes.decode_response(body, OciManifest))
-
     def _single(self, body: bytes, listing: OciManifest) -> PlatformImage:
         """Return an image that is not in an index; its config names the platform."""
         config = listing.config
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
-        platform = indexes.decode_response(self.blob(config.digest), OciPlatform)
+        platform = indexes.decode_response(self.blob(config.digest), indexes.OciPlatform)
         return PlatformImage(
             architecture=platform.name or "unknown",
             manifest=indexes.content_digest(body),

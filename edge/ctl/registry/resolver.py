@@ -17,13 +17,12 @@ import msgspec
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.logins import LocalLogins
-from edge.ctl.registry.lookup import AccessFinder, ImageLookup
+from edge.ctl.registry.lookup import ImageLookup
 from edge.ctl.registry.manifest_cache import ManifestCache
 from edge.errors import EdgeError, ManifestError, TemporaryError
 from edge.manifest import Reference
 from edge.model import Image
-from edge.registry import access as accesses
-from edge.registry import mirrors
+from edge.registry import access, mirrors
 from edge.registry.access import ANONYMOUS, RegistryAccess
 
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
@@ -95,7 +94,7 @@ class ImageResolver:
 
         ``wanted`` returns the architectures to resolve; it may block.
         """
-        return BackgroundTask(lambda: self._images(names, wanted, self._finder(fleet or {})))
+        return self._start(fleet or {}, lambda lookup: _resolve_all(lookup, names, wanted))
 
     def layer_sizes(
         self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, RegistryAccess]
@@ -108,7 +107,7 @@ class ImageResolver:
         pairs = tuple(wanted)
         sizes: dict[str, dict[str, int] | None] = {each: None for _, each in pairs}
         with suppress(TemporaryError):
-            BackgroundTask(lambda: self._layers(pairs, sizes, self._finder(fleet))).result()
+            self._start(fleet, lambda lookup: _read_layers(lookup, pairs, sizes)).result()
         return dict(sizes)
 
     def exposed_ports(
@@ -120,13 +119,9 @@ class ImageResolver:
         """
         pairs = tuple(wanted)
 
-        def ask() -> dict[str, tuple[str, ...]]:
-            lookup = ImageLookup(self._finder(fleet), self._cache)
-            ports = {each: lookup.exposed_ports(name, each) for name, each in pairs}
-            lookup.close()
-            return ports
-
-        return BackgroundTask(ask).result()
+        return self._start(
+            fleet, lambda lookup: {each: lookup.exposed_ports(name, each) for name, each in pairs}
+        ).result()
 
     def cached_volumes(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
@@ -147,95 +142,90 @@ class ImageResolver:
         paths = self.cached_volumes(wanted)
         missing = [each for each in wanted if each not in paths]
 
-        def ask() -> None:
-            with closing(ImageLookup(self._finder(fleet), self._cache)) as lookup:
-                for image_id in missing:
-                    with suppress(EdgeError):
-                        paths[image_id] = lookup.volumes(wanted[image_id], image_id)
+        def read_missing(lookup: ImageLookup) -> None:
+            for image_id in missing:
+                with suppress(EdgeError):
+                    paths[image_id] = lookup.volumes(wanted[image_id], image_id)
 
         if missing:
             with suppress(TemporaryError):
-                BackgroundTask(ask).result(VOLUMES_TIMEOUT)
+                self._start(fleet, read_missing).result(VOLUMES_TIMEOUT)
         return dict(paths)
 
     def lacks_disk(self, image: Image, fleet: Mapping[str, RegistryAccess]) -> bool:
         """Return whether an image is known to contain no virtual machine disk."""
-
-        def ask() -> bool:
-            with closing(ImageLookup(self._finder(fleet), self._cache)) as lookup:
-                return lookup.lacks_disk(image.reference, image.platforms[0].manifest)
-
-        return BackgroundTask(ask).result()
+        name, digest = image.reference, image.platforms[0].manifest
+        return self._start(fleet, lambda lookup: lookup.lacks_disk(name, digest)).result()
 
     def local_access(self, registry: str, repository: str) -> RegistryAccess:
         """Return this machine's access settings for a registry and its mirror."""
-        access = self._direct_access(registry, repository)
+        settings = self._direct_access(registry, repository)
         known = self._mirrors.get(registry)
         if known is None:
-            return access
+            return settings
         host, _, folder = known.registry.partition("/")
         login = self._direct_access(host, f"{folder}/{repository}".strip("/"))
         login = msgspec.structs.replace(
             login, ca=login.ca or known.ca, is_plain=login.is_plain or known.is_plain
         )
-        return mirrors.with_mirror(access, known.registry, login)
+        return mirrors.with_mirror(settings, known.registry, login)
 
     def _direct_access(self, registry: str, repository: str) -> RegistryAccess:
-        access = self._logins.find(registry, repository)
+        settings = self._logins.find(registry, repository)
         is_local = urlsplit(f"//{registry}").hostname in LOOPBACK_HOSTS
-        if registry in self._insecure or (is_local and not access.ca):
-            return msgspec.structs.replace(access, is_plain=True)
-        return access
+        if registry in self._insecure or (is_local and not settings.ca):
+            return msgspec.structs.replace(settings, is_plain=True)
+        return settings
 
-    def _finder(self, fleet: Mapping[str, RegistryAccess]) -> AccessFinder:
+    def _start(
+        self, fleet: Mapping[str, RegistryAccess], query: Callable[[ImageLookup], T]
+    ) -> BackgroundTask[T]:
+        """Run a query in a background thread, with its own connections."""
+
         def find_access(registry: str, repository: str) -> RegistryAccess:
             image = f"{registry}/{repository}"
-            access = accesses.select_access(image, fleet.get)
-            access = access or self.local_access(registry, repository)
-            if access != ANONYMOUS:
+            settings = access.select_access(image, fleet.get)
+            settings = settings or self.local_access(registry, repository)
+            if settings != ANONYMOUS:
                 self.non_public.add(image)
-            return access
+            return settings
 
-        return find_access
+        def run() -> T:
+            with closing(ImageLookup(find_access, self._cache)) as lookup:
+                return query(lookup)
 
-    def _images(
-        self,
-        names: Mapping[str, Reference],
-        wanted: Callable[[], Collection[str]],
-        find_access: AccessFinder,
-    ) -> ResolvedImages:
-        """Resolve the images; raise `TemporaryError` if a registry is unreachable."""
-        lookup, resolved = ImageLookup(find_access, self._cache), ResolvedImages()
+        return BackgroundTask(run)
+
+
+def _resolve_all(
+    lookup: ImageLookup, names: Mapping[str, Reference], wanted: Callable[[], Collection[str]]
+) -> ResolvedImages:
+    """Resolve the images; raise `TemporaryError` if a registry is unreachable."""
+    resolved = ResolvedImages()
+    for text, reference in names.items():
         try:
-            for text, reference in names.items():
-                try:
-                    lookup.prefetch(reference)
-                except ManifestError as error:
-                    resolved[text] = error
-            architectures = wanted()
-            for text in [each for each in names if each not in resolved]:
-                try:
-                    resolved[text] = lookup.resolve(names[text], architectures)
-                except ManifestError as error:
-                    resolved[text] = error
-        finally:
-            lookup.close()
-        return resolved
+            lookup.prefetch(reference)
+        except ManifestError as error:
+            resolved[text] = error
+    architectures = wanted()
+    for text in [each for each in names if each not in resolved]:
+        try:
+            resolved[text] = lookup.resolve(names[text], architectures)
+        except ManifestError as error:
+            resolved[text] = error
+    return resolved
 
-    def _layers(
-        self,
-        wanted: Iterable[tuple[str, str]],
-        sizes: dict[str, dict[str, int] | None],
-        find_access: AccessFinder,
-    ) -> None:
-        lookup, unreachable = ImageLookup(find_access, self._cache), set[str]()
-        for name, digest in wanted:
-            registry = name.partition("/")[0]
-            try:
-                if registry not in unreachable:
-                    sizes[digest] = lookup.layers(name, digest)
-            except TemporaryError:
-                unreachable.add(registry)
-            except EdgeError:
-                continue
-        lookup.close()
+
+def _read_layers(
+    lookup: ImageLookup, wanted: Iterable[tuple[str, str]], sizes: dict[str, dict[str, int] | None]
+) -> None:
+    unreachable: set[str] = set()
+    for name, digest in wanted:
+        registry = name.partition("/")[0]
+        try:
+            if registry not in unreachable:
+                sizes[digest] = lookup.layers(name, digest)
+        except TemporaryError:
+            unreachable.add(registry)
+        except EdgeError:
+            continue

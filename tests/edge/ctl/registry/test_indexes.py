@@ -91,7 +91,7 @@ def test_what_was_signed_for_later_serves_when_its_device_is_here():
 def pinned(found, *architectures):
     """An image with further architectures that nobody has read."""
     more = [platforms.unresolved_platform(each, each) for each in architectures]
-    every = indexes.sort_platforms([*found.platforms, *more])
+    every = tuple(sorted([*found.platforms, *more], key=lambda each: each.architecture))
     return msgspec.structs.replace(found, platforms=every)
 
 
