@@ -192,15 +192,7 @@ def _plan(
     placed = placement.assign([sized], views, current)
     where = device_rows.deployment_assignments(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
-    control = ledger.controls.get(deployment.name)
-    fallback = wave_resolution.rollback_target(before, rows.replicas, control)
-    deployment = request.apply_rollout(deployment, fleet, fallback)
-    is_new = request.is_forced or _needs_new_revision(opened, before, deployment)
-    if before and not is_new:
-        deployment = before
-    else:
-        _check_scope(opened, deployment)
-        _check_conflicts(opened, request, before, deployment)
+    deployment, is_new = _revision_to_deploy(opened, request, deployment, rows, fleet)
     inputs = FailoverInput(
         deployment=deployment,
         nodes=views,
@@ -231,12 +223,31 @@ def _plan(
     return DeployDraft(
         deployment=deployment,
         before=before,
-        plan=_with_site_clashes(opened, plan, inputs, is_new=is_new),
+        plan=_with_site_conflicts(opened, plan, inputs, is_new=is_new),
         secret_changes=sealed,
         impact_input=impact_input,
         voters=failover.documents,
         is_compose=request.is_compose,
     )
+
+
+def _revision_to_deploy(
+    opened: Fleet,
+    request: DeployRequest,
+    deployment: Deployment,
+    rows: FleetStatus,
+    fleet: Sequence[RolloutDevice],
+) -> tuple[Deployment, bool]:
+    """Return the new revision, with its rollout, and True; or the current one and False."""
+    before = opened.ledger.deployments.get(deployment.name)
+    control = opened.ledger.controls.get(deployment.name)
+    fallback = wave_resolution.rollback_target(before, rows.replicas, control)
+    deployment = request.apply_rollout(deployment, fleet, fallback)
+    if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
+        return before, False
+    _check_scope(opened, deployment)
+    _check_conflicts(opened, request, before, deployment)
+    return deployment, True
 
 
 def _image_volumes(
@@ -246,7 +257,7 @@ def _image_volumes(
     return images.volumes_by_workload(opened, workloads, request.declared_volumes)
 
 
-def _with_site_clashes(
+def _with_site_conflicts(
     opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
 ) -> DeployPlan:
     """Add a note for each contested site-wide port; raise if it is another scope's."""
@@ -262,9 +273,9 @@ def _with_site_clashes(
     return replace(plan, call_notes=notes)
 
 
-def _needs_new_revision(opened: Fleet, before: Deployment | None, deployment: Deployment) -> bool:
+def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deployment) -> bool:
     """Return whether a new revision must be signed, instead of keeping the last one."""
-    if before is None or not is_unchanged(before, deployment):
+    if not is_unchanged(before, deployment):
         return True
     # New devices would reject a revision whose signer was removed.
     signers = opened.ledger.signed.get(before.stream, frozenset())

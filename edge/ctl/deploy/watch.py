@@ -115,7 +115,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
     view: LiveView,
     *,
     timeout: float | None = None,
-    tell: StageCallback = lambda _: None,
+    on_change: StageCallback = lambda _: None,
 ) -> RolloutView:
     """Watch until revision ``version`` is done or ready to promote; return that state.
 
@@ -134,7 +134,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
                 rollout_text.screen_lines(rollout, time.time()), rollout_text.log_lines(rollout)
             )
             if update is not None:
-                tell(update)
+                on_change(update)
                 if _is_done(update, version):
                     return update
     except KeyboardInterrupt as stop:
