@@ -1,4 +1,4 @@
-"""A manifest is read from where a person has it, and its errors say where that is."""
+"""Loading manifests and Compose files, and the positions in their errors."""
 
 import sys
 from pathlib import Path
@@ -10,16 +10,15 @@ from edge.ctl.deploy import manifests
 from edge.errors import ManifestError
 
 
-def test_a_manifest_s_error_names_file_and_line(tmp_path):
-    """As a compiler would."""
+def test_error_names_the_file(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text("name = \n")
     with pytest.raises(ManifestError, match=rf"{path}"):
         manifests.load_manifest(path)
 
 
-def test_a_manifest_may_come_on_stdin(tmp_path, monkeypatch):
-    """`envsubst < web.toml | edgectl deploy -`; its errors name no file called `-`."""
+def test_reads_a_manifest_from_stdin(tmp_path, monkeypatch):
+    """As in `envsubst < web.toml | edgectl deploy -`."""
     piped = tmp_path / "piped"
     piped.write_text("name = 3")
     with piped.open() as stdin:
@@ -28,16 +27,14 @@ def test_a_manifest_may_come_on_stdin(tmp_path, monkeypatch):
             manifests.load_manifest(Path("-"))
 
 
-def test_a_manifest_that_is_no_text_is_a_manifest_s_error(tmp_path):
-    """Not a setting's: it says so as every other fault of the file."""
+def test_binary_file_raises_manifest_error(tmp_path):
     path = tmp_path / "a.toml"
     path.write_bytes(b"name\n\xff")
     with pytest.raises(ManifestError, match="it is not UTF-8 text"):
         manifests.load_manifest(path)
 
 
-def test_a_compose_file_is_a_manifest_too(tmp_path, capsys):
-    """What it is called or says tells them apart; what changes on the way is told."""
+def test_detects_a_compose_file_by_name_or_content(tmp_path, capsys):
     text = "services: {my_web: {image: redis, labels: {a: b}}}"
     for name in ("home.yaml", "docker-compose.yml", "home"):
         path = tmp_path / name
@@ -47,24 +44,22 @@ def test_a_compose_file_is_a_manifest_too(tmp_path, capsys):
         assert "ignored: labels" in capsys.readouterr().err
 
 
-def test_options_for_compose_files_mean_nothing_elsewhere(tmp_path):
-    """Silence would be a promise."""
+def test_rejects_compose_options_for_a_manifest(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text('name = "a"')
     with pytest.raises(ManifestError, match="are for Compose files"):
         manifests.load_manifest(path, ComposeOptions(without=frozenset({"web"})))
 
 
-def test_a_device_is_chosen_for_either_kind_of_file(tmp_path):
-    """What was asked for is in what will be signed."""
+def test_node_option_pins_a_manifest_to_the_device(tmp_path):
     path = tmp_path / "a.toml"
     path.write_text('name = "a"\n[workload.web]\nimage = "a.b/c"')
     (draft,) = manifests.load_manifest(path, ComposeOptions(node="n1")).workloads
     assert draft.template.require == {"node": "n1"}
 
 
-def test_nothing_outside_of_a_manifest_s_folder_is_read(tmp_path):
-    """Whoever wrote it gets no file of the operator's into a container."""
+def test_does_not_read_outside_the_project_folder(tmp_path):
+    """Otherwise a file's author could copy the operator's files into a container."""
     (tmp_path / "home").mkdir()
     (tmp_path / "key").write_text("A=secret")
     path = tmp_path / "home/compose.yaml"

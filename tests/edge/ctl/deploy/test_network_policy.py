@@ -1,10 +1,10 @@
-"""Who may call whom after a deploy, in words and for programs."""
+"""The service calls that a deploy allows or blocks, as text and as JSON."""
 
 import msgspec
 import pytest
 
 from edge.ctl.deploy import network_policy, plan_text
-from edge.ctl.deploy import plan as plans
+from edge.ctl.deploy.plan import make_plan
 from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import Placement
@@ -20,13 +20,13 @@ add accepts = ["reports/daily"] to [workload.db] of shop"""
 
 
 def planned(before, after, name):
-    """Return the plan of deploying what ``after`` says of ``name``."""
-    made = plans.make_plan(before.get(name), after[name], Placement(places={}), {})
-    return network_policy.add_call_changes(made, before, after[name])
+    """Return the plan for deploying ``after[name]``."""
+    plan = make_plan(before.get(name), after[name], Placement(places={}), {})
+    return network_policy.add_call_changes(plan, before, after[name])
 
 
-def said(before, after, name):
-    """Return its lines about calls and what stands in their way."""
+def call_lines(before, after, name):
+    """Return the plan's lines about calls."""
     return [
         line.strip()
         for line in plan_text.format_plan(planned(before, after, name)).splitlines()
@@ -34,78 +34,75 @@ def said(before, after, name):
     ]
 
 
-def test_a_deployment_without_services_says_nothing_new():
-    """And what programs read of it is an empty list."""
+def test_deployment_without_services_lists_no_calls():
     plain = fleet(web={"web": {}})
-    assert said({}, plain, "web") == []
+    assert call_lines({}, plain, "web") == []
     assert plan_text.plan_to_json(planned({}, plain, "web"))["calls"] == []
 
 
-def test_what_a_first_version_opens_is_said():
-    """Inside a deployment it is one rule, however many workloads there are."""
+def test_calls_within_a_deployment_are_listed_as_one_rule():
     shop = fleet(shop={"db": {"serves": SQL}, "web": {}, "till": {}})
-    assert said({}, shop, "shop") == ["opens: all of shop may call db on 5432"]
-    assert said(shop, shop, "shop") == ["calls: all of shop may call db on 5432"]
+    assert call_lines({}, shop, "shop") == ["opens: all of shop may call db on 5432"]
+    assert call_lines(shop, shop, "shop") == ["calls: all of shop may call db on 5432"]
 
 
-def test_a_service_that_only_it_could_call_is_no_news():
-    """Nobody asks whether a program may talk to itself."""
-    assert said({}, fleet(shop={"db": {"serves": SQL}}), "shop") == []
+def test_calls_of_a_workload_to_itself_are_not_listed():
+    assert call_lines({}, fleet(shop={"db": {"serves": SQL}}), "shop") == []
 
 
-def test_another_port_is_opened_and_closed_for_itself():
-    """What stays open is told apart."""
+def test_ports_open_and_close_individually():
     ports = (Serve(port=53, protocol="udp"), *SQL)
     more = fleet(shop={"db": {"serves": ports}, "web": {}})
-    assert said(CLOSED, more, "shop") == [
+    assert call_lines(CLOSED, more, "shop") == [
         "calls: all of shop may call db on 5432",
         "opens: all of shop may call db on 53/udp",
     ]
-    assert said(more, CLOSED, "shop")[-1] == ("closes: all of shop may no longer call db on 53/udp")
+    assert call_lines(more, CLOSED, "shop")[-1] == (
+        "closes: all of shop may no longer call db on 53/udp"
+    )
 
 
-def test_the_second_side_opens_the_way():
-    """Whichever is deployed last; the first one says what is missing."""
+def test_call_opens_only_once_both_sides_allow_it():
     half = CLOSED | {"shop": OPEN["shop"]}
-    assert said(CLOSED, half, "shop") == ["calls: all of shop may call db on 5432", NOT_CALLED]
-    assert said(half, OPEN, "reports") == ["opens: daily may call shop/db on 5432"]
+    assert call_lines(CLOSED, half, "shop") == [
+        "calls: all of shop may call db on 5432",
+        NOT_CALLED,
+    ]
+    assert call_lines(half, OPEN, "reports") == ["opens: daily may call shop/db on 5432"]
     half = CLOSED | {"reports": OPEN["reports"]}
-    assert said(half, OPEN, "shop")[-1] == ("opens: reports/daily may call db on 5432")
+    assert call_lines(half, OPEN, "shop")[-1] == ("opens: reports/daily may call db on 5432")
 
 
-def test_whom_a_version_shuts_out_is_said():
-    """Also where the other side still calls."""
+def test_lists_callers_that_lose_access():
     after = OPEN | {"shop": CLOSED["shop"]}
-    assert said(OPEN, after, "shop")[1:] == [
+    assert call_lines(OPEN, after, "shop")[1:] == [
         "closes: reports/daily may no longer call db on 5432",
         NOT_ACCEPTED,
     ]
 
 
-def test_what_others_lack_is_their_business():
-    """A plan is about one deployment."""
+def test_omits_the_problems_of_other_deployments():
     others = fleet(till={"till": {"calls": ("shop/db",)}})
-    assert said(CLOSED | others, CLOSED | others, "reports") == []
+    assert call_lines(CLOSED | others, CLOSED | others, "reports") == []
 
 
-def test_a_short_name_that_means_another_workload_is_explained():
-    """The program would talk to the wrong database."""
+def test_explains_a_short_name_that_resolves_to_another_workload():
+    """The program would otherwise connect to the wrong database."""
     own = fleet(reports={"daily": {"calls": ("shop/db",)}, "db": {"serves": SQL}})
-    assert said(OPEN, OPEN | own, "reports")[-1] == (
+    assert call_lines(OPEN, OPEN | own, "reports")[-1] == (
         "note: daily must call shop/db as db.shop.internal: db resolves to reports/db"
     )
 
 
-def test_a_program_reads_pairs():
-    """With the words that changes of replicas have."""
+def test_json_lists_caller_and_service_pairs():
     pairs = plan_text.plan_to_json(planned(OPEN, OPEN, "reports"))["calls"]
     assert pairs == [
         {"caller": "reports/daily", "service": "shop/db", "ports": ("5432",), "kind": "unchanged"}
     ]
 
 
-def test_two_services_with_one_address_are_refused():
-    """Before anything is signed; a clash that is there keeps nobody from deploying."""
+def test_rejects_a_new_service_address_conflict():
+    """An existing conflict does not block deploys."""
     first = fleet(a={"w804": {"serves": SQL}})
     both = fleet(a={"w804": {"serves": SQL}, "w9016": {"serves": SQL}})
     with pytest.raises(EdgeError, match=r"a/w804 and a/w9016 have the same address"):
@@ -114,8 +111,7 @@ def test_two_services_with_one_address_are_refused():
     network_policy.check_address_conflicts(both, first["a"])
 
 
-def test_who_calls_a_deployment_is_told_before_it_ends():
-    """Those that end with it lose nothing."""
+def test_lists_the_calls_that_a_deletion_breaks():
     assert network_policy.calls_lost_by_delete(OPEN, "shop") == (
         "closes: reports/daily may no longer call shop/db on 5432",
     )
@@ -123,17 +119,16 @@ def test_who_calls_a_deployment_is_told_before_it_ends():
     assert network_policy.calls_lost_by_delete(CLOSED, "shop") == ()
 
 
-def test_it_is_said_whether_the_lan_starts_a_function():
-    """Above all where it did so far."""
+def test_reports_whether_a_function_is_open_to_the_lan():
     old = fleet(shop={"hook": {"run": POSTED_BEFORE}})
     closed = fleet(shop={"hook": {"run": POSTED}, "web": {}})
     ports = (Port(host=8096, container=8095),)
     opened = fleet(shop={"hook": {"run": POSTED, "ports": ports}})
     advice = 'to the LAN: to open it, add ports = ["8095:8095"] to [workload.hook]'
-    assert said({}, closed, "shop") == [
+    assert call_lines({}, closed, "shop") == [
         "opens: all of shop may call hook on 8095",
         f"note: hook is closed {advice}",
     ]
-    assert said(old, closed, "shop")[-1] == f"note: hook is no longer open {advice}"
-    assert "anyone who reaches port 8096 of its device" in said(old, opened, "shop")[-1]
-    assert "anyone who reaches port 8095 of its device" in said(closed, old, "shop")[-1]
+    assert call_lines(old, closed, "shop")[-1] == f"note: hook is no longer open {advice}"
+    assert "anyone who reaches port 8096 of its device" in call_lines(old, opened, "shop")[-1]
+    assert "anyone who reaches port 8095 of its device" in call_lines(closed, old, "shop")[-1]

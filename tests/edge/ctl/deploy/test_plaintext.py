@@ -44,7 +44,6 @@ def running_on(node, content, **obstacles):
 
 
 def test_credentials_stay_sealed_where_devices_can_take_them(read):
-    """There is nothing to warn about."""
     content = read()
     assert set(content.workloads[0].secrets.values()) == {"$ADMIN_PW", "/app/.env"}
     assert plaintext.fall_back_to_plaintext(content, None, SealingTargets(nodes=NODES)) == (
@@ -77,7 +76,7 @@ def test_a_password_that_earlier_releases_sealed_never_falls_back(read):
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_another_device_matters_only_if_the_workload_fails_over(read, obstacle):
-    """One stranger in the fleet must not expose everybody's credentials."""
+    """One unapproved device in the fleet must not expose all credentials."""
     pinned, moving = read(), read(f"{COMPOSE}    x-edge: {{failover: available}}")
     targets = running_on("n1", pinned, **{obstacle: frozenset({"n2"})})
     assert plaintext.fall_back_to_plaintext(pinned, None, targets)[0] == pinned

@@ -1,9 +1,9 @@
-"""A plan says what changes where, and refuses what would run nowhere."""
+"""The planned change of each slot, and workloads that would run nowhere."""
 
 import msgspec
 import pytest
 
-from edge.ctl.deploy import plan as plans
+from edge.ctl.deploy.plan import is_unchanged, make_plan
 from edge.model import (
     Health,
     Hours,
@@ -40,10 +40,10 @@ def placed(places=None, unplaced=(), unmatched=()):
     )
 
 
-def made(before, after, placement, where=None):
+def plan_for(before, after, placement, where=None):
     """Return the plan; ``where`` is slot → node now."""
     current = {Slot(slot): NodeName(node) for slot, node in (where or {}).items()}
-    return plans.make_plan(before, after, placement, current)
+    return make_plan(before, after, placement, current)
 
 
 def kinds(plan):
@@ -55,27 +55,24 @@ ONE, TWO = a.deployment("web", 1), a.deployment("web", 2)
 PLACED = placed({"web/web.1": "n1"})
 
 
-def test_a_first_version_is_all_new():
-    """Nothing was there."""
-    plan = made(None, ONE, PLACED)
+def test_all_slots_of_a_first_revision_are_new():
+    plan = plan_for(None, ONE, PLACED)
     assert plan.is_new_version
     assert kinds(plan) == {"web/web.1": "new"}
 
 
-def test_the_same_workload_is_left_alone():
-    """A new number does not restart a container."""
-    plan = made(ONE, TWO, PLACED, {"web/web.1": "n1"})
+def test_same_workload_is_unchanged():
+    plan = plan_for(ONE, TWO, PLACED, {"web/web.1": "n1"})
     assert kinds(plan) == {"web/web.1": "unchanged"}
 
 
-def test_another_workload_changes_where_it_is():
-    """The device stays, the container goes."""
+def test_modified_workload_is_changed_in_place():
     other = a.deployment("web", 2, workloads=(a.workload("web", env={"A": "1"}),))
-    plan = made(ONE, other, PLACED, {"web/web.1": "n1"})
+    plan = plan_for(ONE, other, PLACED, {"web/web.1": "n1"})
     assert kinds(plan) == {"web/web.1": "changed"}
 
 
-OTHERWISE = {
+NON_DEFAULTS = {
     "image": a.image(
         platforms=(PlatformImage(architecture="amd64", manifest=a.MANIFEST, image_id=a.MANIFEST),)
     ),
@@ -131,108 +128,99 @@ OTHERWISE = {
 """Each field of a workload with another value than the default."""
 
 
-def test_every_field_of_a_workload_is_compared():
-    """A new field has to say whether it touches containers."""
-    assert OTHERWISE.keys() | {"name"} == set(Workload.__struct_fields__)
+def test_non_defaults_cover_every_workload_field():
+    """Each new field must be classified by whether it recreates containers."""
+    assert NON_DEFAULTS.keys() | {"name"} == set(Workload.__struct_fields__)
 
 
-@pytest.mark.parametrize("field", [*OTHERWISE, "strict"])
-def test_what_the_device_keeps_is_unchanged(field):
-    """By the digest that its container carries: there is one rule."""
-    changes = {field: OTHERWISE.get(field)}
+@pytest.mark.parametrize("field", [*NON_DEFAULTS, "strict"])
+def test_slot_is_unchanged_exactly_if_the_device_keeps_its_container(field):
+    changes = {field: NON_DEFAULTS.get(field)}
     if field == "strict":
         changes = {"failover": "strict"}
     other = a.workload("web", **changes)
     after = a.deployment("web", 2, workloads=(other,))
-    (change,) = made(ONE, after, PLACED, {"web/web.1": "n1"}).changes
+    (change,) = plan_for(ONE, after, PLACED, {"web/web.1": "n1"}).changes
     before = digest(ONE.workloads[0])
     assert change.kind == ("unchanged" if digest(other) == before else "changed")
 
 
-SHAPELESS = [
+NON_CONTAINER_FIELDS = [
     *("replicas", "prefer", "sites", "failover", "health"),
     *("serves", "accepts", "publish", "reach"),
 ]
 
 
-@pytest.mark.parametrize("field", SHAPELESS)
-def test_who_serves_where_restarts_nothing(field):
-    """An outage that does not happen is not announced."""
-    other = a.workload("web", **{field: OTHERWISE[field]})
+@pytest.mark.parametrize("field", NON_CONTAINER_FIELDS)
+def test_placement_and_service_fields_restart_nothing(field):
+    other = a.workload("web", **{field: NON_DEFAULTS[field]})
     after = a.deployment("web", 2, workloads=(other,))
-    plan = made(ONE, after, PLACED, {"web/web.1": "n1"})
+    plan = plan_for(ONE, after, PLACED, {"web/web.1": "n1"})
     assert kinds(plan) == {"web/web.1": "unchanged"}
 
 
 def digest(workload):
-    """Return what the container of a workload's replica is known by."""
+    """Return the spec digest that identifies the workload's container."""
     replica = Replica(slot=Slot("web/web.1"), deployment="web", version=1, workload=workload)
     folders = LogLocations("/var/l", "/run/l")
     host = HostConfig(fleet="shop", node="n1", architecture="amd64", secrets="/run/s", logs=folders)
     return container_spec.spec_digest(replica, host)
 
 
-def test_a_replica_that_went_back_is_compared_with_what_it_runs():
-    """The version before failed there: the same again is a change, what runs none."""
+def test_rolled_back_replica_is_compared_with_the_revision_it_runs():
     other = a.workload("web", env={"A": "1"})
     bad, again = (a.deployment("web", n, workloads=(other,)) for n in (2, 3))
     where = {Slot("web/web.1"): NodeName("n1")}
     runs = {Slot("web/web.1"): ONE.workloads[0]}
-    plan = plans.make_plan(bad, again, PLACED, where, runs)
+    plan = make_plan(bad, again, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "changed"}
     undone = a.deployment("web", 3)
-    plan = plans.make_plan(bad, undone, PLACED, where, runs)
+    plan = make_plan(bad, undone, PLACED, where, runs)
     assert kinds(plan) == {"web/web.1": "unchanged"}
 
 
-def test_a_replica_that_leaves_its_device_is_moved():
-    """Both devices are named."""
-    (change,) = made(ONE, TWO, PLACED, {"web/web.1": "n2"}).changes
+def test_replica_that_changes_device_is_moved():
+    (change,) = plan_for(ONE, TWO, PLACED, {"web/web.1": "n2"}).changes
     assert (change.kind, change.before, change.node) == ("moved", "n2", "n1")
 
 
-def test_a_replica_that_is_no_longer_wanted_is_removed():
-    """Fewer replicas, or a workload that went."""
-    plan = made(ONE, TWO, PLACED, {"web/web.1": "n1", "web/web.2": "n2"})
+def test_surplus_replica_is_removed():
+    plan = plan_for(ONE, TWO, PLACED, {"web/web.1": "n1", "web/web.2": "n2"})
     assert kinds(plan)["web/web.2"] == "removed"
 
 
-def test_a_replica_without_a_place_is_explained_not_removed():
-    """It is wanted; there is no room."""
-    plan = made(ONE, TWO, placed(unplaced=["web/web.1"]), {"web/web.1": "n1"})
+def test_unschedulable_replica_is_explained_not_removed():
+    plan = plan_for(ONE, TWO, placed(unplaced=["web/web.1"]), {"web/web.1": "n1"})
     assert plan.changes == ()
     assert plan.unplaced == ("cannot place web/web.1: is drained (n1)",)
     assert plan.hopeless == ("web",)
 
 
-def test_one_replica_of_two_is_not_hopeless():
-    """The rest waits for a device."""
+def test_partly_scheduled_workload_is_not_hopeless():
     two = a.deployment(workloads=(a.workload("web", replicas=2),))
-    plan = made(None, two, placed({"web/web.1": "n1"}, ["web/web.2"]))
+    plan = plan_for(None, two, placed({"web/web.1": "n1"}, ["web/web.2"]))
     assert plan.hopeless == ()
     assert len(plan.unplaced) == 1
 
 
-def test_every_without_a_device_is_hopeless():
-    """A label nobody carries is most often a slip."""
-    asked = a.deployment(workloads=(a.workload("web", every="role=x"),))
+def test_every_without_a_matching_device_is_hopeless():
+    """A label that no device has is usually a typo."""
+    requested = a.deployment(workloads=(a.workload("web", every="role=x"),))
     nobody = Unmatched(deployment="web", workload="web", reasons={})
-    assert made(None, asked, placed(unmatched=(nobody,))).hopeless == ("web",)
+    assert plan_for(None, requested, placed(unmatched=(nobody,))).hopeless == ("web",)
 
 
-def test_no_replicas_is_not_hopeless():
-    """`replicas = 0` runs nowhere on purpose."""
-    asked = a.deployment(workloads=(a.workload("web", replicas=0),))
-    assert made(None, asked, placed()).hopeless == ()
+def test_zero_replicas_is_not_hopeless():
+    requested = a.deployment(workloads=(a.workload("web", replicas=0),))
+    assert plan_for(None, requested, placed()).hopeless == ()
 
 
-def test_only_a_new_weakness_is_new():
-    """People are asked once, not at each deploy."""
+def test_security_warning_is_new_only_once():
     weak = a.workload("web", security=Security(capabilities=("NET_ADMIN",)))
     first = a.deployment("web", 2, workloads=(weak,))
     again = msgspec.structs.replace(first, version=3)
-    assert made(ONE, first, PLACED).new_weakenings
-    plan = made(first, again, PLACED)
+    assert plan_for(ONE, first, PLACED).new_weakenings
+    plan = plan_for(first, again, PLACED)
     assert plan.weakenings == ("web: keeps the capability NET_ADMIN",)
     assert plan.new_weakenings == ()
 
@@ -246,13 +234,12 @@ def test_only_a_new_weakness_is_new():
         (msgspec.structs.replace(ONE, rollout=a.rollout()), False),
     ],
 )
-def test_a_version_that_says_the_same_is_not_signed(before, is_same):
-    """Numbers, dates and parents do not count."""
-    assert plans.is_unchanged(before, TWO) is is_same
+def test_identical_revision_counts_as_unchanged(before, is_same):
+    """Revision number, date and parent are ignored."""
+    assert is_unchanged(before, TWO) is is_same
 
 
-def test_ten_comes_after_two():
-    """Replicas are listed as people count."""
+def test_replicas_are_sorted_numerically():
     places = {f"web/web.{number}": "n1" for number in (10, 2, 1)}
-    plan = made(None, ONE, placed(places))
+    plan = plan_for(None, ONE, placed(places))
     assert [each.slot for each in plan.changes] == ["web/web.1", "web/web.2", "web/web.10"]

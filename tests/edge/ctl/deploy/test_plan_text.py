@@ -1,9 +1,9 @@
-"""A plan as people and programs read it."""
+"""Formatting of a plan as text and JSON."""
 
 import msgspec
 
 from edge.ctl.deploy import image_pulls, plan_text
-from edge.ctl.deploy import plan as plans
+from edge.ctl.deploy.plan import make_plan
 from edge.model import MIB
 from edge.names import NodeName, Slot
 from edge.placement import Placement
@@ -12,17 +12,16 @@ from tests.support.drafts import ground, next_version, stays, version, view
 
 PLACED = Placement(places={Slot("web/web.1"): NodeName("n1")})
 OLD = version(1, a.workload("web", env={"A": "1", "B": "1"}))
-FOUND = ground(OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1"))
+INPUTS = ground(OLD, next_version(a.workload("web", env={"B": "2", "C": "3"})), view("n1"))
 
 
-def test_a_plan_prints_what_changes():
-    """New, moved, changed, and what is in the way."""
+def test_prints_a_moved_replica():
     before, after = a.deployment("web", 1), a.deployment("web", 2)
-    made = plans.make_plan(before, after, PLACED, {Slot("web/web.1"): NodeName("n2")})
-    text = plan_text.format_plan(made)
+    plan = make_plan(before, after, PLACED, {Slot("web/web.1"): NodeName("n2")})
+    text = plan_text.format_plan(plan)
     assert text.splitlines()[0] == "web: new revision 2"
     assert "> moved     web.1                n2 → n1" in text
-    assert plan_text.plan_to_json(made)["changes"] == [
+    assert plan_text.plan_to_json(plan)["changes"] == [
         {
             "slot": "web/web.1",
             "workload": "web",
@@ -36,19 +35,17 @@ def test_a_plan_prints_what_changes():
     ]
 
 
-def test_a_first_deployment_is_a_title_and_a_line_for_each_replica():
-    """There is nothing to compare it with."""
-    made = plans.make_plan(None, a.deployment("web"), PLACED, {})
-    assert plan_text.format_plan(made) == (
+def test_first_deploy_prints_a_title_and_one_line_per_replica():
+    plan = make_plan(None, a.deployment("web"), PLACED, {})
+    assert plan_text.format_plan(plan) == (
         "web: new revision 1\n  + new       web.1                on n1"
     )
 
 
-def test_a_next_version_says_when_and_how():
-    """Fields, then devices, then what it means."""
+def test_update_prints_fields_then_replicas_then_impact():
     sizes = {a.MANIFEST: {"layer": 3 * MIB}}
     lines = plan_text.format_plan(
-        image_pulls.add_pull_sizes(stays(FOUND, 1), FOUND, sizes)
+        image_pulls.add_pull_sizes(stays(INPUTS, 1), INPUTS, sizes)
     ).splitlines()
     assert lines[:6] == [
         "web: new revision 2",
@@ -63,11 +60,10 @@ def test_a_next_version_says_when_and_how():
     assert lines[-1].startswith("  downtime: web: start-first")
 
 
-def test_a_device_says_what_it_fetches():
-    """Behind its name."""
+def test_prints_the_download_size_of_a_replica():
     other = a.image(digest="sha256:" + "9" * 64)
-    found = ground(OLD, version(2, a.workload("web", image=other)), view("n1"))
-    priced = image_pulls.add_pull_sizes(stays(found, 1), found, {a.MANIFEST: {"x": 3 * MIB}})
+    inputs = ground(OLD, version(2, a.workload("web", image=other)), view("n1"))
+    priced = image_pulls.add_pull_sizes(stays(inputs, 1), inputs, {a.MANIFEST: {"x": 3 * MIB}})
     # Both versions have the same manifest here, so nothing is left to fetch.
     assert "downloads" not in plan_text.format_plan(priced)
     (change,) = priced.changes
@@ -76,19 +72,17 @@ def test_a_device_says_what_it_fetches():
     assert "on n1  stop-first, downloads 3.0 MiB" in text
 
 
-def test_a_plan_prints_what_a_lost_device_means():
-    """And who votes from now on."""
-    made = plans.make_plan(None, a.deployment("web"), PLACED, {})
-    said = {"prospects": ("web: stays",), "voters": ("n1 votes",)}
-    made = msgspec.structs.replace(made, **said)
-    lines = plan_text.format_plan(made).splitlines()
+def test_prints_failover_and_new_voters():
+    plan = make_plan(None, a.deployment("web"), PLACED, {})
+    text = {"prospects": ("web: stays",), "voters": ("n1 votes",)}
+    plan = msgspec.structs.replace(plan, **text)
+    lines = plan_text.format_plan(plan).splitlines()
     assert lines[-2:] == ["  voters: n1 votes", "  web: stays"]
-    assert plan_text.plan_to_json(made)["prospects"] == ("web: stays",)
+    assert plan_text.plan_to_json(plan)["prospects"] == ("web: stays",)
 
 
-def test_a_difference_is_the_fields_alone():
-    """No device, no wave."""
-    assert plan_text.format_diff(stays(FOUND, 1)).splitlines() == [
+def test_diff_prints_only_the_fields():
+    assert plan_text.format_diff(stays(INPUTS, 1)).splitlines() == [
         "web: new revision 2",
         "  ~ web",
         '      - env.A: "1"',
@@ -98,11 +92,10 @@ def test_a_difference_is_the_fields_alone():
     ]
 
 
-def test_a_program_reads_the_same():
-    """Paths, values before and after; "" where there is none."""
-    found = plan_text.diff_to_json(stays(FOUND, 1))
-    assert list(found) == ["name", "version", "is_new_version", "parts"]
-    part = msgspec.to_builtins(found["parts"][0])
+def test_json_diff_has_paths_with_old_and_new_values():
+    inputs = plan_text.diff_to_json(stays(INPUTS, 1))
+    assert list(inputs) == ["name", "version", "is_new_version", "parts"]
+    part = msgspec.to_builtins(inputs["parts"][0])
     assert part["name"] == "web"
     assert part["fields"][0] == {"path": "env.A", "before": '"1"', "after": ""}
-    assert plan_text.plan_to_json(stays(FOUND, 1))["parts"] == found["parts"]
+    assert plan_text.plan_to_json(stays(INPUTS, 1))["parts"] == inputs["parts"]

@@ -1,4 +1,4 @@
-"""Which host ports two sets would both want."""
+"""Host port conflicts between blue and green replicas."""
 
 import msgspec
 import pytest
@@ -11,11 +11,11 @@ BLUE = version(1, a.workload("web", ports=(a.port(8080),)))
 
 
 def problem(*workloads):
-    """Return what is said of a blue-green version with these workloads."""
-    found = port_conflicts.find_blue_green_conflict(
+    """Return the conflict message for a blue-green revision with these workloads."""
+    result = port_conflicts.find_blue_green_conflict(
         BLUE, next_version(*workloads, strategy="blue-green")
     )
-    return found.problem if found else ""
+    return result.problem if result else ""
 
 
 def web(*ports, **changes):
@@ -24,41 +24,38 @@ def web(*ports, **changes):
     return a.workload("web", env={"A": "2"}, **fields)
 
 
-def test_a_port_of_both_is_named_with_what_to_do():
-    """Nothing could listen on it twice."""
-    found = port_conflicts.find_blue_green_conflict(
+def test_conflict_names_the_port_and_the_remedy():
+    result = port_conflicts.find_blue_green_conflict(
         BLUE, next_version(web(8081, 8080), strategy="blue-green")
     )
-    assert found is not None
-    assert found.workload == "web"
-    assert found.problem == (
+    assert result is not None
+    assert result.workload == "web"
+    assert result.problem == (
         "cannot run beside revision 1 on host port 8080/tcp: web of revision 1 also"
         " publishes 8080/tcp, and serves until promotion; publish another host port and"
         ' let clients follow it, or write strategy = "canary"'
     )
 
 
-def test_ports_of_their_own_do_not_clash():
-    """Nor one protocol with another."""
+def test_different_ports_or_protocols_do_not_conflict():
     assert problem(web(8081)) == ""
     udp = (a.port(8080, protocol="udp"),)
     assert problem(a.workload("web", env={"A": "2"}, ports=udp)) == ""
 
 
-def test_any_workload_of_the_old_set_may_hold_a_port():
-    """They may come to one device."""
+def test_conflicts_with_any_workload_of_the_old_revision():
+    """They may be placed on the same device."""
     other = a.workload("api", ports=(a.port(8080),))
     assert "web of revision 1 also publishes" in problem(web(8081), other)
 
 
 @pytest.mark.parametrize("changes", [{}, {"replicas": 3}, {"failover": "available"}])
-def test_what_stays_as_it_is_shares_its_port_with_nobody(changes):
-    """One container is in both sets."""
+def test_unchanged_workload_does_not_conflict_with_itself(changes):
+    """Both revisions share one container."""
     same = a.workload("web", ports=(a.port(8080),), **changes)
     assert problem(same, a.workload("api")) == ""
 
 
-def test_another_image_is_another_container():
-    """Whatever else is the same."""
+def test_workload_with_a_new_image_conflicts_on_its_port():
     image = msgspec.structs.replace(a.image(), platforms=a.image().platforms[:1])
     assert problem(a.workload("web", ports=(a.port(8080),), image=image))

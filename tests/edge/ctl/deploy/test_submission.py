@@ -1,4 +1,4 @@
-"""What a person is asked before a deploy, and what others are told."""
+"""Confirmation prompts and warnings before a deploy."""
 
 import os
 import sys
@@ -23,26 +23,26 @@ OLD = version(1, a.workload("web", env={"A": "1"}))
 def draft(after=None, **changes):
     """Return a draft of version 2 on one device; ``changes`` are the plan's."""
     new = after or version(2, a.workload("web", env={"A": "2"}))
-    found = ground(OLD, new, view("n1"))
-    plan = msgspec.structs.replace(stays(found, 1), **changes)
+    inputs = ground(OLD, new, view("n1"))
+    plan = msgspec.structs.replace(stays(inputs, 1), **changes)
     return DeployDraft(
-        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=found
+        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
     )
 
 
 def other_project():
     """Return a draft that keeps no workload of version 1."""
     new = version(2, a.workload("photos"))
-    found = ground(OLD, new, view("n1"))
-    plan = planned(found, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
+    inputs = ground(OLD, new, view("n1"))
+    plan = planned(inputs, {"web/photos.1": "n1"}, {"web/web.1": "n1"})
     return DeployDraft(
-        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=found
+        deployment=new, before=OLD, plan=plan, secret_changes=SecretChanges(), impact_input=inputs
     )
 
 
 @pytest.fixture
 def answer(monkeypatch):
-    """Sit at a terminal and type."""
+    """Attach a terminal to stdin; return a function that types a line."""
     ours, theirs = os.openpty()
     with os.fdopen(theirs) as terminal:
         monkeypatch.setattr(sys, "stdin", terminal)
@@ -51,24 +51,21 @@ def answer(monkeypatch):
     os.close(ours)
 
 
-def test_a_person_sees_the_plan_and_is_asked(answer, capfd):
-    """Yes goes on."""
+def test_shows_the_plan_and_asks_on_a_terminal(answer, capfd):
     answer("y")
     submission.confirm(draft(), is_yes=False)
-    said = capfd.readouterr().err
-    assert '~ env.A: "1" → "2"' in said
-    assert "Deploy it? [y/N]" in said
+    message = capfd.readouterr().err
+    assert '~ env.A: "1" → "2"' in message
+    assert "Deploy it? [y/N]" in message
 
 
-def test_no_is_the_answer_of_whoever_only_presses_enter(answer):
-    """Nothing was signed."""
+def test_default_answer_is_no(answer):
     answer("")
     with pytest.raises(click.Abort):
         submission.confirm(draft(), is_yes=False)
 
 
-def test_what_is_weaker_is_asked_about_as_such(answer, capfd):
-    """The plan above says how."""
+def test_asks_again_explicitly_for_weaker_security(answer, capfd):
     weak = a.workload("web", security=Security(seccomp=False))
     answer("y")
     submission.confirm(draft(version(2, weak)), is_yes=False)
@@ -90,18 +87,16 @@ def test_replacing_every_workload_only_warns_a_script(is_yes, capsys):
     assert "warning" in capsys.readouterr().err
 
 
-def test_nobody_is_asked_who_said_yes(answer, capsys):
-    """Or about what signs nothing."""
+def test_does_not_ask_with_yes_or_without_changes(answer, capsys):
     submission.confirm(draft(), is_yes=True)
     submission.confirm(draft(is_new_version=False), is_yes=False)
     assert capsys.readouterr().err == ""
 
 
-def test_without_a_terminal_what_matters_is_told(capsys):
-    """No place, weaker, and what a lost device means."""
+def test_prints_warnings_and_failover_without_a_terminal(capsys):
     weak = a.workload("web", security=Security(seccomp=False))
-    said = {"unplaced": ("cannot place web/web.2",), "prospects": ("web: stays",)}
-    submission.confirm(draft(version(2, weak), **said), is_yes=False)
+    notes = {"unplaced": ("cannot place web/web.2",), "prospects": ("web: stays",)}
+    submission.confirm(draft(version(2, weak), **notes), is_yes=False)
     assert capsys.readouterr().err.splitlines() == [
         "warning: cannot place web/web.2",
         "web: stays",
@@ -109,8 +104,7 @@ def test_without_a_terminal_what_matters_is_told(capsys):
     ]
 
 
-def test_who_may_call_from_now_on_is_told_to_everyone(capsys):
-    """What was open before is no news."""
+def test_prints_only_changed_calls(capsys):
     call = {"caller": "shop/*", "service": "web/web"}
     kinds = {"unchanged": "80", "new": "81", "removed": "82"}
     calls = tuple(CallChange(kind=kind, ports=(kinds[kind],), **call) for kind in kinds)
@@ -123,14 +117,12 @@ def test_who_may_call_from_now_on_is_told_to_everyone(capsys):
     ]
 
 
-def test_an_undo_shows_its_plan_to_everyone(capsys):
-    """There is no manifest to look at."""
+def test_undo_always_shows_its_plan(capsys):
     submission.confirm(draft(), is_yes=True, is_shown=True)
     assert '~ env.A: "1" → "2"' in capsys.readouterr().err
 
 
-def test_what_would_run_nowhere_is_refused():
-    """Before a number is used up; unless that was allowed."""
+def test_rejects_a_workload_that_would_run_nowhere_unless_allowed():
     hopeless = draft(hopeless=("web",), unplaced=("no room",))
     with pytest.raises(CommandExit, match="web would run nowhere: no room") as caught:
         submission.check_schedulable(hopeless, allow_unplaced=False)
@@ -139,8 +131,7 @@ def test_what_would_run_nowhere_is_refused():
     submission.check_schedulable(draft(), allow_unplaced=False)
 
 
-def test_who_may_not_have_the_secrets_yet_is_how_to_go_on():
-    """Without a terminal nobody could say yes to the devices."""
+def test_error_explains_how_to_approve_devices_for_secrets():
     why = {"web/token": {"n1": eligibility.REASON_UNAPPROVED}}
     waits = draft(hopeless=("web",), unplaced=("not sealed to it (n1)",))
     waits = msgspec.structs.replace(waits, secret_changes=SecretChanges(denied=why))
@@ -148,51 +139,47 @@ def test_who_may_not_have_the_secrets_yet_is_how_to_go_on():
         submission.check_schedulable(waits, allow_unplaced=False)
 
 
-def test_a_thousand_reasons_are_a_few_and_a_number():
-    """The error stays a sentence."""
+def test_error_shortens_a_long_list_of_reasons():
     many = tuple(f"cannot place {number}" for number in range(1000))
     with pytest.raises(CommandExit) as caught:
         submission.check_schedulable(draft(hopeless=("web",), unplaced=many), allow_unplaced=False)
-    said = str(caught.value)
-    assert said.endswith("2; and 997 more; nothing was signed")
+    message = str(caught.value)
+    assert message.endswith("2; and 997 more; nothing was signed")
 
 
-def composed(now="", nodes=("n1", "n2"), **fields):
+def compose_draft(now="", nodes=("n1", "n2"), **fields):
     """Return the draft of a Compose file with a volume, which is to be on n1."""
     fields = {"volumes": (Volume(source="data", target="/x"),), **fields}
     new, old = version(2, a.workload("web", **fields)), OLD if now else None
-    found = ground(old, new, *map(view, nodes))
-    plan = planned(found, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
-    parts = {"deployment": new, "before": old, "plan": plan, "impact_input": found}
+    inputs = ground(old, new, *map(view, nodes))
+    plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": now} if now else {})
+    parts = {"deployment": new, "before": old, "plan": plan, "impact_input": inputs}
     return DeployDraft(**parts, secret_changes=SecretChanges(), is_compose=True)
 
 
 @pytest.mark.parametrize(
-    ("now", "said"), [("", "on n1; choose"), ("n2", "leave its data on n2 behind")]
+    ("now", "message"), [("", "on n1; choose"), ("n2", "leave its data on n2 behind")]
 )
-def test_data_comes_to_no_device_that_nobody_chose(now, said):
-    """Neither at first, nor when a version does not fit where its data is."""
-    with pytest.raises(CommandExit, match=said):
-        submission.confirm_data_location(composed(now), is_yes=False, advice="choose")
+def test_automatic_placement_of_compose_data_needs_confirmation(now, message):
+    with pytest.raises(CommandExit, match=message):
+        submission.confirm_data_location(compose_draft(now), is_yes=False, advice="choose")
 
 
-def test_who_agrees_is_told_where_the_data_is(answer, capfd):
-    """By --yes, or by the question that follows."""
+def test_confirmed_deploy_reports_where_the_data_is_stored(answer, capfd):
     for is_yes in (True, False):
-        submission.confirm_data_location(composed(), is_yes=is_yes, advice="")
+        submission.confirm_data_location(compose_draft(), is_yes=is_yes, advice="")
         assert "web will keep its data on n1" in capfd.readouterr().err
 
 
 @pytest.mark.parametrize(
     "made",
     [
-        composed("n1"),
-        composed(nodes=("n1",)),
-        composed(require={"node": "n1"}),
-        composed(volumes=()),
-        msgspec.structs.replace(composed(), is_compose=False),
+        compose_draft("n1"),
+        compose_draft(nodes=("n1",)),
+        compose_draft(require={"node": "n1"}),
+        compose_draft(volumes=()),
+        msgspec.structs.replace(compose_draft(), is_compose=False),
     ],
 )
-def test_nobody_is_asked_where_there_is_nothing_to_choose(made):
-    """Scripts go on deploying what runs, and manifests, which are made for fleets."""
+def test_no_confirmation_if_there_is_no_device_to_choose(made):
     submission.confirm_data_location(made, is_yes=False, advice="")

@@ -1,4 +1,4 @@
-"""Which old version runs again, and under which limits."""
+"""The revision that an undo restores, and its rollout settings."""
 
 import pytest
 
@@ -16,37 +16,33 @@ FLEET = tuple(RolloutDevice(name, "home", {}, is_running=True) for name in ("n1"
 
 
 def refused(newest, rows, asked):
-    """Return the exit code and the sentence of an undo that cannot be."""
+    """Return the exit code and message of a rejected undo."""
     with pytest.raises(CommandExit) as caught:
         undo.undo_target(newest, rows, asked)
     return caught.value.code, str(caught.value)
 
 
-def test_the_version_before_runs_again():
-    """By default."""
+def test_defaults_to_the_previous_revision():
     assert undo.undo_target(NEWEST, THREE, None) == 2
 
 
-def test_the_way_back_of_the_newest_comes_first():
-    """Version 2 was bad, and 3 was to go back to 1 itself."""
+def test_prefers_the_rollback_target_of_the_newest_revision():
     newest = a.deployment("web", 3, rollout=a.rollout(), fallback=1)
     assert undo.undo_target(newest, THREE, None) == 1
 
 
-def test_a_way_back_the_hub_lost_is_none():
-    """Rather the one before it than nothing."""
+def test_ignores_a_rollback_target_that_the_hub_lost():
     newest = a.deployment("web", 3, rollout=a.rollout(), fallback=1)
     assert undo.undo_target(newest, THREE[1:], None) == 2
 
 
-def test_a_version_may_be_named():
-    """Any that there was; the newest itself tries again what failed."""
+def test_accepts_an_explicit_revision():
+    """Naming the newest revision retries it."""
     assert undo.undo_target(NEWEST, THREE, 1) == 1
     assert undo.undo_target(NEWEST, THREE, 3) == 3
 
 
-def test_an_end_of_the_deployment_is_passed_over():
-    """Nothing ran then."""
+def test_skips_a_deletion():
     rows = (Revision(version=1), Revision(version=2, deleted=True))
     assert undo.undo_target(NEWEST, rows, None) == 1
     code, problem = refused(NEWEST, rows, 2)
@@ -54,8 +50,7 @@ def test_an_end_of_the_deployment_is_passed_over():
     assert "that revision is a deletion" in problem
 
 
-def test_nothing_is_before_the_first_version():
-    """What there is to do instead."""
+def test_first_revision_cannot_be_undone():
     first = a.deployment("web", 1)
     code, problem = refused(first, (Revision(version=1, is_newest=True),), None)
     assert code == ExitCode.FAILURE
@@ -65,28 +60,25 @@ def test_nothing_is_before_the_first_version():
 
 
 @pytest.mark.parametrize("asked", [4, 9])
-def test_a_version_that_never_was_is_not_found(asked):
-    """Exit 3, and where to look."""
+def test_unknown_revision_is_not_found(asked):
     code, problem = refused(NEWEST, THREE, asked)
     assert code == ExitCode.NOT_FOUND
     assert f"to revision {asked}: there is no such revision" in problem
     assert "`edgectl rollout history web`" in problem
 
 
-def test_without_limits_it_is_everywhere_at_once():
-    """As the newest version was."""
+def test_updates_all_at_once_without_rollout_settings():
     assert undo.reapply_rollout(NEWEST, FLEET, 2) == NEWEST
 
 
-def test_the_limits_of_the_newest_version_hold():
-    """With a way back of its own."""
-    found = undo.reapply_rollout(a.deployment("web", 4, rollout=a.rollout()), FLEET, 3)
-    assert (found.rollout, found.fallback) == (a.rollout(), 3)
+def test_keeps_the_rollout_settings_with_a_new_rollback_target():
+    result = undo.reapply_rollout(a.deployment("web", 4, rollout=a.rollout()), FLEET, 3)
+    assert (result.rollout, result.fallback) == (a.rollout(), 3)
 
 
-def test_a_device_that_is_gone_is_waited_for_no_more():
-    """A wave of nobody would never be proved; every other wave stays."""
-    limits = a.rollout(
+def test_drops_removed_devices_from_waves():
+    """An empty wave could never pass."""
+    rollout = a.rollout(
         waves=(
             Wave(nodes=("gone",)),
             Wave(nodes=("gone", "n1")),
@@ -96,7 +88,7 @@ def test_a_device_that_is_gone_is_waited_for_no_more():
             Wave(share=10_000),
         )
     )
-    found = undo.reapply_rollout(a.deployment("web", 4, rollout=limits), FLEET, 3).rollout
-    assert found is not None
-    assert found.waves == (Wave(nodes=("n1",)), Wave(share=1_000), Wave(share=10_000))
-    assert waves.problem(found) == ""
+    result = undo.reapply_rollout(a.deployment("web", 4, rollout=rollout), FLEET, 3).rollout
+    assert result is not None
+    assert result.waves == (Wave(nodes=("n1",)), Wave(share=1_000), Wave(share=10_000))
+    assert waves.problem(result) == ""

@@ -1,4 +1,4 @@
-"""Watching a rollout ends as the rollout does; stopping to watch ends nothing."""
+"""Watching a rollout or deletion: exit codes, output and polling."""
 
 from functools import partial
 
@@ -21,7 +21,7 @@ DONE = stage(proved(1), proved(2), unit(3, online=False, wanted=2), phase="done"
 
 
 class FakeHub:
-    """Answers from a list: a stage, None for no change, or an error."""
+    """Returns queued answers: a rollout state, None for no change, or an error."""
 
     def __init__(self, *answers):
         self.answers = list(answers)
@@ -29,10 +29,10 @@ class FakeHub:
 
     def rollout(self, name, etag, wait):
         self.asked.append((name, etag, wait))
-        found = self.answers.pop(0)
-        if isinstance(found, BaseException):
-            raise found
-        return found, f"tag-{len(self.asked)}"
+        result = self.answers.pop(0)
+        if isinstance(result, BaseException):
+            raise result
+        return result, f"tag-{len(self.asked)}"
 
     status = rollout
 
@@ -40,8 +40,8 @@ class FakeHub:
         return stage
 
 
-class Seen(LogView):
-    """A log that is read by the test; ``is_live`` as a terminal has it."""
+class RecordingView(LogView):
+    """Records what is shown; ``is_live`` simulates a terminal."""
 
     def __init__(self, *, is_live=False):
         self.pictures = []
@@ -54,89 +54,80 @@ class Seen(LogView):
 
 
 def watched(*answers, shown=None, version=2, **options):
-    """Watch what a hub answers; return the last stage."""
+    """Watch a hub that gives these answers; return the last state."""
     hub = FakeHub(*answers)
     return watch.watch_rollout(
-        partial(hub.rollout, "web"), "web", version, shown or Seen(), **options
+        partial(hub.rollout, "web"), "web", version, shown or RecordingView(), **options
     )
 
 
-def ended(*answers, **options):
-    """Return the exit code and the sentence watching ends with."""
+def watch_error(*answers, **options):
+    """Return the exit code and message with which the watch fails."""
     with pytest.raises(CommandExit) as caught:
         watched(*answers, **options)
     return caught.value.code, str(caught.value)
 
 
-def test_it_ends_when_the_rollout_is_done(capsys):
-    """And says who is still to get it."""
+def test_returns_when_done_and_names_offline_devices(capsys):
     assert watched(ROLLING, None, DONE) == DONE
     assert "  offline, will update on reconnecting: n3\n" in capsys.readouterr().err
 
 
-def test_what_a_done_rollout_remarks_is_told(capsys):
-    """A device that went back alone."""
+def test_prints_the_remark_of_a_finished_rollout(capsys):
     watched(stage(proved(1), bad(2), phase="done", reason="bad on n2"))
     assert "  bad on n2\n" in capsys.readouterr().err
 
 
-def test_each_change_is_told_once():
-    """For programs: an unchanged answer is no news."""
-    told: list[RolloutView] = []
-    watched(ROLLING, None, DONE, tell=told.append)
-    assert told == [ROLLING, DONE]
+def test_reports_each_change_once():
+    notices: list[RolloutView] = []
+    watched(ROLLING, None, DONE, on_change=notices.append)
+    assert notices == [ROLLING, DONE]
 
 
-def test_a_failure_ends_with_6_and_the_last_words(capsys):
-    """Reason and log of the device."""
+def test_failure_exits_with_the_reason_and_last_log_lines(capsys):
     going = stage(bad(1), phase="going-back")
-    code, problem = ended(ROLLING, going, stage(bad(1), phase="failed"))
+    code, problem = watch_error(ROLLING, going, stage(bad(1), phase="failed"))
     assert code == ExitCode.ROLLOUT_FAILED
     assert "web.1 on n1: exit code 1" in problem
-    said = capsys.readouterr().err
-    assert "  web.1 on n1 failed: exit code 1\n    boot\n    no such table\n" in said
+    text = capsys.readouterr().err
+    assert "  web.1 on n1 failed: exit code 1\n    boot\n    no such table\n" in text
 
 
-def test_a_rollout_that_stands_still_ends_with_6():
-    """Nobody moves it but an operator."""
-    code, problem = ended(stage(phase="paused", reason="nothing proved"))
+def test_stalled_rollout_exits_as_failed():
+    code, problem = watch_error(stage(phase="paused", reason="nothing proved"))
     assert code == ExitCode.ROLLOUT_FAILED
     assert "it is paused" in problem
 
 
-def test_a_later_version_ends_with_8():
-    """Someone else was first."""
-    code, problem = ended(ROLLING, stage(version=3))
+def test_later_revision_exits_as_overtaken():
+    code, problem = watch_error(ROLLING, stage(version=3))
     assert code == ExitCode.OVERTAKEN
     assert problem == "cannot finish revision 2 of web: revision 3 was deployed meanwhile"
 
 
-def test_the_version_before_is_not_shown():
-    """The hub is about to begin with the new one."""
-    shown = Seen()
+def test_does_not_show_the_previous_revision():
+    shown = RecordingView()
     watched(stage(version=1, phase="done"), DONE, shown=shown)
     assert len(shown.pictures) == 1
 
 
-def test_interrupting_says_how_to_come_back():
-    """Exit 130; nothing is cancelled."""
-    code, problem = ended(ROLLING, KeyboardInterrupt())
+def test_interrupt_explains_how_to_resume():
+    code, problem = watch_error(ROLLING, KeyboardInterrupt())
     assert code == ExitCode.INTERRUPTED
     assert "revision 2 of web continues" in problem
     assert "`edgectl rollout watch web`" in problem
 
 
-def test_what_goes_everywhere_at_once_has_no_rollout_to_come_back_to():
-    """`rollout watch` and `pause` would refuse."""
+def test_interrupt_without_waves_points_to_ps():
+    """`rollout watch` and `rollout pause` would be rejected."""
     hub = FakeHub(Status(name="web", version=2), None, KeyboardInterrupt())
     ask = watch.all_at_once_poller(hub, "web", (a.workload("web"),))
     with pytest.raises(CommandExit, match="web continues: `edgectl ps web` shows") as caught:
-        watch.watch_rollout(ask, "web", 2, Seen())
+        watch.watch_rollout(ask, "web", 2, RecordingView())
     assert caught.value.code == ExitCode.INTERRUPTED
 
 
-def test_a_deletion_ends_when_nothing_is_left(capsys):
-    """Or when the hub has forgotten the name."""
+def test_deletion_ends_when_no_replica_or_deployment_remains(capsys):
     row = ReplicaRow(
         deployment="web",
         workload="web",
@@ -155,68 +146,59 @@ def test_a_deletion_ends_when_nothing_is_left(capsys):
     watch.wait_until_deleted(FakeHub(left, forgotten), "web", 2, 9.0)
 
 
-def test_a_deletion_may_be_overtaken():
-    """Exit 8: the name runs again."""
+def test_deletion_can_be_overtaken_by_a_deploy():
     with pytest.raises(CommandExit, match="deployed it again") as caught:
         watch.wait_until_deleted(FakeHub(Status(name="web", version=3)), "web", 2, 9.0)
     assert caught.value.code == ExitCode.OVERTAKEN
 
 
-def test_the_time_may_be_up():
-    """Exit 7, with what was seen last."""
-    code, problem = ended(timeout=0.0)
+def test_timeout_exits_as_timed_out():
+    code, problem = watch_error(timeout=0.0)
     assert code == ExitCode.TIMED_OUT
     assert "revision 2 of web" in problem
 
 
-def test_a_terminal_is_drawn_while_nothing_changes():
-    """The time left grows less."""
-    shown, hub = Seen(is_live=True), FakeHub(ROLLING, None, None, DONE)
+def test_terminal_is_redrawn_every_second():
+    shown, hub = RecordingView(is_live=True), FakeHub(ROLLING, None, None, DONE)
     watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, shown)
     assert len(shown.pictures) == 4
     assert [wait for _, _, wait in hub.asked] == [0.0, 1.0, 1.0, 1.0]
     assert [etag for _, etag, _ in hub.asked] == ["", "tag-1", "tag-2", "tag-3"]
 
 
-def test_a_log_waits_for_changes():
-    """One question is open for as long as proxies let it."""
+def test_log_output_uses_long_polling():
     hub = FakeHub(ROLLING, DONE)
-    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, Seen())
+    watch.watch_rollout(partial(hub.rollout, "web"), "web", 2, RecordingView())
     assert [wait for _, _, wait in hub.asked] == [0.0, 20.0]
 
 
-def test_a_hub_that_is_away_is_asked_again(capsys):
-    """That is said; what was seen last is said in the end."""
+def test_retries_while_the_hub_is_unreachable(capsys):
     broken = RequestError(503, "broken", "cannot reach the hub")
     for away in (Unreachable("cannot reach the hub"), broken):
-        code, problem = ended(ROLLING, away, timeout=0.05)
+        code, problem = watch_error(ROLLING, away, timeout=0.05)
         assert code == ExitCode.TIMED_OUT
         assert "wave 1 of 2: 0 of 1 verified" in problem
     assert capsys.readouterr().err.count("cannot reach the hub; retrying") == 2
 
 
-def test_a_refusal_of_the_hub_ends_it():
-    """A name it does not know."""
+def test_client_error_from_the_hub_ends_the_watch():
     with pytest.raises(RequestError):
         watched(RequestError(404, "not-found", "there is no deployment 'web'"))
 
 
-def test_the_stage_of_a_done_rollout_may_say_more():
-    """What a newer hub adds passes by."""
+def test_ignores_unknown_fields_from_a_newer_hub():
     more = msgspec.to_builtins(DONE) | {"colour": "green"}
     assert msgspec.convert(more, type(DONE)) == DONE
 
 
-def test_it_ends_when_a_new_set_waits_for_its_promote(capsys):
-    """With those who get it when they are back."""
+def test_returns_when_blue_green_is_ready_to_promote(capsys):
     away = unit(3, online=False, wanted=2)
     ready = stage(proved(1), proved(2), away, phase="promotable")
     assert watched(ROLLING, ready) == ready
     assert "offline, will update on reconnecting: n3" in capsys.readouterr().err
 
 
-def test_waves_need_a_way_back():
-    """A first version is everywhere at once, whatever it says."""
+def test_staged_rollout_needs_a_rollback_target():
     assert watch.has_staged_rollout(next_version())
     assert not watch.has_staged_rollout(version(1, rollout=a.rollout()))
     assert not watch.has_staged_rollout(version(1))

@@ -1,4 +1,4 @@
-"""From waves as written to names that are signed."""
+"""Resolving a manifest's waves to device names, and the rollback target."""
 
 import pytest
 from hypothesis import given
@@ -17,8 +17,8 @@ from tests.support import builders as a
 
 TWO = a.deployment("web", 2)
 NAMES = [f"n{number}" for number in range(1, 13)]
-BY_LOT = sorted(NAMES, key=lambda name: waves.lot("web", name))
-"""The order in which a count takes them."""
+BY_BUCKET = sorted(NAMES, key=lambda name: waves.lot("web", name))
+"""The order in which a count wave selects the devices."""
 
 
 def device(name, site="home", *, runs=True, **labels):
@@ -29,77 +29,71 @@ def device(name, site="home", *, runs=True, **labels):
 FLEET = tuple(device(name) for name in NAMES)
 
 
-def written(*lines):
+def with_rollout(*lines):
     """Return a manifest with these lines in its rollout."""
     head = 'name = "web"\n[workload.web]\nimage = "h:1/web:1"\n[rollout]\n'
     return manifest.parse(head + "\n".join(lines), file="web.toml")
 
 
-def staged(text, fleet=FLEET, deployment=TWO):
+def signed_waves(text, fleet=FLEET, deployment=TWO):
     """Return the waves that are signed for ``waves = text``."""
-    found = wave_resolution.apply_rollout(deployment, written(f"waves = {text}"), fleet, 1)
-    assert waves.problem(found.rollout) == ""
-    return found.rollout.waves
+    result = wave_resolution.apply_rollout(deployment, with_rollout(f"waves = {text}"), fleet, 1)
+    assert waves.problem(result.rollout) == ""
+    return result.rollout.waves
 
 
 def refusal(text, fleet=FLEET):
     """Return the error for ``waves = text``."""
     with pytest.raises(ManifestError, match="cannot ") as caught:
-        staged(text, fleet)
+        signed_waves(text, fleet)
     return caught.value
 
 
 ALL = Wave(share=WHOLE)
 
 
-def test_without_a_rollout_nothing_is_added():
-    """Not even a version to go back to."""
+def test_adds_nothing_without_a_rollout():
     plain = manifest.parse('name = "web"\n[workload.web]\nimage = "h:1/web:1"\n')
     assert wave_resolution.apply_rollout(TWO, plain, FLEET, 1) == TWO
 
 
-def test_the_limits_are_signed_with_a_way_back():
-    """As they were written."""
-    asked = written('strategy = "canary"', 'healthy_for = "3s"', 'on_failure = "pause"')
-    found = wave_resolution.apply_rollout(TWO, asked, FLEET, 1)
-    assert found.fallback == 1
-    assert (found.rollout.healthy_for, found.rollout.on_failure) == (3.0, "pause")
-    assert found.rollout.waves == (Wave(nodes=(BY_LOT[0],)), ALL)
+def test_signs_the_settings_with_a_rollback_target():
+    requested = with_rollout('strategy = "canary"', 'healthy_for = "3s"', 'on_failure = "pause"')
+    result = wave_resolution.apply_rollout(TWO, requested, FLEET, 1)
+    assert result.fallback == 1
+    assert (result.rollout.healthy_for, result.rollout.on_failure) == (3.0, "pause")
+    assert result.rollout.waves == (Wave(nodes=(BY_BUCKET[0],)), ALL)
 
 
-def test_counts_hold_those_of_earlier_waves():
-    """Three is one and two more, the smallest lots first."""
-    first, second, _ = staged('["1", "3", "100%"]')
-    assert first.nodes == (BY_LOT[0],)
-    assert second.nodes == tuple(sorted(BY_LOT[1:3]))
+def test_counts_include_earlier_waves():
+    first, second, _ = signed_waves('["1", "3", "100%"]')
+    assert first.nodes == (BY_BUCKET[0],)
+    assert second.nodes == tuple(sorted(BY_BUCKET[1:3]))
 
 
-def test_a_count_chooses_devices_that_run_it_now():
-    """Only they can prove the new version soon."""
-    runs = BY_LOT[5:7]
+def test_count_prefers_devices_that_already_run_the_deployment():
+    """Only they can verify the new revision soon."""
+    runs = BY_BUCKET[5:7]
     fleet = [device(name, runs=name in runs) for name in NAMES]
-    assert staged('["1", "100%"]', fleet) == (Wave(nodes=(runs[0],)), ALL)
-    assert staged('["9", "100%"]', fleet) == (Wave(nodes=tuple(sorted(runs))), ALL)
+    assert signed_waves('["1", "100%"]', fleet) == (Wave(nodes=(runs[0],)), ALL)
+    assert signed_waves('["9", "100%"]', fleet) == (Wave(nodes=tuple(sorted(runs))), ALL)
 
 
-def test_where_nobody_runs_it_yet_a_count_chooses_those_that_will():
-    """After a first deploy, or a deployment that was deleted."""
+def test_count_uses_future_devices_if_none_runs_it_yet():
     fleet = [device(name, runs=False) for name in NAMES]
-    assert staged('["1", "100%"]', fleet) == (Wave(nodes=(BY_LOT[0],)), ALL)
+    assert signed_waves('["1", "100%"]', fleet) == (Wave(nodes=(BY_BUCKET[0],)), ALL)
 
 
-def test_a_label_and_a_site_become_names():
-    """Of devices that run it now or will."""
+def test_labels_and_sites_resolve_to_names():
     fleet = (*FLEET, device("t1", "lab"), device("t2", runs=False, role="test"))
-    assert staged('["site=lab", "role=test", "100%"]', fleet) == (
+    assert signed_waves('["site=lab", "role=test", "100%"]', fleet) == (
         Wave(nodes=("t1",)),
         Wave(nodes=("t2",)),
         ALL,
     )
 
 
-def test_a_label_that_nobody_carries_is_refused():
-    """Most often a slip; it has its line."""
+def test_rejects_a_label_that_no_device_has():
     error = refusal('["1",\n "site=lab", "100%"]')
     assert str(error) == (
         "web.toml:6: rollout.waves[1]: cannot have a wave site=lab: no device that"
@@ -107,31 +101,29 @@ def test_a_label_that_nobody_carries_is_refused():
     )
 
 
-def test_names_after_a_share_keep_the_share():
-    """A share never falls, and whom it holds is not named again."""
+def test_named_wave_after_a_percentage_keeps_the_share():
     held = [name for name in NAMES if waves.lot("web", name) < 3000]
     fleet = [device(name, "lab") for name in NAMES]
-    first, second, last = staged('["30%", "site=lab", "100%"]', fleet)
+    first, second, last = signed_waves('["30%", "site=lab", "100%"]', fleet)
     assert held
     assert (first, last) == (Wave(share=3000), ALL)
     assert second.share == 3000
     assert second.nodes == tuple(sorted(set(NAMES) - set(held)))
 
 
-def test_a_wave_that_adds_nobody_is_left_out():
-    """One manifest serves a large fleet and a small one."""
+def test_drops_a_wave_that_adds_no_device():
+    """One manifest should suit both large and small fleets."""
     (only,) = [device("n1", "lab")]
-    found = staged('["1", "3", "site=lab", "50%", "100%"]', [only])
-    assert found == (Wave(nodes=("n1",)), Wave(share=5000), ALL)
+    result = signed_waves('["1", "3", "site=lab", "50%", "100%"]', [only])
+    assert result == (Wave(nodes=("n1",)), Wave(share=5000), ALL)
 
 
-def test_too_many_to_name_are_refused():
-    """A share says the same in fewer words."""
+def test_rejects_too_many_named_devices():
     fleet = [device(f"d{number}", "lab") for number in range(1025)]
     assert "write a percentage" in refusal('["site=lab", "100%"]', fleet).problem
 
 
-WRITTEN = st.lists(st.sampled_from(["site=lab", "role=test"]), unique=True)
+LABELS = st.lists(st.sampled_from(["site=lab", "role=test"]), unique=True)
 COUNTS = st.lists(st.integers(1, 14), unique=True, max_size=3).map(sorted)
 SHARES = st.lists(st.integers(1, 99), unique=True, max_size=3).map(sorted)
 FLEETS = st.lists(
@@ -141,20 +133,18 @@ FLEETS = st.lists(
 )
 
 
-@given(WRITTEN, COUNTS, SHARES, FLEETS)
-def test_what_is_signed_can_be_followed(labels, counts, shares, drawn):
-    """Whatever is written and whoever is there, each wave adds somebody."""
+@given(LABELS, COUNTS, SHARES, FLEETS)
+def test_resolved_waves_are_valid_and_deterministic(labels, counts, shares, drawn):
     fleet = [device(name, "lab" if is_lab else "x", runs=r) for name, is_lab, r in drawn]
     fleet += [device("t1", "lab", role="test")]
     texts = [*labels, *map(str, counts), *(f"{share}%" for share in shares), "100%"]
-    found = staged(str(texts).replace("'", '"'), fleet)
-    named = [name for wave in found for name in wave.nodes]
+    result = signed_waves(str(texts).replace("'", '"'), fleet)
+    named = [name for wave in result for name in wave.nodes]
     assert len(named) == len(set(named))
-    assert found == staged(str(texts).replace("'", '"'), fleet[::-1])
+    assert result == signed_waves(str(texts).replace("'", '"'), fleet[::-1])
 
 
-def test_candidates_are_the_devices_that_will_run_it():
-    """Who has it now and loses it proves nothing."""
+def test_candidates_are_the_devices_that_will_run_the_deployment():
     views = [
         NodeView(
             name=NodeName(name),
@@ -168,8 +158,8 @@ def test_candidates_are_the_devices_that_will_run_it():
     ]
     places = {Slot("web/web.1"): NodeName("n1"), Slot("web/web.2"): NodeName("n2")}
     where = {Slot("web/web.1"): NodeName("n1"), Slot("web/web.2"): NodeName("n3")}
-    found = wave_resolution.rollout_devices(views, places, where)
-    assert found == (device("n1", role="test"), device("n2", runs=False, role="test"))
+    result = wave_resolution.rollout_devices(views, places, where)
+    assert result == (device("n1", role="test"), device("n2", runs=False, role="test"))
 
 
 def row(revision, *, healthy=True, deployment="web"):
@@ -186,8 +176,7 @@ def row(revision, *, healthy=True, deployment="web"):
     )
 
 
-def test_the_way_back_is_the_version_before():
-    """None before the first."""
+def test_rollback_target_is_the_previous_revision():
     assert wave_resolution.rollback_target(None, []) == 0
     assert wave_resolution.rollback_target(a.deployment("web", 4), [row(3), row(3)]) == 4
 
@@ -204,17 +193,15 @@ def test_the_way_back_is_the_version_before():
         ([row(1), row(1)], 4),
     ],
 )
-def test_after_a_failure_the_way_back_is_what_works(rows, expected):
-    """Only between the two versions that were signed for it."""
+def test_rollback_target_is_the_healthier_revision_after_a_failure(rows, expected):
     before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
     assert wave_resolution.rollback_target(before, rows) == expected
 
 
-def test_limits_are_alike_whoever_is_named():
-    """The same file asks for the same in a fleet that has changed."""
+def test_settings_compare_equal_regardless_of_device_names():
     one, two = Wave(nodes=("n1",)), Wave(nodes=("n2", "n3"))
-    limits = a.rollout(waves=(one, ALL))
-    assert wave_resolution.same_rollout_settings(limits, a.rollout(waves=(two, ALL)))
+    rollout = a.rollout(waves=(one, ALL))
+    assert wave_resolution.same_rollout_settings(rollout, a.rollout(waves=(two, ALL)))
     assert wave_resolution.same_rollout_settings(None, None)
     for other in (
         None,
@@ -222,7 +209,7 @@ def test_limits_are_alike_whoever_is_named():
         a.rollout(waves=(Wave(share=1000), ALL)),
         a.rollout(waves=(one, ALL), healthy_for=1.0),
     ):
-        assert not wave_resolution.same_rollout_settings(limits, other)
+        assert not wave_resolution.same_rollout_settings(rollout, other)
 
 
 @pytest.mark.parametrize(
@@ -234,8 +221,8 @@ def test_limits_are_alike_whoever_is_named():
         (a.control(action="promote", target=4), 4),
     ],
 )
-def test_the_way_back_from_a_set_that_nobody_promoted_is_what_serves(word, expected):
-    """However healthy the new set is: no client was sent to it."""
-    limits = a.rollout(strategy="blue-green")
-    before = a.deployment("web", 4, rollout=limits, fallback=2)
+def test_unpromoted_blue_green_is_never_the_rollback_target(word, expected):
+    """Even if it is healthy, it has not served any client."""
+    rollout = a.rollout(strategy="blue-green")
+    before = a.deployment("web", 4, rollout=rollout, fallback=2)
     assert wave_resolution.rollback_target(before, [row(4), row(4)], word) == expected
