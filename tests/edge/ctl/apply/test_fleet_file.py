@@ -1,4 +1,4 @@
-"""What a folder of manifests says of its fleet."""
+"""Parsing of ``fleet.toml``."""
 
 import pytest
 
@@ -7,8 +7,7 @@ from edge.ctl.apply.fleet_file import FleetFile
 from edge.errors import ManifestError
 
 
-def test_a_folder_says_whose_it_is():
-    """And which labels its devices carry."""
+def test_parses_fleet_set_and_labels():
     text = """
 fleet = "shop"
 set = "stores"
@@ -21,7 +20,7 @@ labels = { table = "12" }
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "fragment"),
     [
         ("flet = 1", "did you mean fleet?"),
         ("[node.n1]\nsite = 'a'", "set by its join token"),
@@ -33,18 +32,16 @@ labels = { table = "12" }
         ("[node]\nn1 = 3", "write a table"),
     ],
 )
-def test_what_cannot_be_meant_is_refused(text, said):
-    """With its place."""
+def test_rejects_invalid_content_with_its_position(text, fragment):
     with pytest.raises(ManifestError) as raised:
         fleet_file.parse_fleet_file(text)
-    assert said in str(raised.value)
+    assert fragment in str(raised.value)
     assert str(raised.value).startswith("fleet.toml:")
 
 
-def test_another_fleets_folder_is_refused():
-    """Whoever has two fleets types the wrong one some day."""
-    found = FleetFile(fleet="shop")
-    fleet_file.check_fleet(found, "shop", file="f")
+def test_rejects_the_folder_of_another_fleet():
+    result = FleetFile(fleet="shop")
+    fleet_file.check_fleet(result, "shop", file="f")
     fleet_file.check_fleet(FleetFile(), "lab", file="f")
     with pytest.raises(ManifestError, match="--context"):
-        fleet_file.check_fleet(found, "lab", file="f")
+        fleet_file.check_fleet(result, "lab", file="f")

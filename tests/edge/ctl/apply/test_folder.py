@@ -1,4 +1,4 @@
-"""What counts in a folder that people keep in git."""
+"""Which files of a folder are deployments."""
 
 import pytest
 
@@ -8,8 +8,7 @@ from edge.errors import ManifestError
 SERVICES = "services: {web: {image: a.b/c}}"
 
 
-def test_compose_files_count_and_other_yaml_does_not(tmp_path):
-    """A pipeline's own file lies there as well, and Compose's additions to another."""
+def test_reads_compose_files_and_skips_other_yaml(tmp_path):
     texts = {
         "web.yaml": SERVICES,
         "web.override.yaml": SERVICES,
@@ -20,12 +19,12 @@ def test_compose_files_count_and_other_yaml_does_not(tmp_path):
     }
     for name, text in texts.items():
         (tmp_path / name).write_text(text)
-    found = folder.read_folder(tmp_path)
-    assert [each.name for each in found.manifests] == ["till", "web"]
+    result = folder.read_folder(tmp_path)
+    assert [each.name for each in result.manifests] == ["till", "web"]
 
 
-def test_a_folder_without_a_manifest_is_told(tmp_path):
-    """A typing error in its name would end nothing and start nothing."""
+def test_rejects_a_folder_without_manifests(tmp_path):
+    """A typo in the folder's name would otherwise do nothing, silently."""
     with pytest.raises(ManifestError, match="there is no manifest in it"):
         folder.read_folder(tmp_path)
 
@@ -42,28 +41,25 @@ def names(path, texts):
 
 
 @pytest.mark.parametrize("text", ["include: [sub/a.yaml]", f" {SERVICES}"])
-def test_what_deploy_takes_counts(tmp_path, text):
-    """`--prune` would end it otherwise."""
-    found = names(tmp_path, {"shop.yaml": text, "sub/a.yaml": SERVICES})
-    assert found == ["shop", "till"]
+def test_reads_every_file_that_deploy_accepts(tmp_path, text):
+    """Otherwise `--prune` would delete its deployment."""
+    result = names(tmp_path, {"shop.yaml": text, "sub/a.yaml": SERVICES})
+    assert result == ["shop", "till"]
 
 
 @pytest.mark.parametrize("text", ["", SERVICES.replace("services", "servces")])
-def test_a_damaged_compose_file_is_wrong_and_not_gone(tmp_path, text):
-    """One wrong file changes nothing."""
+def test_damaged_compose_file_is_an_error_not_a_deletion(tmp_path, text):
     with pytest.raises(ManifestError, match=r"shop\.yaml"):
         names(tmp_path, {"shop.yaml": text})
 
 
 @pytest.mark.parametrize("text", ["", "services: [mail]"])
-def test_a_file_of_a_workload_may_look_like_a_damaged_one(tmp_path, text):
-    """Programs have empty settings, and services of their own."""
+def test_mounted_file_may_look_like_a_damaged_compose_file(tmp_path, text):
     till = TILL + 'files = { "/x/a.yaml" = "./a.yaml" }'
     assert names(tmp_path, {"till.toml": till, "a.yaml": text}) == ["till"]
 
 
-def test_what_is_included_never_runs_twice(tmp_path):
-    """As a part of one deployment, and as one of its own."""
+def test_included_file_is_never_deployed_twice(tmp_path):
     texts = {"all.yaml": "include: [db.yaml]\n", "db.yaml": SERVICES}
     assert names(tmp_path, texts) == ["db", "till"]
     texts["all.yaml"] += SERVICES.replace("web", "more")
