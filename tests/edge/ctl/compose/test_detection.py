@@ -1,4 +1,4 @@
-"""Compose files among other YAML."""
+"""Distinguishing Compose files from other YAML."""
 
 import pytest
 
@@ -19,8 +19,8 @@ from edge.ctl.compose import detection
         "",
     ],
 )
-def test_a_compose_file_is_one_however_it_is_written_or_damaged(text):
-    """Else its deployment would count as gone."""
+def test_detects_unusual_and_damaged_compose_files(text):
+    """Otherwise their deployments would be pruned."""
     assert detection.is_compose(text, "shop.yaml")
 
 
@@ -33,14 +33,12 @@ def test_a_compose_file_is_one_however_it_is_written_or_damaged(text):
         "kind: A\n---\nkind: B",
     ],
 )
-def test_other_yaml_is_none_unless_it_is_called_so(text):
-    """Playbooks, settings and pipelines lie in the same folder."""
+def test_other_yaml_counts_only_with_a_compose_file_name(text):
     assert not detection.is_compose(text, "site.yaml")
     assert detection.is_compose(text, "compose.yaml")
 
 
-def test_what_a_file_includes_is_known_in_each_form():
-    """By the names that they have beside it."""
+def test_lists_included_files_in_every_syntax():
     text = "include: [./a.yaml, {path: b.yaml}, {path: [c/d.yaml]}]"
     assert detection.included_files(text, "f") == ({"a.yaml", "b.yaml", "c/d.yaml"}, False)
     assert detection.included_files("services: {}", "f") == (set(), True)

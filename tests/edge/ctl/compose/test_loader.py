@@ -1,4 +1,4 @@
-"""A Compose file on this machine, as the manifest that it becomes."""
+"""Loading a Compose file from disk as a manifest."""
 
 import pytest
 
@@ -10,57 +10,53 @@ from edge.errors import ManifestError
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    """Where a person is, with a Compose file and what belongs to it."""
-    made = tmp_path / "My Home"
-    (made / "conf").mkdir(parents=True)
-    (made / "conf/a").write_text("a")
-    (made / ".env").write_text("TAG=3")
+    """Return a project folder with a config folder and a ``.env`` file."""
+    result = tmp_path / "My Home"
+    (result / "conf").mkdir(parents=True)
+    (result / "conf/a").write_text("a")
+    (result / ".env").write_text("TAG=3")
     monkeypatch.chdir(tmp_path)
-    return made
+    return result
 
 
 @pytest.mark.parametrize(
     ("file", "name"),
     [("compose.yaml", "my-home"), ("docker-compose-v7.yml", "my-home"), ("radio.yaml", "radio")],
 )
-def test_a_file_is_taken_with_what_is_beside_it(folder, file, name):
-    """From wherever a person calls it; its name is the deployment's, if it says one."""
+def test_resolves_files_relative_to_the_compose_file(folder, file, name):
     text = "services: {web: {image: 'a.b/c:${TAG}', volumes: ['./conf:/conf:ro']}}"
     (folder / file).write_text(text)
-    found = manifests.load_manifest((folder / file).relative_to(folder.parent))
-    (draft,) = found.workloads
-    assert (found.name, draft.image) == (name, "a.b/c:3")
+    result = manifests.load_manifest((folder / file).relative_to(folder.parent))
+    (draft,) = result.workloads
+    assert (result.name, draft.image) == (name, "a.b/c:3")
     assert draft.template.files == {"/conf/a": "a"}
 
 
-def test_faults_that_show_later_have_their_lines(folder):
-    """A registry or a device finds them, when the file was read long ago."""
+def test_later_image_and_port_errors_have_compose_lines(folder):
     path = folder / "compose.yaml"
     path.write_text("services:\n  web:\n    image: a.b/c\n    ports: ['80:80']\n")
-    found = manifests.load_manifest(path)
-    error = manifest.image_error(found, "a.b/c", "cannot find it")
+    result = manifests.load_manifest(path)
+    error = manifest.image_error(result, "a.b/c", "cannot find it")
     assert str(error) == f"{path}:3: services.web.image: cannot find it"
-    error = manifest.port_error(found, "web", "cannot use it")
+    error = manifest.port_error(result, "web", "cannot use it")
     assert str(error) == f"{path}:4: services.web.ports: cannot use it"
 
 
-def test_a_missing_file_has_its_line(folder):
-    """As everything else that is wrong."""
+def test_missing_file_error_has_its_line(folder):
     path = folder / "compose.yaml"
     path.write_text("services:\n  w:\n    image: a.b/c\n    volumes: ['./x.ini:/x']\n")
     with pytest.raises(ManifestError, match=r"yaml:4: services\.w\..*cannot read x\.ini"):
         manifests.load_manifest(path)
 
 
-def test_another_file_that_compose_would_add_is_named(folder, capsys):
-    """What it says is missing, and nobody would know."""
+def test_reports_an_ignored_override_file(folder, capsys):
     for name in ("compose.yaml", "compose.override.yaml"):
         (folder / name).write_text("services: {web: {image: a.b/c}}")
     manifests.load_manifest(folder / "compose.yaml")
     assert "compose.override.yaml is ignored" in capsys.readouterr().err
     (folder / "compose.override.yaml").rename(folder / "compose.override.yml")
-    (told,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_OPTIONS).notices
-    assert "compose.override.yml is ignored" in told
+    (notices,) = manifests.convert_compose(folder / "compose.yaml", DEFAULT_OPTIONS).notices
+    assert "compose.override.yml is ignored" in notices
 
 
 @pytest.mark.parametrize(
@@ -74,8 +70,7 @@ def test_another_file_that_compose_would_add_is_named(folder, capsys):
         "x-edge: {secrets: a}",
     ],
 )
-def test_what_nobody_can_read_has_its_line(folder, line):
-    """It is a fault of the file, and no defect of edgectl."""
+def test_unreadable_path_error_has_its_line(folder, line):
     (folder / "circle").symlink_to("circle")
     path = folder / "compose.yaml"
     path.write_text(f"services:\n  w:\n    image: a.b/c\n    {line}\n")
@@ -83,8 +78,7 @@ def test_what_nobody_can_read_has_its_line(folder, line):
         manifests.load_manifest(path)
 
 
-def test_a_folder_outside_is_a_volume_that_a_person_fills(folder, capsys):
-    """Nothing is read there, and nothing of it signed."""
+def test_folder_outside_the_project_becomes_an_empty_volume(folder, capsys):
     path = folder / "compose.yaml"
     path.write_text("services: {w: {image: a.b/c, volumes: ['../data:/x:ro']}}")
     (draft,) = manifests.load_manifest(path).workloads
@@ -130,7 +124,6 @@ def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
 
 @pytest.mark.parametrize("section", ["configs", "secrets"])
 def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section):
-    """The error names the line, before anything is signed."""
     (folder / "big").write_text(padded(ENV, 100_000))
     text = WEB % f"{section}: [a]" + f"\n{section}: {{a: {{file: big}}}}"
     (folder / "compose.yaml").write_text(text)

@@ -1,4 +1,4 @@
-"""Services that build on others, and files that bring others along."""
+"""Compose's ``extends``, ``include`` and merge rules."""
 
 import pytest
 
@@ -21,8 +21,7 @@ def workload(text, files=(), name="web"):
     return converted(text, files).content["workload"][name]
 
 
-def test_a_service_builds_on_another():
-    """Tables and lists are continued, a command is replaced."""
+def test_extends_merges_tables_and_lists_but_replaces_the_command():
     text = f"""{BASE}
   web:
     extends: base
@@ -32,15 +31,14 @@ def test_a_service_builds_on_another():
     volumes: ["z:/x"]
     ports: ["81:81"]
 """
-    found = workload(text)
-    assert (found["image"], found["command"]) == ("a.b/web", ["two"])
-    assert found["env"] == {"A": "1", "B": "2"}
-    assert found["volumes"] == ["y:/y", "z:/x"]
-    assert found["ports"] == ["80:80", "81:81"]
+    result = workload(text)
+    assert (result["image"], result["command"]) == ("a.b/web", ["two"])
+    assert result["env"] == {"A": "1", "B": "2"}
+    assert result["volumes"] == ["y:/y", "z:/x"]
+    assert result["ports"] == ["80:80", "81:81"]
 
 
-def test_a_service_builds_on_one_of_another_file():
-    """Whose own files are beside that one."""
+def test_extends_a_service_from_another_file():
     files = {
         "more/base.yaml": "services: {base: {image: a.b/c, env_file: a.env}}",
         "more/a.env": "A=1",
@@ -58,14 +56,12 @@ def test_a_service_builds_on_one_of_another_file():
         ("include: [compose.yaml]\nservices: {}", "cannot read compose.yaml"),
     ],
 )
-def test_what_leads_nowhere_is_refused(text, problem):
-    """Circles as well."""
+def test_rejects_missing_and_circular_references(text, problem):
     with pytest.raises(ManifestError, match=problem):
         converted(text)
 
 
-def test_a_file_includes_others():
-    """With their volumes; a second service of one name is refused."""
+def test_include_adds_services_and_rejects_duplicates():
     files = {"db/compose.yaml": "services: {db: {image: a.b/db, volumes: ['./d:/d']}}"}
     text = "include: [db/compose.yaml]\nservices: {web: {image: a.b/c}}"
     assert workload(text, files, "db")["volumes"] == ["db-d:/d"]
@@ -73,21 +69,19 @@ def test_a_file_includes_others():
         converted(text.replace("web:", "db:"), files)
 
 
-def test_files_that_include_each_other_end():
-    """As a circle that is named."""
+def test_rejects_circular_includes():
     files = {"b.yaml": "include: [c.yaml]", "c.yaml": "include: [b.yaml]"}
     with pytest.raises(ManifestError, match=r"cannot include b\.yaml twice"):
         converted("include: [b.yaml]\nservices: {web: {image: a.b/c}}", files)
 
 
-def test_a_value_can_be_taken_back():
-    """By Compose's own marks."""
+def test_reset_and_override_tags_replace_values():
     text = f"""{BASE}
   web:
     extends: base
     ports: !reset []
     environment: !override {{C: 3}}
 """
-    found = workload(text)
-    assert "ports" not in found
-    assert found["env"] == {"C": "3"}
+    result = workload(text)
+    assert "ports" not in result
+    assert result["env"] == {"C": "3"}

@@ -1,4 +1,4 @@
-"""Parts of a table, put together."""
+"""Building a workload table from translated fields."""
 
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import APPEND, ManifestField, build_table
@@ -6,8 +6,7 @@ from edge.ctl.compose.models import APPEND, ManifestField, build_table
 ONE, TWO = (YamlCursor(node=ScalarNode(text=text)) for text in "ab")
 
 
-def test_parts_make_a_table_that_knows_its_origins():
-    """Lists grow, and a later value replaces an earlier one."""
+def test_builds_a_table_with_the_origin_of_each_value():
     parts = [
         ManifestField(("a", APPEND), 1, ONE),
         ManifestField(("a", APPEND), 2, TWO),

@@ -1,4 +1,4 @@
-"""A whole Compose file."""
+"""Conversion of a whole Compose project."""
 
 import json
 
@@ -26,7 +26,7 @@ VALUES = st.recursive(
 
 
 def refusals(text):
-    """What is wrong with a Compose file, line by line."""
+    """Return the error lines for a Compose file."""
     try:
         parse(converted(text, {"a": "x"}))
     except ManifestError as error:
@@ -36,27 +36,24 @@ def refusals(text):
 
 @settings(deadline=None)
 @given(st.dictionaries(st.sampled_from(NAMES), VALUES, max_size=4))
-def test_any_service_is_converted_or_refused(fields):
-    """By an error that names the file: no traceback, whatever somebody wrote."""
+def test_arbitrary_service_is_converted_or_rejected_with_a_position(fields):
     service = {"image": "a.b/c"} | fields
     text = json.dumps({"services": {"web": service}, "secrets": {"a": {}}})
     places = ("compose.yaml:1: services", "and ")
     assert all(line.startswith(places) for line in refusals(text))
 
 
-def test_the_name_is_the_file_s_or_its_folder_s():
-    """As Compose has it."""
+def test_name_comes_from_the_file_or_its_folder():
     assert converted(ONE).content["name"] == "shop"
     assert converted(f"name: My_Home\n{ONE}").content["name"] == "my-home"
 
 
-def test_data_stays_where_it_is():
-    """No neighbour begins anew without it."""
+def test_failover_defaults_to_none():
+    """Otherwise another device would start the service without its data."""
     assert converted(ONE).content["workload"]["web"]["failover"] == "none"
 
 
-def test_a_service_with_a_profile_comes_when_it_is_asked_for():
-    """And any service can be left out."""
+def test_profiles_and_without_select_services():
     text = """
 services:
   web: {image: a.b/c}
@@ -71,17 +68,15 @@ services:
         converted(text, without=frozenset({"x"}))
 
 
-def test_variables_come_from_the_file_beside_it():
-    """Unless the shell has them."""
+def test_shell_overrides_the_env_file():
     text = ONE.replace("a.b/c", "'a.b/c:${TAG}'")
     files = {".env": "TAG=1"}
     assert converted(text, files).content["workload"]["web"]["image"] == "a.b/c:1"
-    found = converted(text, files, environment={"TAG": "2"})
-    assert found.content["workload"]["web"]["image"] == "a.b/c:2"
+    result = converted(text, files, environment={"TAG": "2"})
+    assert result.content["workload"]["web"]["image"] == "a.b/c:2"
 
 
-def test_any_field_of_a_manifest_can_be_said():
-    """What Compose has no word for stands under `x-edge`."""
+def test_x_edge_sets_any_manifest_field():
     text = """
 services:
   web:
@@ -89,15 +84,14 @@ services:
     environment: {A: 1}
     x-edge: {failover: available, prefer: {role: web}, env: {B: "2"}, calls: [a/b]}
 """
-    found = converted(text)
-    parse(found)
-    table = found.content["workload"]["web"]
+    result = converted(text)
+    parse(result)
+    table = result.content["workload"]["web"]
     assert (table["failover"], table["prefer"]) == ("available", {"role": "web"})
     assert (table["env"], table["calls"]) == ({"A": "1", "B": "2"}, ["a/b"])
 
 
-def test_a_fault_of_the_manifest_is_one_of_the_compose_file():
-    """With the line where a person can mend it."""
+def test_manifest_error_points_into_the_compose_file():
     text = """
 services:
   web:
@@ -112,15 +106,14 @@ services:
     ("more", "is_together"),
     [("", True), (", scale: 2", False), (", x-edge: {failover: available}", False)],
 )
-def test_services_stay_together_on_one_device(more, is_together):
-    """They share folders; who wants copies of one elsewhere has said so."""
+def test_services_are_colocated_unless_their_placement_differs(more, is_together):
     text = f"services: {{web: {{image: a.b/c}}, db: {{image: a.b/c{more}}}}}"
-    found = converted(text)
-    parse(found)
-    assert found.content["together"] == is_together
-    assert any("are not shared" in each for each in found.notices) != is_together
-    said = converted(f"x-edge: {{together: false}}\n{text}")
-    assert said.content["together"] is False
+    result = converted(text)
+    parse(result)
+    assert result.content["together"] == is_together
+    assert any("are not shared" in each for each in result.notices) != is_together
+    message = converted(f"x-edge: {{together: false}}\n{text}")
+    assert message.content["together"] is False
 
 
 @pytest.mark.parametrize(
@@ -135,27 +128,23 @@ def test_services_stay_together_on_one_device(more, is_together):
         ("services: [web]", "write keys and values"),
     ],
 )
-def test_what_is_no_compose_file_is_told(text, problem):
-    """With what to write."""
+def test_rejects_an_invalid_top_level_with_advice(text, problem):
     with pytest.raises(ManifestError, match=problem):
         converted(text)
 
 
-def test_a_table_under_x_edge_replaces_a_number():
-    """Every service has a number of replicas, and may follow its load instead."""
+def test_x_edge_replica_range_replaces_the_count():
     extra = "{replicas: {min: 1, max: 3}, resources: {cpus: 1}}"
-    found = converted(f"services: {{web: {{image: a.b/c, x-edge: {extra}}}}}")
-    assert parse(found).workloads[0].template.scale.max == 3
+    result = converted(f"services: {{web: {{image: a.b/c, x-edge: {extra}}}}}")
+    assert parse(result).workloads[0].template.scale.max == 3
 
 
-def test_what_sets_compose_itself_is_named():
-    """Half of a home server may stand in the files that it lists."""
+def test_reports_ignored_compose_variables():
     files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
-    (told,) = converted(ONE, files).notices
-    assert told == "ignored: COMPOSE_FILE: list further files under `include`"
+    (notices,) = converted(ONE, files).notices
+    assert notices == "ignored: COMPOSE_FILE: list further files under `include`"
 
 
-def test_a_name_in_other_letters_is_told_which_to_use():
-    """There is one, so "write a name" alone would not help."""
+def test_non_latin_name_error_names_the_allowed_letters():
     with pytest.raises(ManifestError, match="in Latin letters"):
         converted(f"name: 店\n{ONE}")

@@ -13,9 +13,9 @@ PEM = f"-----BEGIN EC PRIVATE KEY-----\n{MARKER}\n-----END EC PRIVATE KEY-----\n
 def project(web, files=(), **top):
     """Convert a project with one service; the result has to be a valid manifest."""
     document = {"services": {"web": {"image": "a.b/c", **web}}, **top}
-    found = converted(json.dumps(document), files)
-    parse(found)
-    return found
+    result = converted(json.dumps(document), files)
+    parse(result)
+    return result
 
 
 def sealed(found, files=()):
@@ -41,9 +41,9 @@ def signed(found, files=()):
 )
 def test_a_variable_named_like_a_credential_is_sealed(name):
     """The program finds it under the same name."""
-    found = project({"environment": {name: MARKER}})
-    assert sealed(found) == {f"${name}": MARKER}
-    assert MARKER not in signed(found)
+    result = project({"environment": {name: MARKER}})
+    assert sealed(result) == {f"${name}": MARKER}
+    assert MARKER not in signed(result)
 
 
 @pytest.mark.parametrize(
@@ -81,9 +81,9 @@ def test_a_variable_with_a_credential_inside_is_sealed(value):
 )
 def test_an_ordinary_variable_is_neither_sealed_nor_reported(name, value):
     """An empty value cannot be a secret at all."""
-    found = project({"environment": {name: value}}, {".env": "PWD=/home/me"})
-    assert not sealed(found)
-    assert not found.notices
+    result = project({"environment": {name: value}}, {".env": "PWD=/home/me"})
+    assert not sealed(result)
+    assert not result.notices
 
 
 @pytest.mark.parametrize("password", [MARKER, "x7"])
@@ -95,10 +95,10 @@ def test_an_interpolated_password_is_sealed_wherever_it_goes(password, own):
         "configs": [{"source": "app", "target": "/etc/app.conf"}],
     }
     configs = {"app": {"content": "login me ${DB_PASSWORD}\n"}}
-    found = project(web, {".env": f"DB_PASSWORD={password}"}, configs=configs)
-    assert password not in signed(found)
-    assert sealed(found)["$LOGIN"] == f"me/{password}"
-    assert sealed(found)["/etc/app.conf"] == f"login me {password}\n"
+    result = project(web, {".env": f"DB_PASSWORD={password}"}, configs=configs)
+    assert password not in signed(result)
+    assert sealed(result)["$LOGIN"] == f"me/{password}"
+    assert sealed(result)["/etc/app.conf"] == f"login me {password}\n"
 
 
 def test_a_copy_of_a_secret_is_sealed_in_other_services_and_files():
@@ -108,8 +108,8 @@ def test_a_copy_of_a_secret_is_sealed_in_other_services_and_files():
         "db": {"image": "a.b/c", "secrets": ["pw"]},
         "web": {"image": "a.b/c", "env_file": "a.env", "volumes": ["./a.cfg:/a.cfg"]},
     }
-    found = project({}, files, services=services, secrets={"pw": {"file": "pw"}})
-    assert sealed(found, files).keys() == {"$A", "/a.cfg"}
+    result = project({}, files, services=services, secrets={"pw": {"file": "pw"}})
+    assert sealed(result, files).keys() == {"$A", "/a.cfg"}
 
 
 @pytest.mark.parametrize(
@@ -127,17 +127,17 @@ def test_a_copy_of_a_secret_is_sealed_in_other_services_and_files():
 def test_a_mounted_file_with_credentials_is_sealed(name, target, text):
     """At the same path, also inside a volume."""
     files = {name: text}
-    found = project({"volumes": ["data:/data", f"./{name}:{target}:ro"]}, files)
-    assert sealed(found, files) == {target: text}
-    assert MARKER not in signed(found, files)
+    result = project({"volumes": ["data:/data", f"./{name}:{target}:ro"]}, files)
+    assert sealed(result, files) == {target: text}
+    assert MARKER not in signed(result, files)
 
 
 def test_only_the_key_of_a_mounted_folder_is_sealed():
     """Its neighbours stay signed files."""
     files = {"tls/key.pem": PEM, "tls/cert.pem": "-----BEGIN CERTIFICATE-----"}
-    found = project({"volumes": ["./tls:/tls:ro"]}, files)
-    assert sealed(found, files) == {"/tls/key.pem": PEM}
-    assert list(found.content["workload"]["web"]["files"]) == ["/tls/cert.pem"]
+    result = project({"volumes": ["./tls:/tls:ro"]}, files)
+    assert sealed(result, files) == {"/tls/key.pem": PEM}
+    assert list(result.content["workload"]["web"]["files"]) == ["/tls/cert.pem"]
 
 
 @pytest.mark.parametrize(
@@ -152,9 +152,9 @@ def test_only_the_key_of_a_mounted_folder_is_sealed():
 )
 def test_an_ordinary_file_stays_signed(name, text):
     """Paths, placeholders and comments are no credentials."""
-    found = project({"volumes": [f"./{name}:/etc/{name}:ro"]}, {name: text})
-    assert not sealed(found)
-    assert not found.notices
+    result = project({"volumes": [f"./{name}:/etc/{name}:ro"]}, {name: text})
+    assert not sealed(result)
+    assert not result.notices
 
 
 @pytest.mark.parametrize(
@@ -175,17 +175,17 @@ def test_an_ordinary_file_stays_signed(name, text):
 def test_what_cannot_be_sealed_is_accepted_and_reported(web, named):
     """The remark names it, and does not repeat the value."""
     files = {"site.conf": f"site = @{{site}}\npassword = {MARKER}\n"}
-    found = project(web, files)
-    (remark,) = found.notices
-    assert MARKER in signed(found, files)
+    result = project(web, files)
+    (remark,) = result.notices
+    assert MARKER in signed(result, files)
     assert named in remark
     assert MARKER not in remark
 
 
 def test_credentials_beyond_the_limit_of_secrets_are_reported():
     """A service with many of them is still accepted."""
-    found = project({"environment": {f"A{n}_PW": f"value{n}" for n in range(70)}})
-    assert (len(sealed(found)), len(found.notices)) == (64, 6)
+    result = project({"environment": {f"A{n}_PW": f"value{n}" for n in range(70)}})
+    assert (len(sealed(result)), len(result.notices)) == (64, 6)
 
 
 def test_new_secrets_never_take_the_name_of_another():
@@ -193,7 +193,7 @@ def test_new_secrets_never_take_the_name_of_another():
     long = "A" * 70
     values = {"A_PW": "one", "a_pw": "two", f"{long}1_PW": "3rd", f"{long}2_PW": "4th"}
     web = {"environment": values, "x-edge": {"secrets": {"web-a-pw": "$$OTHER"}}}
-    found = project(web)
-    secrets = found.content["workload"]["web"]["secrets"]
+    result = project(web)
+    secrets = result.content["workload"]["web"]["secrets"]
     assert secrets["web-a-pw"] == "$OTHER"
-    assert {secrets[each.name][1:]: each.text for each in found.secrets} == values
+    assert {secrets[each.name][1:]: each.text for each in result.secrets} == values

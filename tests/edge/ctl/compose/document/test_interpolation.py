@@ -1,4 +1,4 @@
-"""Variables, as Compose's specification has them."""
+"""Variable interpolation and ``.env`` files, by the Compose specification."""
 
 from contextlib import suppress
 
@@ -26,41 +26,35 @@ VALUES = {"A": "a", "EMPTY": ""}
         ("${B:-a:b}", "a:b"),
     ],
 )
-def test_a_variable_is_filled_in(text, filled):
-    """With its default, or instead of it."""
+def test_substitutes_variables_and_defaults(text, filled):
     assert interpolation.interpolate_text(text, VALUES, []) == filled
 
 
-def test_what_has_no_value_is_remembered():
-    """With what the file says about it, and not where a default is there."""
+def test_records_unset_variables_with_their_message():
     lacks = []
     interpolation.interpolate_text("$B ${C:?set it} ${D:-d} ${EMPTY?no}", VALUES, lacks)
     assert [(lack.name, lack.problem) for lack in lacks] == [("B", ""), ("C", "set it")]
 
 
 @pytest.mark.parametrize("text", ["a$", "${A", "${}", "${A/b/c}", "$(pwd)", "$1"])
-def test_a_dollar_sign_of_its_own_is_refused_where_it_is_read(text):
-    """With what to write instead."""
+def test_rejects_a_stray_dollar_sign_when_the_value_is_read(text):
     root = interpolation.interpolate_tree(yaml_parser.parse_yaml(f"a: '{text}'", "f"), VALUES)
     with pytest.raises(ManifestError, match=r"write \$\$ for|write \}|write \"\$\{NAME"):
         YamlCursor(node=root).fields()["a"].text()
 
 
 @given(st.text("${}:-?+Aa", max_size=30))
-def test_any_mark_is_read_or_refused(text):
-    """By `ValueError`, and by nothing else."""
+def test_arbitrary_text_raises_only_value_error(text):
     with suppress(ValueError):
         interpolation.interpolate_text(text, VALUES, [])
 
 
-def test_deep_variables_are_refused():
-    """Before they cost much."""
+def test_rejects_deeply_nested_variables():
     with pytest.raises(ValueError, match="more than 20"):
         interpolation.interpolate_text("${B:-" * 1000 + "}" * 1000, {}, [])
 
 
-def test_a_file_of_variables():
-    """Comments, quotes, escapes, lines of several, and variables of before."""
+def test_parses_an_env_file():
     text = (
         '# one\n\nA=1 # said\nB=\'$A #\'\nC="$A\\n\\"x\\""\r\nexport D=d#d\n'
         'E="a\nb"\nF=\nG\nH = h\n'
@@ -77,26 +71,23 @@ def test_a_file_of_variables():
     }
 
 
-def test_a_raw_file_is_taken_as_it_stands():
-    """Quotes and dollar signs included."""
-    found = interpolation.parse_env_file("A='$x'\n", "f", {}, is_raw=True)
-    assert found == {"A": "'$x'"}
+def test_raw_env_file_keeps_quotes_and_dollar_signs():
+    result = interpolation.parse_env_file("A='$x'\n", "f", {}, is_raw=True)
+    assert result == {"A": "'$x'"}
 
 
-def test_a_password_with_a_dollar_sign_is_not_cut():
-    """Compose would make it shorter, and say so where nobody looks."""
+def test_rejects_an_unquoted_dollar_sign_in_a_password():
+    """Compose would truncate the password, with an easily missed warning."""
     with pytest.raises(ManifestError, match=r"^\.env:2: cannot substitute word, .* '…'"):
         interpolation.parse_env_file("A=1\nP=pass$word\n", ".env", {})
 
 
-def test_a_line_that_is_none_has_its_number():
-    """As every fault of a file."""
+def test_invalid_env_line_has_its_line_number():
     with pytest.raises(ManifestError, match=r"^\.env:2: "):
         interpolation.parse_env_file("A=1\nnot a variable\n", ".env", {})
 
 
 @given(st.text("AB='\"\\$#\n ", max_size=40))
-def test_any_file_is_read_or_refused(text):
-    """By no other error than ours."""
+def test_arbitrary_env_file_raises_only_manifest_error(text):
     with suppress(ManifestError):
         interpolation.parse_env_file(text, "f", {})

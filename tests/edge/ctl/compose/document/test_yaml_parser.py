@@ -1,4 +1,4 @@
-"""YAML as people write it, and where each part of it stood."""
+"""YAML parsing, limits and source positions."""
 
 import json
 from contextlib import suppress
@@ -24,8 +24,7 @@ def plain(text):
 
 
 @given(JSON)
-def test_json_is_yaml(value):
-    """A list, a table and a text in quotes mean what they say."""
+def test_parses_any_json(value):
     assert plain(json.dumps(value)) == value
 
 
@@ -45,19 +44,17 @@ def test_json_is_yaml(value):
         ("a: |\n  one\n  two\n", "one\ntwo\n"),
     ],
 )
-def test_values_are_those_of_yaml_1_2(text, value):
-    """PyYAML alone reads a port as minutes, and a file mode in eights."""
+def test_scalars_follow_yaml_1_2(text, value):
+    """PyYAML alone reads a port mapping as base 60, and a file mode as octal."""
     assert plain(text) == {"a": value}
 
 
-def test_keys_are_merged_behind_a_map_s_own():
-    """By `<<`, from one or several."""
+def test_own_keys_override_merged_keys():
     text = "x: &x {a: 1, b: 1}\ny: &y {b: 2, c: 2}\nz: {<<: [*x, *y], a: 3}"
     assert plain(text)["z"] == {"a": 3, "b": 1, "c": 2}
 
 
-def test_each_part_knows_its_line():
-    """Also where it is repeated."""
+def test_aliased_node_keeps_its_line():
     root = YamlCursor(node=yaml_parser.parse_yaml("a: &a\n  - b\nc: *a\n", "a.yaml"))
     with pytest.raises(ManifestError, match=r"^a\.yaml:2: c\[0\]: cannot use \"b\": no"):
         raise root.fields()["c"].items()[0].invalid("no")
@@ -83,16 +80,14 @@ def test_each_part_knows_its_line():
         ("[" * 60 + "]" * 60, 1, "more than 50 levels"),
     ],
 )
-def test_what_is_wrong_has_its_line(text, line, problem):
-    """And a sentence that says what to do."""
-    with pytest.raises(ManifestError) as found:
+def test_syntax_error_has_its_line_and_advice(text, line, problem):
+    with pytest.raises(ManifestError) as result:
         yaml_parser.parse_yaml(text, "a.yaml")
-    assert problem in found.value.problem
-    assert found.value.line == line
+    assert problem in result.value.problem
+    assert result.value.line == line
 
 
-def test_what_grows_without_end_is_refused():
-    """By repeating a list of lists, by nesting what repeats, and by `<<`."""
+def test_rejects_exponential_expansion():
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 40)]
     root = yaml_parser.parse_yaml("\n".join(lines), "a.yaml")
@@ -107,20 +102,18 @@ def test_what_grows_without_end_is_refused():
         yaml_parser.parse_yaml(f"a: &a {{{keys}}}\n{merges}", "a.yaml")
 
 
-def test_a_large_file_is_refused_at_once():
-    """Before any of it is parsed."""
+def test_rejects_a_large_file_before_parsing():
     with pytest.raises(ManifestError, match="is 262144"):
         yaml_parser.parse_yaml("{" * 2_000_000, "a.yaml")
 
 
 @given(st.text(st.characters(codec="utf-8"), max_size=40))
-def test_any_text_is_read_or_refused(text):
-    """By no other error than ours."""
+def test_arbitrary_text_raises_only_manifest_error(text):
     with suppress(ManifestError):
         yaml_parser.parse_yaml(text, "a.yaml")
 
 
-def test_a_blank_of_a_web_page_is_named_across_empty_lines():
-    """YAML stumbles only at the next key."""
+def test_finds_a_non_breaking_space_across_empty_lines():
+    """The parser fails only at the next key."""
     with pytest.raises(ManifestError, match=r"\\xa0"):
         yaml_parser.parse_yaml("name:\xa0shop\n\nservices:\n  a: b\n", "f")

@@ -18,29 +18,26 @@ secrets:
 """
 
 
-def test_configs_are_files_and_secrets_are_sealed():
-    """Each where Compose puts it."""
-    found = converted(TEXT, environment={"TOKEN": "t"})
-    parse(found)
-    table = found.content["workload"]["web"]
+def test_configs_become_files_and_secrets_are_sealed():
+    result = converted(TEXT, environment={"TOKEN": "t"})
+    parse(result)
+    table = result.content["workload"]["web"]
     assert table["files"] == {"/one.conf": "one.conf", "/etc/x/two.conf": "one.conf"}
     assert table["secrets"] == {"db-password": "/run/secrets/db_password", "token": "/run/tokens/t"}
-    assert [(e.name, e.file, e.text) for e in found.secrets] == [
+    assert [(e.name, e.file, e.text) for e in result.secrets] == [
         ("db-password", "secret.txt", ""),
         ("token", "", "t"),
     ]
 
 
-def test_what_is_attached_has_to_be_somewhere():
-    """A name without a source is a typing error."""
+def test_rejects_an_undefined_secret_or_variable():
     with pytest.raises(ManifestError, match="'a' at the top level"):
         converted("services: {web: {image: a.b/c, secrets: [a]}}")
     with pytest.raises(ManifestError, match="cannot read TOKEN"):
         converted(TEXT)
 
 
-def test_a_secret_of_elsewhere_has_to_be_set():
-    """With the command for it."""
+def test_external_secret_gets_a_notice_to_set_it():
     text = """
 services: {web: {image: a.b/c, secrets: [a]}}
 secrets: {a: {external: true}}
@@ -48,12 +45,11 @@ secrets: {a: {external: true}}
     assert "edgectl secret set shop/a" in converted(text).notices[0]
 
 
-def test_a_config_may_have_its_text_in_the_file():
-    """It is one beside the manifest then."""
+def test_inline_config_becomes_a_file():
     text = """
 services: {web: {image: a.b/c, configs: [{source: site, target: /etc/site}]}}
 configs: {site: {content: "port $$1"}}
 """
-    found = converted(text)
-    assert found.content["workload"]["web"]["files"] == {"/etc/site": "site"}
-    assert found.files == {"site": "port $1"}
+    result = converted(text)
+    assert result.content["workload"]["web"]["files"] == {"/etc/site": "site"}
+    assert result.files == {"site": "port $1"}

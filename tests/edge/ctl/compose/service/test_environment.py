@@ -1,4 +1,4 @@
-"""Variables, and the files they come from."""
+"""Translation of ``environment`` and ``env_file``."""
 
 import pytest
 
@@ -6,49 +6,43 @@ from edge.errors import ManifestError
 from tests.support.composed import converted, remarks, service
 
 
-def test_values_are_text_as_written():
-    """A version is no number, and a time no date."""
-    found = service("environment:\n  A: 1.10\n  B: 0755\n  C: True\n  D: 'True'")
-    assert found["env"] == {"A": "1.10", "B": "0755", "C": "true", "D": "True"}
+def test_values_stay_text_as_written():
+    result = service("environment:\n  A: 1.10\n  B: 0755\n  C: True\n  D: 'True'")
+    assert result["env"] == {"A": "1.10", "B": "0755", "C": "true", "D": "True"}
 
 
-def test_a_list_says_the_same():
-    """With everything behind the first equals sign."""
-    found = service("environment: [A=1, B=a=b, C=]")
-    assert found["env"] == {"A": "1", "B": "a=b", "C": ""}
+def test_accepts_a_list_of_assignments():
+    result = service("environment: [A=1, B=a=b, C=]")
+    assert result["env"] == {"A": "1", "B": "a=b", "C": ""}
 
 
-def test_a_name_alone_has_the_value_of_the_shell():
-    """Or of the file beside it; without one it is not set."""
+def test_bare_name_takes_its_value_from_the_environment():
     lines = "environment: [A, B=1]"
     assert service(lines)["env"] == {"B": "1"}
     assert "A has no value and is not set" in remarks(lines)
     assert service(lines, {".env": "A=2"})["env"] == {"A": "2", "B": "1"}
 
 
-def test_files_come_before_the_table():
-    """The last word counts."""
+def test_environment_overrides_env_files():
     files = {"a.env": "A=1\nB=1\nC=1\n", "b.env": "B=2\nC=2\n"}
-    found = service("env_file: [a.env, b.env]\nenvironment: {C: 3}", files)
-    assert found["env"] == {"A": "1", "B": "2", "C": "3"}
+    result = service("env_file: [a.env, b.env]\nenvironment: {C: 3}", files)
+    assert result["env"] == {"A": "1", "B": "2", "C": "3"}
 
 
-def test_a_missing_file_is_refused_unless_it_may_be():
-    """At its line."""
+def test_rejects_a_missing_env_file_unless_optional():
     with pytest.raises(ManifestError, match=r"compose.yaml:4: .* a\.env: No such file"):
         service("env_file: a.env")
     assert "env" not in service("env_file: [{path: a.env, required: false}]")
 
 
-def test_a_mark_of_ours_stays_what_it_was():
-    """`@{` is a label in a manifest, and nothing in Compose."""
+def test_escapes_label_placeholders():
+    """`@{` starts a placeholder in a manifest, but not in Compose."""
     assert service("environment: {A: '@{x}'}")["env"] == {"A": "@@{x}"}
 
 
-def test_many_names_without_a_value_are_one_line():
-    """What else is said of the file has to be seen."""
-    told = remarks(f"environment: {[f'V{number}' for number in range(100)]}")
-    assert told.endswith("web: V0, V1, V2 and 97 more have no value and are not set")
+def test_unset_names_share_one_notice():
+    notices = remarks(f"environment: {[f'V{number}' for number in range(100)]}")
+    assert notices.endswith("web: V0, V1, V2 and 97 more have no value and are not set")
 
 
 @pytest.mark.parametrize("value", ["", "null", "~", "True", "FALSE"])
@@ -68,5 +62,5 @@ services:
   base: {image: a.b/c, environment: {HOME: /base, A: b}}
   web: {extends: base, environment: {HOME: !reset null}}
 """
-    found = converted(text, environment={"HOME": "/home/operator"})
-    assert found.content["workload"]["web"]["env"] == {"A": "b"}
+    result = converted(text, environment={"HOME": "/home/operator"})
+    assert result.content["workload"]["web"]["env"] == {"A": "b"}

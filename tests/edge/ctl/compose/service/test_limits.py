@@ -1,11 +1,11 @@
-"""Limits, hardware and powers."""
+"""Translation of resource limits, devices and privileges."""
 
 import pytest
 
 from edge.errors import ManifestError
 from tests.support.composed import remarks, service
 
-USUAL = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"]
+DEFAULTS = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"]
 
 
 @pytest.mark.parametrize(
@@ -15,15 +15,13 @@ USUAL = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"]
         "cpus: 0.5\nmem_limit: 256m\npids_limit: 99",
     ],
 )
-def test_limits_may_be_said_in_two_ways(lines):
-    """Older files have them beside the image."""
+def test_accepts_deploy_limits_and_legacy_keys(lines):
     assert service(lines)["resources"] == {"memory": "256MiB", "cpus": 0.5, "pids": 99}
 
 
-def test_most_images_need_a_few_capabilities():
-    """Docker gives more; what is added is added, what is dropped is gone."""
-    found = service("cap_add: [NET_ADMIN, CAP_CHOWN]\ncap_drop: [FOWNER]")
-    assert found["security"]["capabilities"] == [
+def test_cap_add_and_cap_drop_adjust_the_default_capabilities():
+    result = service("cap_add: [NET_ADMIN, CAP_CHOWN]\ncap_drop: [FOWNER]")
+    assert result["security"]["capabilities"] == [
         "CHOWN",
         "DAC_OVERRIDE",
         "NET_ADMIN",
@@ -34,42 +32,37 @@ def test_most_images_need_a_few_capabilities():
 
 
 @pytest.mark.parametrize("lines", ["privileged: true", "cap_add: [ALL]"])
-def test_all_powers_are_given_to_nobody(lines):
-    """It is tried without, and said."""
-    assert service(lines)["security"] == {"capabilities": USUAL}
+def test_full_privileges_are_dropped_with_a_notice(lines):
+    assert service(lines)["security"] == {"capabilities": DEFAULTS}
     assert "x-edge" in remarks(lines)
 
 
-def test_hardware_and_groups():
-    """With another name inside, and without the right to make device files."""
-    found = service(
+def test_translates_devices_groups_and_ulimits():
+    result = service(
         "devices: ['/dev/a:/dev/a:rwm', '/dev/b:/dev/c:r', '/dev/d']\n"
         "group_add: [video, '44']\nread_only: true\n"
         "security_opt: [seccomp:unconfined]\n"
         "ulimits: {nofile: 1024, memlock: {soft: -1, hard: -1}}"
     )
-    assert found["devices"] == ["/dev/a", "/dev/b:/dev/c:r", "/dev/d"]
-    assert found["groups"] == ["video", 44]
-    assert found["security"]["read_only"] is True
-    assert found["security"]["seccomp"] == "unconfined"
-    assert found["ulimits"] == {"nofile": 1024, "memlock": {"soft": -1, "hard": -1}}
+    assert result["devices"] == ["/dev/a", "/dev/b:/dev/c:r", "/dev/d"]
+    assert result["groups"] == ["video", 44]
+    assert result["security"]["read_only"] is True
+    assert result["security"]["seccomp"] == "unconfined"
+    assert result["ulimits"] == {"nofile": 1024, "memlock": {"soft": -1, "hard": -1}}
 
 
-def test_a_graphics_card_by_its_maker_s_name_is_refused():
-    """A device knows its files."""
+def test_rejects_a_cdi_device_name():
     with pytest.raises(ManifestError, match='write a device such as "/dev/ttyUSB0"'):
         service("devices: ['nvidia.com/gpu=all']")
 
 
-def test_copies():
-    """One, unless the file says more."""
+def test_translates_the_replica_count():
     assert service("deploy: {replicas: 3}")["replicas"] == 3
     assert service("scale: 2")["replicas"] == 2
     assert "it runs once" in remarks("deploy: {mode: global}")
 
 
-def test_settings_of_the_kernel():
-    """Those of the device are nobody's, where a container has its network."""
+def test_sysctls_are_ignored_on_the_host_network():
     lines = "sysctls: [net.ipv4.ip_forward=1]"
     assert service(lines)["sysctls"] == {"net.ipv4.ip_forward": "1"}
     lines += "\nnetwork_mode: host"

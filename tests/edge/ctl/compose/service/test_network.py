@@ -1,4 +1,4 @@
-"""Ports, and names for others."""
+"""Translation of ports, aliases and extra hosts."""
 
 import pytest
 
@@ -20,8 +20,7 @@ from tests.support.composed import converted, parse, remarks, service
         ("{target: 5, published: 5, protocol: udp, host_ip: 10.0.0.1}", "10.0.0.1:5:5/udp"),
     ],
 )
-def test_a_port_is_published(port, published):
-    """In its short and its long form."""
+def test_translates_short_and_long_port_syntax(port, published):
     assert service(f"ports: [{port}]")["ports"] == [published]
 
 
@@ -38,42 +37,38 @@ def test_a_port_is_published(port, published):
         ("99999:80", "a port must be from 1 to 65535"),
     ],
 )
-def test_a_port_that_cannot_be_published_says_what_to_write(port, advice):
-    """At its line, also where the manifest's own parser refuses it."""
-    with pytest.raises(ManifestError) as found:
+def test_rejects_an_invalid_port_with_line_and_advice(port, advice):
+    with pytest.raises(ManifestError) as result:
         service(f"ports:\n  - {port}")
-    assert str(found.value).startswith("compose.yaml:5: services.web.ports[0]: cannot")
-    assert advice in str(found.value)
+    assert str(result.value).startswith("compose.yaml:5: services.web.ports[0]: cannot")
+    assert advice in str(result.value)
 
 
-def test_others_reach_what_is_published_exposed_or_called():
-    """Many services that others call write no port at all."""
+def test_serves_published_exposed_and_referenced_ports():
+    """Many services that others call declare no port at all."""
     text = """
 services:
   db: {image: a.b/c, ports: ["1:2"], expose: [3, "4/udp"]}
   web: {image: a.b/c, environment: {URL: "sql://me@db:5432/x?db=9:1"}, command: "db:6"}
 """
-    found = converted(text).content["workload"]
-    assert found["db"]["serves"] == [2, 3, "4/udp", 5432, "exposed"]
-    assert found["web"]["serves"] == ["exposed"]
+    result = converted(text).content["workload"]
+    assert result["db"]["serves"] == [2, 3, "4/udp", 5432, "exposed"]
+    assert result["web"]["serves"] == ["exposed"]
 
 
-def test_the_device_s_own_network_needs_no_ports():
-    """They are open there."""
+def test_host_network_ignores_ports():
     lines = "network_mode: host\nports: ['80:80']"
-    found = service(lines)
-    assert (found["network"], "ports" in found, "serves" in found) == ("host", False, False)
+    result = service(lines)
+    assert (result["network"], "ports" in result, "serves" in result) == ("host", False, False)
     assert "with network_mode host all ports are open" in remarks(lines)
 
 
-def test_a_shared_network_is_refused():
-    """There is none between containers."""
+def test_rejects_a_shared_network_namespace():
     with pytest.raises(ManifestError, match="write `network_mode: host` for both"):
         service("network_mode: service:vpn")
 
 
-def test_others_find_a_service_by_all_its_names():
-    """Also by one that no workload can have, but not by that of another service."""
+def test_other_service_names_become_aliases():
     text = """
 services:
   my_db:
@@ -83,21 +78,20 @@ services:
   web: {image: a.b/c, container_name: web, links: ["my_db:database"]}
 networks: {inner: }
 """
-    found = converted(text)
-    parse(found)
-    tables = found.content["workload"]
+    result = converted(text)
+    parse(result)
+    tables = result.content["workload"]
     assert tables["my-db"]["aliases"] == ["my_db", "store", "sql", "database"]
     assert "aliases" not in tables["web"]
 
 
 @pytest.mark.parametrize(
-    "said",
+    "fragment",
     [
         "[a.example:192.0.2.1, 'b=::1', host.docker.internal:host-gateway]",
         "{a.example: 192.0.2.1, b: '[::1]'}",
     ],
 )
-def test_names_with_addresses(said):
-    """The device itself is known by a name already."""
-    hosts = service(f"extra_hosts: {said}")["hosts"]
+def test_translates_extra_hosts(fragment):
+    hosts = service(f"extra_hosts: {fragment}")["hosts"]
     assert hosts == {"a.example": "192.0.2.1", "b": "::1"}

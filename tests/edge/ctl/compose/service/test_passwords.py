@@ -1,4 +1,4 @@
-"""Which variables are secrets, and by which names."""
+"""Which environment variables become secrets, and their names."""
 
 import pytest
 
@@ -16,8 +16,7 @@ from tests.support.composed import converted, parse
         ("DATABASE_URL", "postgres://me:hunter2@db/shop"),
     ],
 )
-def test_a_password_is_known_by_its_name(name, text):
-    """Or by its place in an address."""
+def test_recognises_a_password_by_name_or_in_a_url(name, text):
     assert passwords.is_secret(name, text)
 
 
@@ -33,32 +32,29 @@ def test_a_password_is_known_by_its_name(name, text):
         ("URL", "http://db:80/a@b"),
     ],
 )
-def test_what_only_sounds_like_one_stays_a_variable(name, text):
-    """A switch, a path, and what no shell could set."""
+def test_lookalike_names_stay_plain_variables(name, text):
     assert not passwords.is_secret(name, text)
 
 
-def test_a_password_is_sealed_and_not_signed():
-    """One that two services share is one secret, two of one name are two."""
+def test_secrets_with_one_name_and_different_values_are_renamed():
     text = """
 services:
   a: {image: a.b/c, environment: {DB_PASSWORD: one, API_TOKEN: same}}
   b: {image: a.b/c, environment: {DB_PASSWORD: two, API_TOKEN: same}}
 """
-    found = converted(text)
-    parse(found)
-    tables = found.content["workload"]
+    result = converted(text)
+    parse(result)
+    tables = result.content["workload"]
     assert tables["a"]["secrets"] == {"a-db-password": "$DB_PASSWORD", "api-token": "$API_TOKEN"}
     assert "env" not in tables["b"]
-    assert {each.name: each.text for each in found.secrets} == {
+    assert {each.name: each.text for each in result.secrets} == {
         "a-db-password": "one",
         "b-db-password": "two",
         "api-token": "same",
     }
 
 
-def test_a_command_with_a_password_in_it_is_told():
-    """Everybody who may see the manifest could read it."""
+def test_warns_of_a_password_in_a_command():
     text = """
 services:
   web:
@@ -67,5 +63,5 @@ services:
     command: serve --password ${PW}
     healthcheck: {test: "ping $$DB_PASSWORD"}
 """
-    (told,) = converted(text, environment={"PW": "hunter2"}).notices
-    assert "compose.yaml:6: web: its command shows db-password" in told
+    (notices,) = converted(text, environment={"PW": "hunter2"}).notices
+    assert "compose.yaml:6: web: its command shows db-password" in notices

@@ -1,4 +1,4 @@
-"""Volumes, folders and files, and what a device has instead of them."""
+"""Translation of volumes, bind mounts and tmpfs mounts."""
 
 import pytest
 
@@ -18,23 +18,20 @@ from tests.support.composed import converted, remarks, service
         ("{type: volume, source: data, target: /x, read_only: true}", "data:/x:ro"),
     ],
 )
-def test_a_volume_is_kept_on_the_device(volume, kept):
-    """Whatever it was beside the Compose file."""
+def test_translates_volume_syntax(volume, kept):
     assert service(f"volumes: ['{volume}']" if volume[0] != "{" else f"volumes: [{volume}]")[
         "volumes"
     ] == [kept]
 
 
-def test_a_folder_with_data_says_how_to_fill_it():
-    """Nothing on a device is what nobody put there."""
+def test_folder_with_data_gets_a_notice_on_how_to_copy_it():
     files = {"radio/db.bin": "x"}
-    told = remarks("volumes: ['./radio:/app/data']", files)
-    assert "'radio' on the device and starts empty" in told
-    assert "edgectl cp radio/. shop/web:/app/data" in told
+    notices = remarks("volumes: ['./radio:/app/data']", files)
+    assert "'radio' on the device and starts empty" in notices
+    assert "edgectl cp radio/. shop/web:/app/data" in notices
 
 
-def test_files_that_are_read_come_along():
-    """One by one, or a folder of a few."""
+def test_small_read_only_files_are_signed():
     files = {"a.conf": "a", "conf/b": "b", "conf/d/c": "c"}
     lines = "volumes: ['./a.conf:/etc/x/a.conf:ro', './conf:/conf:ro']"
     assert service(lines, files)["files"] == {
@@ -45,82 +42,73 @@ def test_files_that_are_read_come_along():
 
 
 @pytest.mark.parametrize("content", ["a" * 70_000, "\0"])
-def test_a_folder_of_other_things_is_a_volume(content):
-    """That can be written to, or nobody could fill it."""
+def test_large_or_binary_folder_becomes_a_writable_volume(content):
+    """It must be writable so that the user can copy the content into it."""
     lines = "volumes: ['./conf:/conf:ro']"
     assert service(lines, {"conf/b": content})["volumes"] == ["conf:/conf"]
 
 
-def test_a_file_that_is_not_there_is_still_one():
-    """Its name says so; `deploy` then misses it at this line."""
-    found = service("volumes: ['./a.conf:/a.conf']")
-    assert found["files"] == {"/a.conf": "a.conf"}
+def test_missing_path_with_a_suffix_counts_as_a_file():
+    result = service("volumes: ['./a.conf:/a.conf']")
+    assert result["files"] == {"/a.conf": "a.conf"}
 
 
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/docker.sock"])
-def test_docker_itself_is_refused(path):
-    """A device has Podman, and gives it to nobody."""
+def test_rejects_the_docker_socket(path):
     with pytest.raises(ManifestError, match="exclude the service with --without web"):
         service(f"volumes: ['{path}:/var/run/docker.sock:ro']")
 
 
-def test_what_a_container_has_already_is_left_out():
-    """The clock's files, and the kernel's."""
+def test_ignores_time_zone_and_kernel_mounts():
     lines = "volumes: ['/etc/localtime:/etc/localtime:ro', '/sys:/sys']"
     assert "volumes" not in service(lines)
     assert "set the time zone with the TZ variable" in remarks(lines)
 
 
-def test_a_device_among_the_volumes_is_one():
-    """As people mount their sticks."""
-    found = service("volumes: ['/dev/ttyUSB0:/dev/ttyACM0', '/dev/snd:/dev/snd']")
-    assert found["devices"] == ["/dev/ttyUSB0:/dev/ttyACM0", "/dev/snd"]
+def test_mount_under_dev_becomes_a_device():
+    result = service("volumes: ['/dev/ttyUSB0:/dev/ttyACM0', '/dev/snd:/dev/snd']")
+    assert result["devices"] == ["/dev/ttyUSB0:/dev/ttyACM0", "/dev/snd"]
 
 
-def test_a_volume_may_stand_for_a_folder():
-    """By its options; one that only a driver can mount is refused."""
+def test_bind_driver_options_become_a_host_path():
     text = """
 services: {web: {image: a.b/c, volumes: ["data:/x"]}}
 volumes:
   data: {driver: local, driver_opts: {type: none, o: bind, device: /srv/x}}
 """
-    found = converted(text).content["workload"]["web"]
-    assert found["volumes"] == ["/srv/x:/x"]
+    result = converted(text).content["workload"]["web"]
+    assert result["volumes"] == ["/srv/x:/x"]
     with pytest.raises(ManifestError, match="cannot mount nfs on a device"):
         converted(text.replace("none", "nfs"))
     with pytest.raises(ManifestError, match='cannot use the driver "rclone"'):
         converted(text.replace("local", "rclone"))
 
 
-def test_two_folders_are_never_one_volume():
-    """Their names would say so."""
+def test_rejects_two_folders_with_one_volume_name():
     with pytest.raises(ManifestError, match="a_b and a-b get the same volume name"):
         service("volumes: ['./a_b:/x', './a-b:/y']")
 
 
-def test_a_folder_beside_a_volume_of_its_name_has_another():
-    """Both are there."""
+def test_folder_named_like_a_volume_gets_a_suffix():
     text = """
 services: {web: {image: a.b/c, volumes: ["data:/x", "./data:/y"]}}
 volumes: {data: }
 """
-    found = converted(text).content["workload"]["web"]
-    assert found["volumes"] == ["data:/x", "data-folder:/y"]
+    result = converted(text).content["workload"]["web"]
+    assert result["volumes"] == ["data:/x", "data-folder:/y"]
 
 
-def test_folders_in_memory():
-    """With what a manifest knows of their options."""
-    found = service(
+def test_translates_tmpfs_and_shm_size():
+    result = service(
         "tmpfs: ['/run', '/tmp:size=64m,mode=1777,uid=3', '/x:mode=755,exec']\n"
         "volumes: [{type: tmpfs, target: /y, tmpfs: {size: 500000000}}]\nshm_size: 1g"
     )
-    assert found["tmpfs"][:2] == ["/y:size=500MB", "/run"]
-    assert found["tmpfs"][2:] == ["/tmp:size=64MiB", "/x:mode=755,exec"]
-    assert found["shm_size"] == "1GiB"
+    assert result["tmpfs"][:2] == ["/y:size=500MB", "/run"]
+    assert result["tmpfs"][2:] == ["/tmp:size=64MiB", "/x:mode=755,exec"]
+    assert result["shm_size"] == "1GiB"
 
 
-def test_who_reads_what_another_one_writes_has_the_same_volume():
-    """And no copy of how it was when it was signed."""
+def test_reader_of_a_written_folder_shares_its_volume():
     text = """
 services:
   names: {image: a.b/c, volumes: ["./names:/etc/names"]}
@@ -133,7 +121,7 @@ services:
 
 
 @pytest.mark.parametrize(
-    ("volumes", "is_told"),
+    ("volumes", "has_notice"),
     [
         ("'./a:/d', './a/b:/e'", True),
         ("'./a:/d:ro', './a/b/c:/e'", True),
@@ -144,28 +132,26 @@ services:
         ("'/a:/d', '/a/b:/e'", False),
     ],
 )
-def test_a_folder_inside_of_another_is_cut_out_of_it(volumes, is_told):
-    """What one writes, the other never sees; only the device's own stay as they are."""
-    assert ("is separate from ." in remarks(f"volumes: [{volumes}]")) == is_told
+def test_nested_mount_gets_a_notice(volumes, has_notice):
+    """They become separate volumes, so one does not see what the other writes."""
+    assert ("is separate from ." in remarks(f"volumes: [{volumes}]")) == has_notice
 
 
-@pytest.mark.parametrize("said", ["external: true", "external: {name: a}", "name: a"])
-def test_a_volume_of_others_is_not_here(said):
-    """Who wrote this counts on what is in it."""
+@pytest.mark.parametrize("fragment", ["external: true", "external: {name: a}", "name: a"])
+def test_external_volume_gets_a_notice_that_it_starts_empty(fragment):
     text = "services: {web: {image: a.b/c, volumes: ['d:/x']}}\nvolumes: {d: {SAID}}"
-    (told,) = converted(text.replace("SAID", said)).notices
-    assert "d is private to this deployment and starts empty" in told
+    (notices,) = converted(text.replace("SAID", fragment)).notices
+    assert "d is private to this deployment and starts empty" in notices
     assert not converted(text.replace("SAID", "external: false")).notices
 
 
-def test_a_part_of_a_volume_is_not_all_of_it():
-    """Two programs would write over each other's files."""
+def test_rejects_a_volume_subpath():
+    """Two programs would overwrite each other's files."""
     with pytest.raises(ManifestError, match="cannot mount a part of a volume"):
         service("volumes: [{source: d, target: /x, volume: {subpath: a}}]")
 
 
 @pytest.mark.parametrize("volume", ["./s/go.sh:/x/go.sh:ro", "./s:/x:ro"])
-def test_a_script_comes_as_a_text(volume):
-    """As an entry point it would end with "permission denied"."""
-    told = remarks(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
-    assert "/x/go.sh is not executable" in told
+def test_script_gets_a_notice_that_it_is_not_executable(volume):
+    notices = remarks(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
+    assert "/x/go.sh is not executable" in notices
