@@ -1,4 +1,4 @@
-"""How voters stand at a site, and when they may change again."""
+"""The status of a site's voters, and when they may change again."""
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover import voter_status
@@ -9,7 +9,7 @@ N1, N2, N3 = a.Device("n1"), a.Device("n2"), a.Device("n3")
 
 
 def ledger(*documents):
-    """Return what is believed of a site of three."""
+    """Return the trust ledger of a site with three devices."""
     more = (a.signed(each) for each in documents)
     return a.ledger_of((*a.enrolled(N1, N2, N3), *more), counts_uses=False)
 
@@ -21,101 +21,89 @@ def row(device, version):
     return NodeRow(name=device.name, id=device.id, held=held, **fields)
 
 
-def standing(*named, held=()):
-    """Return how these voters are, their version held by some of them."""
+def status(*named, held=()):
+    """Return the status of these voters; ``held`` have the current version."""
     known = ledger(a.voters(*named)) if named else ledger()
     return voter_status.site_voter_status(known, "home", [row(each, 1) for each in held])
 
 
-def test_nobody_named_is_version_nought():
-    """And means that nothing strict runs."""
-    found = standing()
-    assert (found.version, found.voters) == (0, ())
-    assert "no strict replica can run" in voter_status.describe_quorum(found)
+def test_site_without_voters_has_version_zero():
+    result = status()
+    assert (result.version, result.voters) == (0, ())
+    assert "no strict replica can run" in voter_status.describe_quorum(result)
 
 
-def test_two_voters_are_explained():
-    """The word witness says what would help."""
-    said = voter_status.describe_quorum(standing(N1, N2))
-    assert said.startswith("a majority of 2 is 2: while n1 or n2 is down")
-    assert "witness" in said
+def test_two_voters_get_advice_on_a_witness():
+    text = voter_status.describe_quorum(status(N1, N2))
+    assert text.startswith("a majority of 2 is 2: while n1 or n2 is down")
+    assert "witness" in text
 
 
-def test_three_voters_say_how_many_may_be_lost():
-    """In names and numbers."""
-    said = voter_status.describe_quorum(standing(N1, N2, N3))
-    assert said == "a lease needs 2 of n1, n2, n3: 1 may fail"
+def test_three_voters_tolerate_one_failure():
+    text = voter_status.describe_quorum(status(N1, N2, N3))
+    assert text == "a lease needs 2 of n1, n2, n3: 1 may fail"
 
 
-def test_one_voter_is_told_to_be_the_only_one():
-    """What is lost with it."""
-    assert voter_status.describe_quorum(standing(N1)).startswith("n1 is the only voter")
+def test_single_voter_is_named():
+    assert voter_status.describe_quorum(status(N1)).startswith("n1 is the only voter")
 
 
-def test_next_version_waits_for_a_majority_that_holds_this_one():
-    """Otherwise the version before could still make a majority."""
-    early = standing(N1, N2, N3, held=(N1,))
+def test_next_version_waits_for_a_majority():
+    """Otherwise the previous version could still form a majority."""
+    early = status(N1, N2, N3, held=(N1,))
     assert "1 of 3 voters and 2 must hold it" in voter_status.pending_reason(early)
-    assert voter_status.pending_reason(standing(N1, N2, N3, held=(N1, N3))) == ""
+    assert voter_status.pending_reason(status(N1, N2, N3, held=(N1, N3))) == ""
 
 
-def test_first_version_waits_for_nobody():
-    """There is none before it."""
-    assert voter_status.pending_reason(standing()) == ""
+def test_first_version_does_not_wait():
+    assert voter_status.pending_reason(status()) == ""
 
 
 def test_report_of_an_older_version_does_not_count():
-    """The newest is what a majority must hold."""
     known = ledger(a.voters(N1), a.voters(N1, N2, version=2))
-    found = voter_status.site_voter_status(known, "home", [row(N1, 1), row(N2, 2)])
-    assert found.held_by == ("n2",)
+    result = voter_status.site_voter_status(known, "home", [row(N1, 1), row(N2, 2)])
+    assert result.held_by == ("n2",)
 
 
-def test_voter_that_left_the_site_is_shown_by_its_id():
-    """Its name may be another's by now."""
+def test_voter_that_left_the_site_is_shown_by_id():
+    """Another device may have its name by now."""
     known = ledger(a.voters(N1, N2, N3), a.node(N3, site="away"))
     assert voter_status.site_voter_status(known, "home").gone == (N3.id,)
 
 
-def test_difference_is_told_in_names():
-    """Who votes, who does no more."""
-    one, two = standing(N1, N2), standing(N2, N3)
-    assert voter_status.describe_voter_change(standing(), one) == "site home: n1, n2 vote"
+def test_describes_a_voter_change_by_name():
+    one, two = status(N1, N2), status(N2, N3)
+    assert voter_status.describe_voter_change(status(), one) == "site home: n1, n2 vote"
     assert voter_status.describe_voter_change(one, two) == "site home: n3 votes, n1 no longer votes"
 
 
-def first(known, *sites, **scope):
-    """Return whom a deploy names, signed by an operator of that scope."""
+def initial_voters(known, *sites, **scope):
+    """Return the initial voters that an operator with this scope would sign."""
     operator = a.operator(scope=Scope(**scope))
     return voter_status.choose_initial_voters(known, operator, sites)
 
 
-def test_a_site_without_voters_gets_its_devices():
-    """Another site has nobody to name."""
-    assert first(ledger(), "home", "away") == {"home": (N1.id, N2.id, N3.id)}
+def test_site_without_voters_gets_its_devices():
+    assert initial_voters(ledger(), "home", "away") == {"home": (N1.id, N2.id, N3.id)}
 
 
-def test_voters_that_are_there_are_left_alone():
-    """A deploy changes none."""
-    assert first(ledger(a.voters(N1)), "home") == {}
+def test_existing_voters_are_kept():
+    assert initial_voters(ledger(a.voters(N1)), "home") == {}
 
 
-def test_operator_names_voters_only_where_it_may():
-    """What every device would refuse is not signed."""
-    assert first(ledger(), "home", name="x", sites=("away",)) == {}
-    assert first(ledger(), "home", name="x", labels={"role": "x"}) == {}
-    assert first(ledger(), "home", name="x", sites=("home",))
+def test_initial_voters_respect_the_operator_scope():
+    assert initial_voters(ledger(), "home", name="x", sites=("away",)) == {}
+    assert initial_voters(ledger(), "home", name="x", labels={"role": "x"}) == {}
+    assert initial_voters(ledger(), "home", name="x", sites=("home",))
 
 
-def test_names_are_those_held_or_about_to_be():
-    """Where nobody votes, a site is left out."""
+def test_voter_names_include_those_about_to_be_signed():
     begun = {"away": (N3.id,), "home": (N2.id,)}
-    found = voter_status.voter_names(ledger(a.voters(N1)), ("home", "away", "moon"), begun)
-    assert found == {"away": ("n3",), "home": ("n1",)}
+    result = voter_status.voter_names(ledger(a.voters(N1)), ("home", "away", "moon"), begun)
+    assert result == {"away": ("n3",), "home": ("n1",)}
 
 
-def test_sites_of_strict_work_should_have_voters():
-    """Those that have some are looked at as well."""
+def test_sites_with_strict_replicas_or_voters_need_voters():
     strict = a.deployment(workloads=(a.workload("web", failover="strict"),))
     fields = {"replica": "web.1", "revision": 1, "node": "n1", "state": "running"}
     rows = [

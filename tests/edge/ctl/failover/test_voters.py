@@ -1,4 +1,4 @@
-"""Who votes for a site: what is chosen by itself, and what an operator may change."""
+"""Default voters of a site, and the changes that an operator may make."""
 
 import pytest
 from hypothesis import given
@@ -34,45 +34,40 @@ def ids(*devices):
 
 
 def chosen(before, found=4, **wish):
-    """Return what an operator's wish makes of the voters before."""
+    """Return the voters that result from a request."""
     return voters.resolve_voters(before, VoterRequest(**wish), "home", members(found), NAMES)
 
 
-def test_all_devices_of_a_small_site_vote_at_first():
-    """Each of them is likely to be there when another is lost."""
+def test_all_devices_of_a_small_site_vote_by_default():
     assert voters.default_voters(members(3)) == ids(N1, N2, N3)
 
 
-def test_a_site_without_devices_has_no_voters():
-    """There is nothing to sign."""
+def test_site_without_devices_has_no_voters():
     assert voters.default_voters(()) == ()
 
 
-def test_the_first_five_by_name_vote_at_a_larger_site():
-    """Two may be lost, and a renewal does not ask the whole site."""
+def test_first_five_by_name_vote_at_a_larger_site():
     assert voters.default_voters(reversed(members(7))) == ids(*DEVICES[:5])
 
 
-def test_a_device_that_waits_for_approval_has_no_vote():
-    """Whoever holds a leaked token would win a majority by enrolling often."""
+def test_unapproved_device_has_no_vote():
+    """Otherwise a leaked token could enrol a majority."""
     waiting = fleet(N1, N2, approve=True)
     assert voters.site_members(waiting, "home") == ()
     waiting.nodes[N1.id] = a.node(N1)
     assert [each.name for each in voters.site_members(waiting, "home")] == ["n1"]
 
 
-def test_a_device_of_another_site_is_no_member():
-    """Its grants would not arrive when the uplink is cut."""
+def test_device_of_another_site_is_not_a_member():
+    """Its grants would not arrive while the uplink is down."""
     assert voters.site_members(fleet(N1), "elsewhere") == ()
 
 
-def test_a_first_version_may_name_any_devices():
-    """Nothing was promised before it."""
+def test_first_version_may_name_any_devices():
     assert chosen(None, named=("n3", "n1")) == ids(N1, N3)
 
 
-def test_a_voter_is_added_and_removed_by_name():
-    """One change each, which is what every device accepts."""
+def test_adds_and_removes_a_voter_by_name():
     before = a.voters(N1, N2, N3)
     more = chosen(before, added="n4")
     assert more == ids(N1, N2, N3, N4)
@@ -80,58 +75,51 @@ def test_a_voter_is_added_and_removed_by_name():
     assert chosen(after, removed="n2") == ids(N1, N3, N4)
 
 
-def test_what_is_chosen_is_what_everybody_accepts():
-    """The refusal here is for the sentence; the gate is the one of the devices."""
+def test_devices_accept_a_single_voter_change():
     ledger = fleet(*DEVICES[:4])
     ledger.others[documents.Voters] = {"home": a.voters(N1, N2, N3)}
-    made = a.voters(N1, N2, N3, N4, version=2)
-    assert reason(made, ledger) == "accepted"
+    result = a.voters(N1, N2, N3, N4, version=2)
+    assert reason(result, ledger) == "accepted"
 
 
-def test_two_changes_at_once_are_refused_with_the_names():
-    """Two majorities might not meet."""
+def test_rejects_two_changes_at_once():
+    """The two majorities might not overlap."""
     with pytest.raises(ConfigError, match=r"change 2 voters at once \(n3, n4\)"):
         chosen(a.voters(N1, N2, N3), named=("n1", "n2", "n4"))
 
 
-def test_a_stranger_gets_no_vote():
-    """It is no approved device of the site."""
+def test_rejects_an_unknown_device():
     with pytest.raises(ConfigError, match="'n9' a voter: not an approved device of home"):
         chosen(None, named=("n1", "n9"))
 
 
-def test_a_voter_does_not_vote_twice():
-    """It would count as two."""
+def test_rejects_a_duplicate_voter():
     with pytest.raises(ConfigError, match="already a voter"):
         chosen(a.voters(N1, N2), added="n2")
 
 
-def test_the_last_voter_stays():
-    """A site without voters would run nothing that is strict, without a word."""
+def test_rejects_removing_the_last_voter():
+    """All strict replicas of the site would silently stop."""
     with pytest.raises(ConfigError, match="the last one of home"):
         chosen(a.voters(N1), removed="n1")
 
 
-def test_a_device_that_is_gone_can_leave_the_voters():
-    """A revoked one is no member any more, and must not keep its vote for ever."""
+def test_revoked_device_can_be_removed():
     assert chosen(a.voters(N1, N2, N4), found=2, removed="n4") == ids(N1, N2)
 
 
-def test_nobody_leaves_who_was_no_voter():
-    """A typing error changes nothing."""
+def test_rejects_removing_a_non_voter():
     with pytest.raises(ConfigError, match="has no such voter"):
         chosen(a.voters(N1, N2), removed="n3")
 
 
-def test_two_voters_are_told_of_the_witness():
-    """It is the one thing that helps a site of two devices."""
-    said = " ".join(voters.quorum_notes(2, 2))
-    assert "needs 2 of 2 voters: none may fail" in said
-    assert "witness" in said
+def test_two_voters_get_advice_on_a_witness():
+    text = " ".join(voters.quorum_notes(2, 2))
+    assert "needs 2 of 2 voters: none may fail" in text
+    assert "witness" in text
 
 
-def test_an_even_number_is_told_why_odd_is_better():
-    """Four survive one loss, like three."""
+def test_even_count_gets_advice_to_use_an_odd_one():
     assert any("3 voters tolerate as many" in each for each in voters.quorum_notes(4, 4))
     assert len(voters.quorum_notes(3, 3)) == 1
 
@@ -140,8 +128,7 @@ SOME = st.sets(st.sampled_from("abcdefghijklmnopqrst"), min_size=1, max_size=15)
 
 
 @given(SOME, SOME, SOME)
-def test_any_voters_are_reached_one_change_at_a_time(before, after, heard):
-    """Each version is one that devices take."""
+def test_transition_changes_one_voter_at_a_time(before, after, heard):
     for step in voters.transition_steps(sorted(before), sorted(after), heard):
         assert len(before ^ {*step}) == 1
         assert 0 < len(step) <= voters.VOTERS_MAX
@@ -149,7 +136,7 @@ def test_any_voters_are_reached_one_change_at_a_time(before, after, heard):
     assert before == after
 
 
-def test_silent_voters_go_first_and_come_last():
-    """Or the site would be without a majority on the way."""
-    found = voters.transition_steps("abx", "acy", online="abc")
-    assert [*map("".join, found)] == ["abxc", "abc", "abcy", "acy"]
+def test_offline_voters_are_removed_first_and_added_last():
+    """Otherwise the site would lose its majority in between."""
+    result = voters.transition_steps("abx", "acy", online="abc")
+    assert [*map("".join, result)] == ["abxc", "abc", "abcy", "acy"]
