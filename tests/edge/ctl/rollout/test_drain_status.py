@@ -1,4 +1,4 @@
-"""What is told of a device that is drained, and when it is empty."""
+"""Descriptions of a drain or deletion, and when each is complete."""
 
 import pytest
 
@@ -24,8 +24,7 @@ def row(slot="web/web.1", node="n1", **changes):
     )
 
 
-def told(found, failover="none"):
-    """Return what is told when ``web`` has this mode."""
+def drain_notes(found, failover="none"):
     workload = a.workload("web", failover=failover)
     deployments = {"web": a.deployment("web", workloads=(workload,))}
     return drain_status.describe_drain([found], N1, deployments)
@@ -39,50 +38,42 @@ def told(found, failover="none"):
         ("none", "stops here and is rescheduled by the hub"),
     ],
 )
-def test_each_mode_leaves_in_its_way(failover, way):
-    """No gap where two may run, no second copy where they may not."""
-    assert told(row(), failover) == (f"web/web.1 on n1 {way}",)
+def test_describes_each_failover_mode(failover, way):
+    assert drain_notes(row(), failover) == (f"web/web.1 on n1 {way}",)
 
 
-def test_one_on_each_device_ends():
-    """It has no other place to go."""
-    assert "stops here" in told(row("web/web@n1"))[0]
+def test_per_device_replica_stops():
+    assert "stops here" in drain_notes(row("web/web@n1"))[0]
 
 
-def test_what_is_elsewhere_is_no_matter():
-    """It neither leaves nor is waited for."""
+def test_ignores_replicas_on_other_devices():
     other = row(node="n2")
-    assert told(other) == ()
+    assert drain_notes(other) == ()
     assert drain_status.remaining_replicas([other], N1) == ()
 
 
-def test_a_device_is_empty_when_nothing_is_wanted_or_runs_there():
-    """A replica that is stopping still is there."""
+def test_stopping_replica_still_remains():
     stopping = row(wanted=0, state="stopping", healthy=False)
     assert drain_status.remaining_replicas([stopping], N1) == (stopping,)
 
 
-def test_a_silent_device_is_waited_for_no_longer_than_it_is_given_work():
-    """It ends what it runs when it hears of it."""
+def test_offline_device_is_awaited_only_while_it_has_assignments():
     assert drain_status.remaining_replicas([row(wanted=0, state="unknown")], N1) == ()
     assert drain_status.remaining_replicas([row(state="unknown")], N1) != ()
 
 
-def test_progress_shows_the_copies_to_come():
-    """Whoever waits wants to know what for."""
+def test_progress_includes_the_replacements():
     rows = [row(), row(node="n2", state="pulling"), row("web/web.2", node="n2")]
     assert drain_status.rows_for_slots(rows, ["web/web.1"]) == tuple(rows[:2])
 
 
-def test_a_deletion_is_over_when_nobody_runs_it():
-    """What an offline device still runs ends when it hears of it."""
+def test_deletion_is_complete_when_no_online_device_runs_it():
     assert drain_status.is_fully_deleted([])
     assert drain_status.is_fully_deleted([row(state="unknown")])
     assert not drain_status.is_fully_deleted([row(state="stopping")])
 
 
-def test_what_is_left_says_where_it_is_and_what_it_does():
-    """With its reason, and the version it has not left yet."""
+def test_formats_replicas_with_device_state_and_reason():
     pulling = row(state="pulling", healthy=False, reason="12 MB")
     nowhere = row(node="", state="waiting", healthy=False)
     assert drain_status.format_replicas([row(wanted=2), pulling, nowhere]) == (
@@ -96,8 +87,7 @@ def test_what_is_left_says_where_it_is_and_what_it_does():
     )
 
 
-def test_an_end_says_what_goes_and_what_stays():
-    """Asked at a terminal, before anything is signed."""
+def test_deletion_lists_replicas_secrets_and_volumes():
     workload = a.workload(
         "web",
         secrets={"token": "/run/token"},

@@ -1,4 +1,4 @@
-"""Old versions count because the newest one leads to them, whatever a hub shows."""
+"""Verifying old revisions from an untrusted hub by their parent chain."""
 
 import msgspec
 import pytest
@@ -10,46 +10,41 @@ from tests.support import builders as a
 
 FIRST = a.deployment("web", 1)
 SECOND = a.deployment("web", 2, parent=a.digest(FIRST))
-END = a.tombstone("web", 3, parent=a.digest(SECOND))
-AGAIN = a.deployment("web", 4, parent=a.digest(END))
+DELETION = a.tombstone("web", 3, parent=a.digest(SECOND))
+AGAIN = a.deployment("web", 4, parent=a.digest(DELETION))
 
 
 def ledger(newest=SECOND, *, trusted: Trust | None = None):
-    """Return what a machine believes that saw only the newest version."""
+    """Return the ledger of a machine that saw only the newest revision."""
     base = (a.signed(trusted or a.trusted()), a.signed(newest))
     return a.ledger_of(base)
 
 
-def test_a_parent_is_believed():
-    """Its digest is in what was judged."""
-    found = old_revisions.verify_ancestor(a.signed(FIRST), SECOND, ledger())
-    assert found == FIRST
+def test_accepts_the_parent():
+    result = old_revisions.verify_ancestor(a.signed(FIRST), SECOND, ledger())
+    assert result == FIRST
 
 
-def test_an_end_is_a_link_like_any_other():
-    """A name may begin again."""
+def test_chain_continues_through_a_deletion():
     held = ledger(AGAIN)
-    assert old_revisions.verify_ancestor(a.signed(END), AGAIN, held) == END
-    assert old_revisions.verify_ancestor(a.signed(SECOND), END, held) == SECOND
+    assert old_revisions.verify_ancestor(a.signed(DELETION), AGAIN, held) == DELETION
+    assert old_revisions.verify_ancestor(a.signed(SECOND), DELETION, held) == SECOND
 
 
-def test_looking_back_changes_nothing():
-    """The newest version stays the newest."""
+def test_verification_does_not_change_the_ledger():
     held = ledger()
     old_revisions.verify_ancestor(a.signed(FIRST), SECOND, held)
     assert held.heads["deployment/web"].counter == (2,)
 
 
-def test_a_signer_who_left_is_believed_by_the_line():
-    """What was signed by right stays so; the line says that it is the same."""
+def test_chain_authenticates_a_removed_signer():
     gone = a.signing_key("bea")
     held = ledger()
     held.operators[gone.public] = a.operator("bea")
     assert old_revisions.verify_ancestor(a.signed(FIRST, gone), SECOND, held) == FIRST
 
 
-def test_another_version_in_its_place_is_refused():
-    """Signed by an operator of that time, and still not what was built upon."""
+def test_rejects_a_signed_revision_that_is_not_the_parent():
     forged = a.deployment("web", 1, workloads=(a.workload("evil"),))
     with pytest.raises(TrustError, match="is not its parent"):
         old_revisions.verify_ancestor(a.signed(forged), SECOND, ledger())
@@ -66,14 +61,12 @@ def test_another_version_in_its_place_is_refused():
         (a.signed(msgspec.structs.replace(FIRST, fleet="other")), "it is for fleet"),
     ],
 )
-def test_whatever_else_a_hub_shows_is_refused(shown, problem):
-    """Never trust the hub."""
+def test_rejects_any_other_document(shown, problem):
     with pytest.raises(TrustError, match=problem):
         old_revisions.verify_ancestor(shown, SECOND, ledger())
 
 
-def test_a_version_off_the_line_needs_signers_of_today():
-    """The hub lost one in between."""
+def test_revision_outside_the_chain_needs_current_signers():
     third = a.deployment("web", 3, parent="sha256:" + "7" * 64)
     held = ledger(third)
     with pytest.raises(TrustError, match="not its parent"):
@@ -85,8 +78,7 @@ def test_a_version_off_the_line_needs_signers_of_today():
         old_revisions.verify_ancestor(a.signed(FIRST, gone), third, held, a.NOW)
 
 
-def test_a_scope_does_not_reach_another_s_past():
-    """The owner of the name is remembered, whatever versions are forgotten."""
+def test_rejects_an_old_revision_from_another_scope():
     scope = a.documents.Scope(name="lab", sites=("home",))
     bea = a.operator("bea", scope=scope)
     held = ledger(trusted=a.trusted(operators=(a.operator(), bea)))
@@ -96,16 +88,14 @@ def test_a_scope_does_not_reach_another_s_past():
         old_revisions.verify_ancestor(a.signed(old, a.signing_key("bea")), SECOND, held, a.NOW)
 
 
-def test_the_whole_line_is_walked():
-    """From the newest to the one that is asked for."""
+def test_verifies_the_whole_chain():
     held = ledger(AGAIN)
-    shown = (a.signed(each) for each in (END, SECOND, FIRST))
+    shown = (a.signed(each) for each in (DELETION, SECOND, FIRST))
     assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST
     assert old_revisions.verify_chain(AGAIN, (), held, a.NOW) == AGAIN
 
 
-def test_a_gap_in_the_line_leaves_it_to_signers_of_today():
-    """What lies between does not matter then."""
+def test_gap_in_the_chain_needs_current_signers():
     held = ledger(AGAIN)
     shown = [a.signed(each) for each in (SECOND, FIRST)]
     assert old_revisions.verify_chain(AGAIN, shown, held, a.NOW) == FIRST

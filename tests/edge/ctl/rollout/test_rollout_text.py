@@ -1,4 +1,4 @@
-"""A rollout as a person reads it, on a screen and in a log."""
+"""Formatting of rollout progress for the live view and for logs."""
 
 import pytest
 
@@ -18,50 +18,44 @@ HALF = stage(
 )
 
 
-def test_the_title_says_the_whole():
-    """Version, kind, phase, wave."""
+def test_summary_has_revision_strategy_phase_and_wave():
     assert (
         rollout_text.format_summary(HALF)
         == "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
 
 
-def test_the_clock_says_what_is_left():
-    """Of the limit, and of the time."""
+def test_countdown_shows_budget_and_time_left():
     assert rollout_text.format_countdown(HALF, a.NOW) == (
         "1 unavailable, 1 allowed, 3 min 20 s left to become healthy"
     )
 
 
 @pytest.mark.parametrize("deadline", [0.0, None, a.NOW - 1])
-def test_no_deadline_is_no_time_left(deadline):
-    """Nor is one that passed: the verdict is about to come."""
+def test_missing_or_past_deadline_shows_no_time(deadline):
     assert (
         rollout_text.format_countdown(stage(deadline=deadline), a.NOW) == "0 unavailable, 1 allowed"
     )
 
 
-def test_a_closed_window_says_when_it_opens():
-    """A night may be long."""
+def test_closed_window_shows_when_it_opens():
     shut = stage(phase="waiting", deadline=a.NOW + 9000)
     assert rollout_text.format_countdown(shut, a.NOW) == "it opens in 2 h 30 min"
     assert rollout_text.format_countdown(stage(phase="waiting"), a.NOW) == ""
 
 
-def test_what_is_over_has_no_clock():
-    """Nothing is left to wait for."""
+def test_finished_rollout_has_no_countdown():
     assert rollout_text.format_countdown(stage(phase="done", deadline=a.NOW + 9), a.NOW) == ""
 
 
-def test_a_pause_by_hand_needs_no_reason():
-    """The hub would only say it again."""
+def test_operator_pause_omits_the_reason():
     held = stage(phase="paused", control=word("pause"), reason="the operator paused it")
     assert rollout_text.phase_reason(held) == ""
     assert rollout_text.phase_reason(stage(phase="paused", reason="no proof")) == "no proof"
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "fragment"),
     [
         ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
         ({"phase": "waiting"}, "waiting for its window"),
@@ -75,30 +69,28 @@ def test_a_pause_by_hand_needs_no_reason():
         ({"phase": "invented"}, "invented"),
     ],
 )
-def test_every_phase_has_words(changes, said):
-    """A phase of a newer hub is shown as it is."""
-    assert said in rollout_text.format_summary(stage(**changes))
+def test_every_phase_has_a_label(changes, fragment):
+    """An unknown phase from a newer hub is shown unchanged."""
+    assert fragment in rollout_text.format_summary(stage(**changes))
 
 
-def test_a_wave_is_counted():
-    """Each device once, by what counts most."""
+def test_wave_line_counts_replicas_by_state():
     assert rollout_text.format_waves(HALF) == (
         "wave 1 of 2: 1 of 1 verified",
         "wave 2 of 2: 0 of 3 verified, 1 updating, 1 offline",
     )
 
 
-def test_a_wave_nobody_is_in_says_so():
-    """0 of 0 proved would sound finished."""
+def test_empty_wave_is_marked():
+    """A count of 0 of 0 would look finished."""
     assert rollout_text.format_waves(stage(unit(2))) == (
         "wave 1 of 2: empty",
         "wave 2 of 2: 0 of 1 verified",
     )
 
 
-def test_failures_come_first_and_what_is_quiet_is_left_out():
-    """What is proved, or waits, is a number in its wave."""
-    found = stage(
+def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
+    rollout = stage(
         unit(4, online=False, wanted=2),
         unit(2, version=2, wanted=2),
         bad(1),
@@ -107,7 +99,7 @@ def test_failures_come_first_and_what_is_quiet_is_left_out():
         unit(6, version=0, wanted=2, state="", healthy=False),
         unit(7, online=False),
     )
-    assert rollout_text.format_replicas(found) == (
+    assert rollout_text.format_replicas(rollout) == (
         "web.1 on n1: failed (exit code 1), at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
@@ -116,17 +108,16 @@ def test_failures_come_first_and_what_is_quiet_is_left_out():
     )
 
 
-def test_the_way_back_is_shown():
-    """Who is not there yet."""
-    found = stage(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
-    assert rollout_text.format_replicas(found) == (
+def test_shows_replicas_that_are_rolling_back():
+    rollout = stage(bad(1), proved(2, wanted=1), unit(3), phase="going-back")
+    assert rollout_text.format_replicas(rollout) == (
         "web.1 on n1: failed (exit code 1), at revision 1",
         "web.2 on n2: rolling back to revision 1",
     )
 
 
-def test_a_log_has_nothing_that_changes_every_second():
-    """Or it would never end."""
+def test_log_has_no_countdown():
+    """Otherwise it would print a line every second."""
     assert rollout_text.log_lines(HALF)[0] == (
         "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
@@ -136,8 +127,7 @@ def test_a_log_has_nothing_that_changes_every_second():
     )
 
 
-def test_a_picture_is_all_of_it():
-    """Waves and devices stand under the heading."""
+def test_live_view_has_summary_countdown_waves_and_replicas():
     lines = rollout_text.screen_lines(HALF, a.NOW)
     assert lines[0] == rollout_text.format_summary(HALF)
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
@@ -147,30 +137,26 @@ def test_a_picture_is_all_of_it():
     assert failed[1] == "  n1"
 
 
-def test_who_needs_the_operators_word_is_named_with_it():
-    """In the picture and in the log."""
-    found = stage(phase="done", stranded=("n2", "n3"))
+def test_names_stranded_devices_with_the_command_to_run():
+    rollout = stage(phase="done", stranded=("n2", "n3"))
     line = "no health proofs remain for n2, n3: `edgectl rollout promote web`"
-    assert f"  {line}" in rollout_text.screen_lines(found, a.NOW)
-    assert line in rollout_text.log_lines(found)
+    assert f"  {line}" in rollout_text.screen_lines(rollout, a.NOW)
+    assert line in rollout_text.log_lines(rollout)
     back = stage(phase="failed", stranded=("n2",))
     assert "rollout abort web" in rollout_text.stranded_hint(back)[0]
 
 
-def test_a_log_has_the_reason_behind_the_title():
-    """In one line."""
+def test_log_appends_the_reason_to_the_summary():
     lines = rollout_text.log_lines(stage(phase="paused", reason="no proof"))
     assert lines[0] == "web: revision 2 (canary, replacing 1) paused, wave 1 of 2: no proof"
 
 
-def test_one_that_starts_is_told_by_its_state():
-    """Until it is healthy."""
+def test_starting_replica_shows_its_state():
     starting = unit(1, version=2, wanted=2, state="", healthy=False, reason="404")
     assert rollout_text.format_replicas(stage(starting)) == ("web.1 on n1: starting (404)",)
 
 
-def test_trouble_has_the_reason_and_the_last_lines():
-    """What a person needs at 3 a.m."""
+def test_failure_shows_reason_and_last_log_lines():
     assert rollout_text.format_failures(stage(bad(1), unit(2))) == (
         "web.1 on n1 failed: exit code 1",
         "  boot",
@@ -179,23 +165,20 @@ def test_trouble_has_the_reason_and_the_last_lines():
     assert rollout_text.format_failures(stage(unit(1))) == ()
 
 
-def test_a_long_log_is_its_end():
-    """And a device without any says so."""
+def test_long_log_is_cut_to_its_end():
     log = tuple(f"line {number}" for number in range(50))
     lines = rollout_text.format_failures(stage(bad(1, last_lines=log, reason="")))
     assert lines[0] == "web.1 on n1 failed: no reason given"
     assert lines[1:] == tuple(f"  line {number}" for number in range(30, 50))
 
 
-def test_many_failures_are_counted():
-    """Three logs are enough."""
+def test_counts_failures_beyond_the_first_three():
     lines = rollout_text.format_failures(stage(*(bad(number) for number in range(1, 6))))
     assert lines[-1] == "and 2 more failed, on n4, n5"
     assert len(lines) == 3 * 3 + 1
 
 
 def test_history_is_newest_first():
-    """An end of the deployment has no workloads."""
     rows = (
         Revision(version=1, issued_at=0.0, workloads=2),
         Revision(version=2, issued_at=60.0, deleted=True),
@@ -209,25 +192,22 @@ def test_history_is_newest_first():
     ]
 
 
-def test_an_ended_deployment_says_so_in_its_history():
-    """Its newest version is the end."""
+def test_history_marks_a_deleted_deployment():
     rows = (Revision(version=2, deleted=True, is_newest=True),)
     assert rollout_text.format_history(rows).endswith("deleted, newest")
 
 
-def test_two_sets_have_nobody_away():
-    """The old one serves until the promote."""
-    found = stage(strategy="blue-green", deadline=a.NOW + 200)
-    assert rollout_text.format_countdown(found, a.NOW) == "3 min 20 s left to become healthy"
+def test_blue_green_shows_no_disruption_budget():
+    rollout = stage(strategy="blue-green", deadline=a.NOW + 200)
+    assert rollout_text.format_countdown(rollout, a.NOW) == "3 min 20 s left to become healthy"
     assert rollout_text.format_countdown(stage(strategy="blue-green"), a.NOW) == ""
 
 
-def test_a_wave_whose_devices_are_offline_names_the_promote():
-    """Nothing else would move it before they are back."""
-    found = stage(unit(1, online=False), unit(2))
-    (line,) = rollout_text.offline_hint(found)
+def test_offline_wave_suggests_promote():
+    rollout = stage(unit(1, online=False), unit(2))
+    (line,) = rollout_text.offline_hint(rollout)
     assert line.endswith("`edgectl rollout promote web` continues without them")
-    assert line in rollout_text.log_lines(found)
+    assert line in rollout_text.log_lines(rollout)
     for other in (
         stage(),
         stage(proved(1, online=False), unit(2)),

@@ -1,4 +1,4 @@
-"""Complaints of usual images, and what helps."""
+"""Hints for common errors in the logs of popular images."""
 
 import pytest
 
@@ -21,12 +21,10 @@ from edge.ctl.rollout.rollout_text import hints_from_log
         ("cannot open /etc/app.conf", ""),
     ],
 )
-def test_a_complaint_has_its_advice(line, word):
-    """And what the program itself got wrong has none."""
-    found = hints_from_log(["starting", line])
-    assert [word in each for each in found] == ([True] if word else [])
+def test_known_error_gets_its_hint(line, word):
+    result = hints_from_log(["starting", line])
+    assert [word in each for each in result] == ([True] if word else [])
 
 
-def test_the_same_advice_is_given_once():
-    """However often the script was started."""
+def test_hint_is_given_once():
     assert len(hints_from_log(["chown: x: Operation not permitted"] * 9)) == 1
